@@ -189,6 +189,11 @@ const definitions = {
     'unavailable',
     f => `CLUSTERDOWN the meta shard has no leader: waited ${f.waitedMs} ms, try again`,
   ),
+  NO_MAJORITY: define<{ node: string; reached: number; voters: number }>(
+    'unavailable',
+    f =>
+      `CLUSTERDOWN ${f.node} reaches only ${f.reached} of the ${f.voters} voters of the meta shard, so it cannot tell the state of the cluster: try another node`,
+  ),
   NOT_READY: define<{ why: string }>('unavailable', f => `LOADING this node is not ready: ${f.why}`),
   RESTORING: define<Record<string, never>>(
     'unavailable',

@@ -97,4 +97,8 @@ export const featureLevels = {
   settingsRevisions: 7,
   /** A copy with gaps keeps every record, even if a later one has the same key. */
   exactCopies: 7,
+  /** META.STATE checks the members that its request was based on, and META.STAY cancels a leave. */
+  canceledLeaves: 7,
+  /** A new cluster can reject clients until a restore has finished, and a restore makes a backup due. */
+  awaitedRestores: 7,
 } as const

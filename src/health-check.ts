@@ -15,7 +15,7 @@ const timeoutMs = 4_000
 const options = {
   host: '127.0.0.1',
   port: process.env.PORT ?? 8080,
-  path: '/readyz?quorum',
+  path: '/readyz?quorum&voters',
   agent: false,
   // The certificate need not name the loopback address, and nothing secret is sent.
   rejectUnauthorized: false,

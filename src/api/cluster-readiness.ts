@@ -1,5 +1,10 @@
-/** The conditions that the launchers of local clusters wait for: `dev start`, benchmarks, `startCluster` and the tests. */
+/**
+ * When a cluster is ready: it must tolerate the failures that its replication factor promises. The verdict, `health --wait`,
+ * `rebalance --watch`, `dev start`, benchmarks and `startCluster` share this rule.
+ */
 import type { StatusResponse } from '../gen/roundhouse/v1/admin.ts'
+import { amount } from '../lib/plural.ts'
+import { isDown } from './health/availability.ts'
 
 const replicationFactorDefault = 3
 
@@ -9,11 +14,32 @@ export function expectedReplicas(nodes: number, factor = replicationFactorDefaul
   return { replicas, voters: replicas % 2 === 1 ? replicas : Math.max(0, replicas - 1) }
 }
 
+/**
+ * Says which shards tolerate fewer failures than they could with the members that are up, or returns null if there are none.
+ * It concerns the number of voters alone. Whether they are up and in sync is checked separately.
+ */
+export function missingVoters({ nodes, shards, meta, replicationFactor }: StatusResponse): string | null {
+  const up = nodes.filter(node => node.state === 'alive' && !isDown(node))
+  const promised = Math.floor(expectedReplicas(up.length, replicationFactor).voters / 2)
+  // A node of an earlier release reports only the voters.
+  const isShort = (
+    { voters, failuresTolerated = Math.floor((voters.length - 1) / 2) }: Shard,
+    wanted: number,
+  ) => failuresTolerated < wanted
+  const count = shards.filter(shard => isShort(shard, promised)).length
+  // The meta shard settles for three voters if that lets it survive the loss of a zone.
+  const hasZones = new Set(nodes.map(({ zone }) => zone)).size >= 3
+  const groups = [
+    ...(count > 0 ? [`${count} of ${amount(shards.length, 'shard')}`] : []),
+    ...(meta !== undefined && isShort(meta, Math.min(promised, hasZones ? 1 : 2)) ? ['the meta shard'] : []),
+  ]
+  if (promised === 0 || groups.length === 0) return null
+  return `${groups.join(' and ')} would not survive the loss of ${amount(promised, 'node')} yet`
+}
+
 /** Returns null if the `running` nodes have joined and every shard has its replicas and a leader among them. */
-export function notReadyReason(
-  { nodes, shards, meta, replicationFactor }: StatusResponse,
-  running: readonly string[],
-): string | null {
+export function notReadyReason(status: StatusResponse, running: readonly string[]): string | null {
+  const { nodes, shards, meta, replicationFactor } = status
   const absent = running.find(id => !nodes.some(({ nodeId, state }) => nodeId === id && state === 'alive'))
   if (absent !== undefined) return `${absent} has not joined`
   if (shards.length === 0) return 'the cluster has no shards yet'
@@ -23,7 +49,7 @@ export function notReadyReason(
   if (leaderless !== undefined) return `shard ${leaderless.shardId} has no leader`
   const { replicas, voters } = expectedReplicas(nodes.length, replicationFactor)
   const short = shards.find(each => each.voters.length < voters || replicaCount(each) < replicas)
-  return short === undefined ? null : describe(short)
+  return short === undefined ? missingVoters(status) : describe(short)
 }
 
 /** Like `notReadyReason`, but also requires that no replica is being moved or is catching up. */

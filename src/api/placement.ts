@@ -11,6 +11,14 @@ export type PinRole = (typeof pinRoles)[number]
  */
 export type PinState = 'placed' | 'pending' | 'ignored'
 
+export type PlacementRule = 'replication_factor' | 'disk_space' | 'zones' | 'pins' | 'nodes_up'
+
+export interface BrokenRule {
+  readonly rule: PlacementRule
+  /** What would happen, as a clause. */
+  readonly message: string
+}
+
 export interface NewNode {
   readonly nodeId: string
   readonly zone: string

@@ -17,6 +17,7 @@ export type { Admin } from './cluster/admin.ts'
 export type { ClusterEvent, ClusterEventOptions, ClusterEventPage } from './cluster/events.ts'
 export type {
   FactorOptions,
+  LeaveOptions,
   MoveOptions,
   Placement,
   PlacementInfo,

@@ -15,6 +15,7 @@ import {
   type ClusterSettings,
   differencesOf,
   type MembershipState,
+  memberIdsOf,
   metaGroup,
   type NodeRecord,
   type Operation,
@@ -76,6 +77,13 @@ export interface JoinRequest {
   readonly level?: number
   /** The settings that the operator gave the node explicitly. They must match the cluster's. */
   readonly expected?: Partial<ClusterSettings>
+}
+
+export interface StateRequest {
+  readonly nodeId: string
+  readonly state: MembershipState
+  /** The members when the change was decided. If they are others by now, nothing changes. */
+  readonly members?: readonly string[]
 }
 
 export interface OpenRequest {
@@ -224,15 +232,18 @@ const join = define<JoinRequest>('META.JOIN', joiner, (keyspace, { expected, ...
 
 const states: readonly MembershipState[] = ['joining', 'member', 'leaving', 'left']
 
-const setState = define<{ nodeId: string; state: MembershipState }>(
+const setState = define<StateRequest>(
   'META.STATE',
-  { nodeId: text, state: value => states.includes(value as MembershipState) },
-  (keyspace, { nodeId, state }) => {
+  { nodeId: text, state: value => states.includes(value as MembershipState), members: optional(list(text)) },
+  (keyspace, { nodeId, state, members }) => {
     const cluster = loadCluster(keyspace)
     const nodes = loadNodes(keyspace)
     const known = nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) throw unknownNode(nodeId, nodes)
-    // The state only moves forward (joining → member → leaving → left), so a late command changes nothing.
+    // Two removals that each leave enough members may not do so together, and a leave may have been canceled.
+    const isOutdated = members !== undefined && members.join() !== memberIdsOf(nodes).join()
+    if (isOutdated && keyspace.level >= featureLevels.canceledLeaves) return json(known)
+    // The state only moves forward here (joining → member → leaving → left), so a late command changes nothing.
     const order = states
     if (order.indexOf(state) <= order.indexOf(known.state)) return json(known)
     storeNode(keyspace, { ...known, state })
@@ -242,6 +253,21 @@ const setState = define<{ nodeId: string; state: MembershipState }>(
     return json({ ...known, state })
   },
 )
+
+/** Cancels a leave. The node takes its share of the replicas again, but the pins that it had are gone. */
+const stay: Command = {
+  ...define<{ nodeId: string }>('META.STAY', { nodeId: text }, (keyspace, { nodeId }) => {
+    const nodes = loadNodes(keyspace)
+    const known = nodes.find(node => node.nodeId === nodeId)
+    if (known === undefined) throw unknownNode(nodeId, nodes)
+    if (known.state !== 'leaving') return json(known)
+    const node: NodeRecord = { ...known, state: 'member' }
+    storeNode(keyspace, node)
+    storeCluster(keyspace, loadCluster(keyspace))
+    return json(node)
+  }),
+  since: featureLevels.canceledLeaves,
+}
 
 const open = define<OpenRequest>(
   'META.OPEN',
@@ -430,7 +456,7 @@ const read: Command = {
 
 export const metaCommands: CommandTable = new Map(
   [
-    ...[bootstrap, join, setState, open, close, report, unfit, replace, pause, raiseLevel],
+    ...[bootstrap, join, setState, stay, open, close, report, unfit, replace, pause, raiseLevel],
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read],
     ...placementCommands,
     ...sizeCommands,

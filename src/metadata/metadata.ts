@@ -217,6 +217,10 @@ export function groupNaming(metadata: ClusterMetadata, replica: number): number 
   return null
 }
 
+export function memberIdsOf(nodes: readonly NodeRecord[]): string[] {
+  return nodes.flatMap(({ nodeId, state }) => (state === 'member' ? [nodeId] : []))
+}
+
 export function membersOf(record: ShardRecord): readonly Member[] {
   return [...record.voters, ...record.learners]
 }

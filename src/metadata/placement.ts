@@ -8,7 +8,7 @@ import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { amount } from '../lib/plural.ts'
-import type { PinRecord } from './metadata.ts'
+import { memberIdsOf, type PinRecord } from './metadata.ts'
 import {
   define,
   fits,
@@ -82,10 +82,6 @@ export function dropPinsOf(keyspace: Keyspace, nodeId: string): void {
   if (others.length < pins.length) store(keyspace, pinsKey, others)
 }
 
-function memberIds(keyspace: Keyspace): string[] {
-  return loadNodes(keyspace).flatMap(({ nodeId, state }) => (state === 'member' ? [nodeId] : []))
-}
-
 const setFactor = define<FactorRequest>(
   'META.FACTOR',
   { factor: id, allowLowering: flag, allowUnderReplicated: flag },
@@ -95,7 +91,7 @@ const setFactor = define<FactorRequest>(
     const current = cluster.settings.replicationFactor
     if (factor === current) return json({ epoch: cluster.epoch })
     const what = `change the replication factor from ${current} to ${factor}`
-    const members = memberIds(keyspace).length
+    const members = memberIdsOf(loadNodes(keyspace)).length
     if (factor < current && !allowLowering)
       throw rejection(what, 'lowering it deletes replicas, so the request must allow lowering')
     if (factor > current && factor > members && !allowUnderReplicated)
@@ -138,7 +134,7 @@ const setPins = define<PinsRequest>(
     if (!isSame(current, before)) return json({ epoch: cluster.epoch, isApplied: false })
     const what = `pin shard ${shard}`
     const nodes = pinnedNodes(after)
-    const members = memberIds(keyspace)
+    const members = memberIdsOf(loadNodes(keyspace))
     const stranger = nodes.find(node => !members.includes(node))
     if (shard >= shardCount) throw rejection(what, `the cluster has ${amount(shardCount, 'shard')}`)
     if (stranger !== undefined) throw rejection(what, `${stranger} is not a member`)

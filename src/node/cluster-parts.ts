@@ -6,7 +6,7 @@ import { metaCommands } from '../metadata/commands.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
 import { Host } from '../shard/loop/host.ts'
 import type { Replica } from '../shard/replica/replica.ts'
-import { Administration } from './cluster/administration.ts'
+import type { Administration } from './cluster/administration.ts'
 import { ClusterClock } from './cluster/cluster-clock.ts'
 import { Controller } from './cluster/controller.ts'
 import { Heartbeats } from './cluster/heartbeats.ts'
@@ -50,7 +50,7 @@ export abstract class ClusterParts {
   protected readonly view: ClusterView
   protected readonly membership: Membership
   protected readonly heartbeats: Heartbeats
-  readonly administration: Administration
+  abstract readonly administration: Administration
   protected readonly sizes: SizeSurvey
   protected readonly verifier: Verifier
   protected readonly sessionPressure: SessionPressure
@@ -255,7 +255,6 @@ export abstract class ClusterParts {
       storedBytes: () => this.sizes.storedBytes(),
       overdueLocks: () => this.overdueLocks(),
     })
-    this.administration = new Administration(options, this.controller, nodes, this.verifier)
     peers.onRefused(node => {
       host.onConnectionRefused(node)
       this.view.noteRefused(node)

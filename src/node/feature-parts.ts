@@ -1,6 +1,7 @@
 import type { Replica } from '../shard/replica/replica.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
+import { Administration } from './cluster/administration.ts'
 import { MetricsSampler } from './cluster/metrics.ts'
 import { PlacementChanges } from './cluster/placement-changes.ts'
 import { Replication } from './cluster/replication.ts'
@@ -47,6 +48,7 @@ export abstract class FeatureParts extends ClusterParts {
   readonly images: ImageInstalls
   readonly metrics: MetricsSampler
   readonly placement: PlacementChanges
+  readonly administration: Administration
   readonly replication: Replication
   readonly scanCursors: ScanCursors
   readonly slowLog: SlowLog
@@ -146,8 +148,12 @@ export abstract class FeatureParts extends ClusterParts {
       isFull: node => nodes.isDiskFull(node),
       movesMax: options.rebalanceMovesMax,
       bytesPerSecondMax: options.rebalanceBytesPerSecond,
-      metrics: this.metrics,
       survey: () => this.sizes.collect(),
+    })
+    this.administration = new Administration(options, this.controller, nodes, this.verifier, {
+      catchUp: () => this.placement.catchUp(),
+      preview: change => this.placement.preview(change),
+      witnessOf: node => this.stopCheck.witnessOf(node),
     })
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
     this.scanCursors = new ScanCursors({

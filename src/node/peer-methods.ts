@@ -114,12 +114,15 @@ export interface SyncReport {
   readonly lags: readonly Lag[]
   /** The shards in which its own replica has not caught up since it was opened. */
   readonly stale: readonly number[]
+  /** The shards in which it knows a leader, and the nodes that it does not hear from. Absent before release 0.7. */
+  readonly following?: readonly number[]
+  readonly silent?: readonly string[]
   readonly isStopping: boolean
 }
 
 /** A node's contribution to balancing by size (cluster/size-survey.ts). */
 export interface SizeReport {
-  readonly shards: readonly (readonly [shard: number, bytes: number])[]
+  readonly shards: readonly (readonly [shard: number, bytes: number, withUnflushedBytes?: number])[]
   /** The size of its replicas plus the space into which they can grow. Null if unknown. */
   readonly capacityBytes: number | null
 }

@@ -325,7 +325,7 @@ async function bind(
     quarantine,
     eventBacklog,
     clockMemory: new ClockFile(path),
-    spareBytes: () => space.freeBytes + reusableBytes(),
+    spareBytes: () => space.spareBytes + reusableBytes(),
     ...(settings.balanceBySize && { sizedBytesMin }),
     processStats: () => ({
       ...processStats(),
@@ -393,6 +393,7 @@ async function bind(
     nodeCount: () => node.controller.metadata?.nodes.length ?? 1,
     isShortOfMemory: () => router.callBytes > plan.heavyCallsBytes || memory.isUnderPressure(),
     isFull: () => router.isFull,
+    isNewNode: directory.identity.startCount === 1,
     advertise: {
       address: settings.advertiseAddr,
       clientAddress: settings.advertiseClientAddr,

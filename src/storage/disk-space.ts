@@ -94,6 +94,11 @@ export class DiskSpace {
     return this.free
   }
 
+  /** What can be written before the disk is nearly full. */
+  get spareBytes(): number {
+    return Math.max(0, this.free + this.heldBytes - 2 * this.options.reserveBytes)
+  }
+
   /** Bytes of the reserve that are on the disk. */
   get reservedBytes(): number {
     return this.heldBytes

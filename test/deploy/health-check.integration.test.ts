@@ -29,7 +29,7 @@ describe('the health check of the image', () => {
     results.push(await check())
     assert.deepEqual(
       results.map(({ code, out }) => `${code} ${out.split(':')[0]}`),
-      ['0 /readyz?quorum', '1 /readyz?quorum', '1 unreachable', '1 unreachable'],
+      ['0 /readyz?quorum&voters', '1 /readyz?quorum&voters', '1 unreachable', '1 unreachable'],
     )
   })
 })

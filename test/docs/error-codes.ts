@@ -31,11 +31,13 @@ const descriptions: Record<ErrorCode, string> = {
   INDEX_OUT_OF_RANGE: 'The list has no element at this index.',
   INVALID_ARGUMENT: 'An argument is invalid. The message states what is expected.',
   INVALID_EXPIRE: 'The expiry time is invalid.',
-  LEAVE_REFUSED: 'The node cannot leave the cluster.',
+  LEAVE_REFUSED:
+    'The node cannot leave the cluster. The message names the placement rule that this would break.',
   LEVEL_TOO_LOW: 'The command needs a higher feature level than the cluster has.',
   LOCKED: 'Inside a node only: a transaction holds the key, and the call waits for it.',
   MIRROR: 'A partition cannot be mirrored.',
   NO_LEADER: 'The shard has no leader that this node can reach.',
+  NO_MAJORITY: 'The node reaches no majority of the cluster, so it decides nothing about other nodes.',
   NO_META_LEADER: 'The meta shard has no leader.',
   NO_SPACE: 'A write to disk failed for lack of space. The node retries it.',
   NO_STREAM_KEY_GROUP: 'The stream key or its consumer group does not exist. Redis clients see `NOGROUP`.',
@@ -64,7 +66,7 @@ const descriptions: Record<ErrorCode, string> = {
   OVERLOADED: 'A limit on concurrent work was reached.',
   PORT_IN_USE: 'Another process is listening on the address.',
   PLACEMENT_REJECTED:
-    'The shard cannot be moved there, or the replication factor cannot be changed. The message says why.',
+    'The shard cannot be moved there, the replication factor cannot be changed, or the node has already left. The message says why.',
   QUARANTINED: 'The replica on this node is corrupt and out of service.',
   RELEASE_TOO_OLD: 'The release of the node does not support the feature level of the cluster.',
   REPLACE_REFUSED: 'The node cannot be replaced.',

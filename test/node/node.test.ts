@@ -24,6 +24,17 @@ async function until(
   assert.ok(await run(cluster, ms, isDone), `${description}: ${JSON.stringify(cluster.describe())}`)
 }
 
+/** Advances the simulated time until the promise settles. */
+async function rejects(cluster: SimCluster, promise: Promise<unknown>, expected: object): Promise<void> {
+  let isSettled = false
+  const checked = assert.rejects(
+    promise.finally(() => (isSettled = true)),
+    expected,
+  )
+  await until(cluster, 'the call does not end', () => isSettled)
+  await checked
+}
+
 interface Start {
   code?: string | null
   message?: string
@@ -384,10 +395,10 @@ describe('a leaving node', () => {
   it('is rejected if too few nodes would remain for the data, or if it is the last one', async () => {
     const created = await cluster(13, 3)
     const [first] = created.machines as [SimMachine]
-    await assert.rejects(first.node!.administration.leave('node2', false), { code: 'LEAVE_REFUSED' })
-    await assert.rejects(first.node!.administration.leave('node9', false), { code: 'UNKNOWN_NODE' })
+    await rejects(created, first.node!.administration.leave('node2', false), { code: 'LEAVE_REFUSED' })
+    await rejects(created, first.node!.administration.leave('node9', false), { code: 'UNKNOWN_NODE' })
     const alone = await cluster(13, 1)
-    await assert.rejects(alone.machines[0]!.node!.administration.leave('node1', true), {
+    await rejects(alone, alone.machines[0]!.node!.administration.leave('node1', true), {
       code: 'LEAVE_REFUSED',
     })
   })
@@ -517,8 +528,8 @@ describe('a node that lost its directory', () => {
     await execute(created, first!, call('SET', 'k', 'v'))
     const back = withNewVolume(created, third!)
     await until(created, 'dead', () => first!.node!.status().nodes.some(node => node.state === 'dead'))
-    await assert.rejects(first!.node!.administration.replace('node1', 'node1'), { code: 'REPLACE_REFUSED' })
-    await assert.rejects(first!.node!.administration.replace('node9', 'node1'), { code: 'UNKNOWN_NODE' })
+    await rejects(created, first!.node!.administration.replace('node1', 'node1'), { code: 'REPLACE_REFUSED' })
+    await rejects(created, first!.node!.administration.replace('node9', 'node1'), { code: 'UNKNOWN_NODE' })
     const requested = first!.node!.administration.replace('node3', 'node3')
     let isGivenUp = false
     requested.then(() => {

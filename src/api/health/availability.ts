@@ -31,6 +31,11 @@ export function shardState(shard: ShardStatus, down: ReadonlySet<string>): Shard
   return (shard.leaderlessMs ?? electionMsMax) < electionMsMax ? 'electing' : 'no_leader'
 }
 
+/** Without a majority, the node cannot tell whether the others are down or it is cut off, and its view may be outdated. */
+export function seesMajority(status: StatusResponse): boolean {
+  return status.meta === undefined || shardState(status.meta, downNodes(status)) !== 'no_quorum'
+}
+
 export function isAvailable(state: ShardState): boolean {
   return state === 'serving' || state === 'electing'
 }

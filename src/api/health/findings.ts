@@ -6,8 +6,9 @@
  */
 import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount, listText } from '../../lib/plural.ts'
+import { missingVoters } from '../cluster-readiness.ts'
 import { shardCountMax } from '../slot.ts'
-import { downNodes, hasQuorumWithout, isAvailable, isDown, shardState } from './availability.ts'
+import { downNodes, hasQuorumWithout, isAvailable, isDown, seesMajority, shardState } from './availability.ts'
 import { lagByNode } from './lag.ts'
 
 /**
@@ -36,6 +37,7 @@ export interface Action {
 export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   unavailableShards,
   restore,
+  minority,
   nodesDown,
   laggingVoters,
   slowedWrites,
@@ -116,24 +118,55 @@ function lockedKeys(status: StatusResponse): Finding[] {
   ]
 }
 
-function restore({ restoring }: StatusResponse): Finding[] {
+export const restoreTexts = {
+  awaited: 'client requests are rejected until a backup has been restored (await_restore)',
+  running: 'client requests are rejected while a backup is being restored',
+} as const
+
+function restore({ restoring, awaitsRestore }: StatusResponse): Finding[] {
   if (!restoring) return []
+  if (awaitsRestore)
+    return [
+      {
+        code: 'awaiting_restore',
+        severity: 'unavailable',
+        message: restoreTexts.awaited,
+        actions: [
+          { text: 'To restore a backup, run:', command: ['restore', 'BACKUP'] },
+          { text: 'To serve clients without one, run:', command: ['restore', '--give-up'] },
+        ],
+      },
+    ]
   return [
     {
       code: 'restoring',
       severity: 'unavailable',
-      message: 'client requests are rejected while a backup is being restored',
+      message: restoreTexts.running,
       actions: [{ text: 'If the restore was interrupted, run the same command again to resume it.' }],
     },
   ]
 }
 
-function nodesDown({ nodes }: StatusResponse): Finding[] {
-  return nodes.filter(isDown).map(({ nodeId }) => ({
+function minority(status: StatusResponse): Finding[] {
+  if (seesMajority(status)) return []
+  return [
+    {
+      code: 'no_majority',
+      severity: 'degraded',
+      message:
+        'this node reaches no majority of the cluster, so nodes that it reports as down may be running',
+      actions: [{ text: 'Query the other nodes before you stop, replace or recover any.' }],
+    },
+  ]
+}
+
+function nodesDown(status: StatusResponse): Finding[] {
+  return status.nodes.filter(isDown).map(({ nodeId }) => ({
     code: 'node_down',
     severity: 'degraded',
     message: `${nodeId} is down`,
-    actions: actionsForDownNode(nodeId),
+    // Only a majority may advise abandoning a node's data.
+    actions: actionsForDownNode(nodeId).slice(0, seesMajority(status) ? undefined : 1),
   }))
 }
 
@@ -220,20 +253,21 @@ function disks(status: StatusResponse): Finding[] {
   return findings
 }
 
-/** Missing replicas are normal while the rebalancer is creating them. */
-function missingReplicas({ nodes, shards, rebalance, replicationFactor = 0 }: StatusResponse): Finding[] {
-  if (rebalance?.state === 'running') return []
+function missingReplicas(status: StatusResponse): Finding[] {
+  const { nodes, shards, rebalance, replicationFactor = 0 } = status
+  const isRunning = rebalance?.state === 'running'
   const wanted = Math.min(replicationFactor, nodes.filter(({ state }) => state !== 'joining').length)
   const count = shards.filter(({ voters, learners }) => voters.length + learners.length < wanted).length
-  if (count === 0) return []
-  return [
-    {
-      code: 'under_replicated',
-      severity: 'degraded',
-      message: `${amount(count, 'shard')} ${count === 1 ? 'has' : 'have'} fewer than ${wanted} replicas`,
-      actions: [{ text: 'See what rebalancing is waiting for:', command: ['rebalance'] }],
-    },
-  ]
+  const actions = [{ text: 'See what rebalancing is waiting for:', command: ['rebalance'] }]
+  // A replica that is being created is reported only if it is needed to tolerate a failure.
+  if (count > 0 && !isRunning) {
+    const message = `${amount(count, 'shard')} ${count === 1 ? 'has' : 'have'} fewer than ${wanted} replicas`
+    return [{ code: 'under_replicated', severity: 'degraded', message, actions }]
+  }
+  const message = missingVoters(status)
+  if (message === null) return []
+  const wait = { text: 'Do not stop a node until they have their voters:', command: ['health', '--wait'] }
+  return [{ code: 'missing_voters', severity: 'degraded', message, actions: isRunning ? [wait] : actions }]
 }
 
 function lostEntries({ nodes }: StatusResponse): Finding[] {

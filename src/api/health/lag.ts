@@ -70,6 +70,7 @@ export function stopText(blockers: readonly StopBlocker[]): string {
     only_voter: `it is the only voter of ${subject('only_voter')}`,
     no_leader: `a leader is being elected in ${subject('no_leader')}`,
     changing_voters: `the voters of ${subject('changing_voters')} are changing`,
+    out_of_reach: `it may serve ${subject('out_of_reach')} with voters that the queried node cannot reach`,
     not_in_sync: `${subject('not_in_sync')} would have no majority in sync (${lagging.join('; ')})`,
   }
   return [...new Set(blockers.map(({ reason }) => reason))].map(reason => texts[reason] ?? reason).join('; ')

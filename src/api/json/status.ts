@@ -25,6 +25,7 @@ export function statusJson(status: StatusResponse): Record<string, unknown> {
     rebalance: status.rebalance === undefined ? null : rebalanceJson(status.rebalance),
     pins: status.pins.map(pinJson),
     restoring: status.restoring,
+    ...(status.awaitsRestore ? { awaits_restore: true } : {}),
     backups: status.backups.map(backupJson),
   }
 }

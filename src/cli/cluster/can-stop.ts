@@ -1,6 +1,6 @@
 import { stopText } from '../../api/health/lag.ts'
 import { lagJson } from '../../api/json/status.ts'
-import { isTransient } from '../../errors.ts'
+import { hasCode, isTransient } from '../../errors.ts'
 import { AdminClient, type StopBlocker } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
@@ -22,7 +22,7 @@ export const canStopSubcommand: Subcommand = {
   },
   examples: [['can-stop node2 --wait', 'before stopping node2 in a rolling restart']],
   notes:
-    'The check reserves nothing, so check and stop one node at a time. It does not wait for a node that is the only voter of a shard.',
+    'The check reserves nothing, so check and stop one node at a time. It does not wait for a node that is the only voter of a shard. A node that reaches no majority gives no verdict about others.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const node = input.positionals[0]!
@@ -71,7 +71,7 @@ async function waitFor(
     } catch (error) {
       // The node that is queried may be the one that has just been restarted.
       if (!isTransient(error) || shell.signal.aborted || performance.now() >= deadline) throw error
-      notes.show('no node responds yet')
+      notes.show(hasCode(error, 'NO_MAJORITY') ? error.message : 'no node responds yet')
     }
     await pause(pollMs, shell.signal)
     if (shell.signal.aborted) throw interrupted(shell.signal)

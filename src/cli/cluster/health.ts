@@ -1,3 +1,4 @@
+import { restoreTexts } from '../../api/health/findings.ts'
 import { lagByNode, lagText } from '../../api/health/lag.ts'
 import { lagJson } from '../../api/json/status.ts'
 import { hasCode, isTransient } from '../../errors.ts'
@@ -31,6 +32,8 @@ interface Result {
   readonly node: string | null
   readonly status: string
   readonly why?: string
+  /** Set while a restore holds off clients. The node still counts as serving, because the restore needs it. */
+  readonly restore?: 'awaited' | 'running'
   /** The voters on live nodes that are not in sync. */
   readonly lagging?: readonly ReplicaLag[]
 }
@@ -41,7 +44,8 @@ export const healthSubcommand: Subcommand = {
   options: {
     wait: {
       kind: 'boolean',
-      describe: 'Wait until the node serves, every shard has a leader, and no voter is catching up',
+      describe:
+        'Wait until every shard has a leader and all its voters in sync, so that it tolerates a failure',
     },
     nodes: { kind: 'text', describe: 'With --wait: also wait until this many nodes are up' },
     ...outputOption,
@@ -58,13 +62,14 @@ export const healthSubcommand: Subcommand = {
         ? await waitForCluster(input, shell, nodeCount)
         : await check(input, shell, null)
     const { lagging = [], ...plain } = result
-    const { node, status, why } = plain
+    const { node, status, why, restore } = plain
     if (isJson(input))
       printJson(shell.stdout, lagging.length === 0 ? plain : { ...plain, lagging: lagging.map(lagJson) })
     else {
       shell.stdout.write(
         `${status}${node === null ? '' : ` ${node}`}${why === undefined ? '' : `: ${why}`}\n`,
       )
+      if (restore !== undefined) shell.stdout.write(`${restoreTexts[restore]}\n`)
       if (why === undefined)
         for (const lag of lagByNode(lagging)) shell.stderr.write(`not in sync: ${lagText(lag)}\n`)
     }
@@ -105,7 +110,9 @@ async function check(input: Input, shell: Shell, nodeCount: number | null): Prom
     if (map === null) return { node, status }
     const lagging = map.lagging.filter(({ voter, nodeId }) => voter && upNodes(map).includes(nodeId))
     const why = nodeCount === null ? null : describeMissing(map, lagging, nodeCount)
-    return why === null ? { node, status, lagging } : { node, status: 'NOT_SERVING', why, lagging }
+    const restore = map.restore === 'awaited' ? 'awaited' : 'running'
+    const found: Result = { node, status, lagging, ...(map.restore !== undefined && { restore }) }
+    return why === null ? found : { ...found, status: 'NOT_SERVING', why }
   } catch (error) {
     if (error instanceof UsageError) throw error
     // Waiting does not fix wrong credentials.
@@ -116,14 +123,13 @@ async function check(input: Input, shell: Shell, nodeCount: number | null): Prom
   }
 }
 
-/** Returns null if the cluster serves. */
+/** Returns null if the cluster serves, and tolerates as many failures as the nodes that are up allow. */
 function describeMissing(map: MapResponse, lagging: readonly ReplicaLag[], nodeCount: number): string | null {
   const up = upNodes(map).length
   if (up < nodeCount) return `${up} of ${amount(nodeCount, 'node')} up`
   if (map.leaders.length === 0 || map.leaders.includes('')) return 'some shards have no leader'
-  // Waiting does not help a node that makes no progress.
-  const catchingUp = lagByNode(lagging).filter(({ state }) => state !== 'waiting')
-  return catchingUp.length === 0 ? null : `not in sync: ${catchingUp.map(lagText).join('; ')}`
+  if (lagging.length > 0) return `not in sync: ${lagByNode(lagging).map(lagText).join('; ')}`
+  return map.missingVoters ?? null
 }
 
 function upNodes({ nodes }: MapResponse): string[] {

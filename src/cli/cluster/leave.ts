@@ -1,11 +1,13 @@
 import { lagByNode, lagText } from '../../api/health/lag.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
-import { printJson } from '../core/print.ts'
+import { printJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
-import { exitCodes, type Shell, type Subcommand } from '../core/shell.ts'
+import { exitCodes, type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { attemptMs } from './plan.ts'
 import { pollMs, WaitingNotes } from './waiting.ts'
 
 export const leaveSubcommand: Subcommand = {
@@ -17,15 +19,24 @@ export const leaveSubcommand: Subcommand = {
       kind: 'boolean',
       describe: 'Proceed even if fewer nodes remain than the replication factor',
     },
+    force: { kind: 'boolean', describe: 'Proceed even if that breaks the rule on disk space, zones or pins' },
+    cancel: {
+      kind: 'boolean',
+      describe: 'Keep a node that is leaving; it takes its share of the replicas again',
+    },
     ...outputOption,
     ...connectionOptions,
   },
-  examples: [['leave node4', 'shows progress until node4 has left; its process then exits with status 0']],
+  examples: [
+    ['leave node4', 'shows progress until node4 has left; its process then exits with status 0'],
+    ['leave node4 --cancel', 'possible until node4 has left'],
+  ],
   notes:
-    'The node keeps its vote in a shard until a majority of the remaining voters is in sync. Ctrl-C stops the progress display; the node continues to leave.',
+    '"rebalance plan --remove NODE" shows the cost and any broken rule first. The node keeps its vote in a shard until a majority of the remaining voters is in sync. Ctrl-C stops the progress display; the node continues to leave.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const node = input.positionals[0]!
+      if (input.options.cancel === true) return await cancelLeave(nodes, node, input, shell)
       const before = await fetchStatus(nodes)
       // The leaving node cannot report that it has left, so other nodes must be reachable.
       nodes.also(
@@ -33,11 +44,31 @@ export const leaveSubcommand: Subcommand = {
           .filter(each => each.nodeId !== node && each.clientAddress !== '')
           .map(each => each.clientAddress),
       )
-      const request = { nodeId: node, allowUnderReplicated: input.options['allow-under-replicated'] === true }
-      await nodes.call('read', AdminClient, admin => admin.leave, request)
+      const request = {
+        nodeId: node,
+        allowUnderReplicated: input.options['allow-under-replicated'] === true,
+        force: input.options.force === true,
+      }
+      await nodes.call('read', AdminClient, admin => admin.leave, request, attemptMs)
       const replicas = before.nodes.find(each => each.nodeId === node)?.replicas ?? 0
       return await watchLeaving(nodes, node, replicas, input.options.output === 'json', shell)
     }),
+}
+
+async function cancelLeave(nodes: Nodes, nodeId: string, input: Input, shell: Shell): Promise<number> {
+  const foreign = ['force', 'allow-under-replicated'].find(option => option in input.options)
+  if (foreign !== undefined) throw new UsageError([`--${foreign} does not apply to --cancel`])
+  await nodes.call('read', AdminClient, admin => admin.cancelLeave, { nodeId })
+  printResult(input, shell, { node_id: nodeId, leaving: false }, `${nodeId} stays in the cluster`)
+  return exitCodes.done
+}
+
+/** A node's copy of the metadata may predate the leave, so only a current one can show that it was canceled. */
+async function isCanceled(nodes: Nodes, node: string): Promise<boolean> {
+  const status = await nodes
+    .call('read', AdminClient, admin => admin.status, { current: true })
+    .catch(() => null)
+  return status?.nodes.some(({ nodeId, leaving }) => nodeId === node && leaving !== true) === true
 }
 
 export async function watchLeaving(
@@ -77,6 +108,12 @@ export async function watchLeaving(
         progress.stop()
         if (!isJson) shell.stdout.write(`${node} has left\n`)
         return exitCodes.done
+      }
+      const mayBeCanceled = status.featureLevel >= featureLevels.canceledLeaves && leaver.leaving !== true
+      if (mayBeCanceled && (await isCanceled(nodes, node))) {
+        progress.stop()
+        shell.stderr.write(`the removal of ${node} was canceled\n`)
+        return exitCodes.failed
       }
       await pause(pollMs, shell.signal)
     }

@@ -23,7 +23,7 @@ export const planOptions = {
 } as const satisfies Record<string, OptionSpec>
 
 /** The node first waits up to two seconds for the sizes from the others. */
-const attemptMs = 5_000
+export const attemptMs = 5_000
 
 function fetchPlan(nodes: Nodes, request: PlanRebalanceRequest): Promise<PlanRebalanceResponse> {
   return nodes.call('read', AdminClient, admin => admin.planRebalance, request, attemptMs)
@@ -39,6 +39,10 @@ export async function showPlan(nodes: Nodes, input: Input, shell: Shell): Promis
   })
   const colors = colorsFor(shell.stdout, shell.env)
   const parts = [planSummary(plan), nodesTable(colors, plan)]
+  const broken = plan.brokenRules.map(
+    ({ rule, message }) => `${colors.red(`breaks the rule ${rule}`)}: ${message}`,
+  )
+  if (broken.length > 0) parts.unshift(broken.join('\n'))
   if (shards === true && plan.moves.length > 0) parts.push(movesTable(colors, plan))
   printResult(input, shell, planJson(plan), parts.join('\n\n'))
 }

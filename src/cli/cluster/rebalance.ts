@@ -1,4 +1,5 @@
-import { isDown } from '../../api/health/availability.ts'
+import { missingVoters } from '../../api/cluster-readiness.ts'
+import { isDown, seesMajority } from '../../api/health/availability.ts'
 import { verdictOf } from '../../api/health/verdict.ts'
 import { nodeJson, rebalanceJson } from '../../api/json/status.ts'
 import { isTransient } from '../../errors.ts'
@@ -14,7 +15,7 @@ import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { planOptions, showPlan } from './plan.ts'
 import { nodesTable, rebalanceText, verdictText } from './status-view.ts'
-import { nodeCountOf, pollMs } from './waiting.ts'
+import { nodeCountOf, pollMs, WaitingNotes } from './waiting.ts'
 
 /** A new node is a member before the plan includes it, so an uneven cluster must stay idle this long to count as balanced. */
 const settledMs = 4_000
@@ -140,6 +141,7 @@ async function follow(
   isEnough: (status: StatusResponse) => boolean = () => false,
 ): Promise<StatusResponse | null> {
   const progress = new ProgressBar(shell.stdout, 'rebalance')
+  const notes = new WaitingNotes(shell)
   let idleSince: number | null = null
   let total = 0
   let last = ''
@@ -153,7 +155,11 @@ async function follow(
       last = line
       if (isEnough(status)) return status
       const hasNothing = state.state === 'idle' || (state.state === 'paused' && state.movesTotal === 0)
-      const isIdle = isReady(status) && hasNothing && isMembershipStable(status)
+      const obstacle = seesMajority(status)
+        ? missingVoters(status)
+        : 'the node reaches no majority of the cluster'
+      if (hasNothing && obstacle !== null) notes.show(obstacle)
+      const isIdle = isReady(status) && hasNothing && isMembershipStable(status) && obstacle === null
       idleSince = isIdle ? (idleSince ?? performance.now()) : null
       if (!isJson && !hasNothing) {
         total = state.movesTotal

@@ -4,6 +4,7 @@ import { connectionOptions, outputOption, withNodes } from '../core/connection.t
 import { isJson } from '../core/print.ts'
 import type { Subcommand } from '../core/shell.ts'
 import { watchLeaving } from './leave.ts'
+import { attemptMs } from './plan.ts'
 import { watchRebalance } from './rebalance.ts'
 
 export const replaceSubcommand: Subcommand = {
@@ -35,7 +36,7 @@ export const replaceSubcommand: Subcommand = {
           .map(each => each.clientAddress),
       )
       const request = { nodeId: dead, replacement }
-      await nodes.call('read', AdminClient, admin => admin.replace, request)
+      await nodes.call('read', AdminClient, admin => admin.replace, request, attemptMs)
       if (dead !== replacement) {
         const replicas = before.nodes.find(each => each.nodeId === dead)?.replicas ?? 0
         return await watchLeaving(nodes, dead, replicas, isJson(input), shell)

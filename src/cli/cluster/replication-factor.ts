@@ -9,6 +9,7 @@ import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 import { followChange } from './follow-change.ts'
+import { attemptMs } from './plan.ts'
 
 export const replicationFactorSubcommand: Subcommand = {
   path: ['replication-factor'],
@@ -22,6 +23,7 @@ export const replicationFactorSubcommand: Subcommand = {
       kind: 'boolean',
       describe: 'Raise the factor even if the cluster has fewer nodes',
     },
+    force: { kind: 'boolean', describe: 'Proceed even if that breaks the rule on disk space or zones' },
     ...outputOption,
     ...connectionOptions,
   },
@@ -47,11 +49,18 @@ export const replicationFactorSubcommand: Subcommand = {
           return exitCodes.failed
         }
       }
-      await nodes.call('read', AdminClient, admin => admin.setReplicationFactor, {
-        replicationFactor: wanted,
-        allowLowering,
-        allowUnderReplicated: input.options['allow-under-replicated'] === true,
-      })
+      await nodes.call(
+        'read',
+        AdminClient,
+        admin => admin.setReplicationFactor,
+        {
+          replicationFactor: wanted,
+          allowLowering,
+          allowUnderReplicated: input.options['allow-under-replicated'] === true,
+          force: input.options.force === true,
+        },
+        attemptMs,
+      )
       const unfinished = await followChange(nodes, input, shell, {
         label: `replication factor ${wanted}`,
         unit: 'shards',

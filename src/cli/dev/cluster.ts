@@ -7,7 +7,7 @@
 import { mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { createConnection } from 'node:net'
 import { join, relative } from 'node:path'
-import { expectedReplicas } from '../../api/cluster-readiness.ts'
+import { expectedReplicas, missingVoters } from '../../api/cluster-readiness.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
@@ -214,7 +214,7 @@ export class DevCluster {
           : `${alive.length} of ${this.children.size} nodes have joined; ` +
             `${led.length} of ${status.shards.length} shards have a leader, ` +
             `${full.length} have ${voters} voter${voters === 1 ? '' : 's'}`,
-      isReady: isLed && full.length === led.length,
+      isReady: isLed && full.length === led.length && missingVoters(status) === null,
       isQuiet:
         isLed &&
         status.rebalance?.state === 'idle' &&

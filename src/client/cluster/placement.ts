@@ -1,5 +1,11 @@
 /** `client.placement`: previews and changes where replicas and leaders are. Changes need admin rights. */
-import { type PinRole, type PinState, parseNewNode, replicationFactorMax } from '../../api/placement.ts'
+import {
+  type BrokenRule,
+  type PinRole,
+  type PinState,
+  parseNewNode,
+  replicationFactorMax,
+} from '../../api/placement.ts'
 import { shardCountMax } from '../../api/slot.ts'
 import { flag, integer, type Kind, optionsOf, text } from '../core/options.ts'
 import type { AdminOf } from './admin.ts'
@@ -12,6 +18,8 @@ export interface PlanOptions {
 }
 
 export interface RebalancePlan {
+  /** The placement rules that the change would break. */
+  readonly brokenRules: readonly BrokenRule[]
   /** Without `from`, the shard gains a replica. Without `to`, it loses one. */
   readonly moves: readonly {
     readonly shard: number
@@ -45,6 +53,15 @@ export interface FactorOptions {
   readonly allowLowering?: boolean | undefined
   /** Allows a rise above the number of nodes. */
   readonly allowUnderReplicated?: boolean | undefined
+  /** Proceeds even if that breaks the rule on disk space or zones. */
+  readonly force?: boolean | undefined
+}
+
+export interface LeaveOptions {
+  /** Proceeds even if fewer nodes remain than the replication factor. */
+  readonly allowUnderReplicated?: boolean | undefined
+  /** Proceeds even if that breaks the rule on disk space, zones or pins. */
+  readonly force?: boolean | undefined
 }
 
 export interface MoveOptions {
@@ -99,6 +116,7 @@ export class Placement {
     const plan = await this.admin(name).planRebalance(request)
     return {
       ...plan,
+      brokenRules: plan.brokenRules as BrokenRule[],
       bytes: Number(plan.bytes),
       moves: plan.moves.map(({ shardId, fromNodeId, toNodeId, bytes }) => ({
         shard: shardId,
@@ -116,13 +134,37 @@ export class Placement {
 
   async setReplicationFactor(factor: number, options?: FactorOptions): Promise<void> {
     const name = 'REPLICATION FACTOR'
-    const known = { allowLowering: flag, allowUnderReplicated: flag }
-    const { allowLowering = false, allowUnderReplicated = false } = optionsOf(options, known, name)
+    const known = { allowLowering: flag, allowUnderReplicated: flag, force: flag }
+    const {
+      allowLowering = false,
+      allowUnderReplicated = false,
+      force = false,
+    } = optionsOf(options, known, name)
     await this.admin(name).setReplicationFactor({
       replicationFactor: argument(name, 'factor', factors, factor),
       allowLowering,
       allowUnderReplicated,
+      force,
     })
+  }
+
+  /** Moves the node's replicas to the others, and then removes it from the cluster. */
+  async leave(node: string, options?: LeaveOptions): Promise<void> {
+    const { allowUnderReplicated = false, force = false } = optionsOf(
+      options,
+      { allowUnderReplicated: flag, force: flag },
+      'LEAVE',
+    )
+    await this.admin('LEAVE').leave({
+      nodeId: argument('LEAVE', 'node', text, node),
+      allowUnderReplicated,
+      force,
+    })
+  }
+
+  /** Keeps a node that is leaving. It rejects once the node has left. */
+  async cancelLeave(node: string): Promise<void> {
+    await this.admin('CANCEL LEAVE').cancelLeave({ nodeId: argument('CANCEL LEAVE', 'node', text, node) })
   }
 
   /** Gives the node a replica of the shard, and pins it there. */

@@ -1,14 +1,30 @@
 import { isTransient, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { sleep } from '../../lib/clock.ts'
-import type { ReplaceRequest } from '../../metadata/commands.ts'
-import { metaGroup } from '../../metadata/metadata.ts'
+import type { ReplaceRequest, StateRequest } from '../../metadata/commands.ts'
+import { requireLevel } from '../../metadata/feature-level.ts'
+import {
+  type ClusterMetadata,
+  memberIdsOf,
+  metaGroup,
+  type NodeRecord,
+  storeExpected,
+} from '../../metadata/metadata.ts'
+import { rejection } from '../../metadata/placement.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { requireJoined } from '../require.ts'
 import type { Controller } from './controller.ts'
 import type { NodeTable } from './node-table.ts'
-import type { VerifyResult } from './ports.ts'
+import { objection, type Waivers } from './placement-rules.ts'
+import type { PlacementService, VerifyResult } from './ports.ts'
+import type { StopCheck } from './stop-check.ts'
 import type { Verifier } from './verifier.ts'
+
+/** What a decision is based on. Each of these fails on a node that reaches no majority. */
+export type Checks = Pick<PlacementService, 'catchUp' | 'preview'> & Pick<StopCheck, 'witnessOf'>
+
+/** An attempt fails only if another change of the members has succeeded. */
+const removalAttemptsMax = 64
 
 /**
  * Operator actions: removing and replacing nodes, pausing rebalancing, and verifying replicas. Each one is retried
@@ -19,12 +35,20 @@ export class Administration {
   private readonly controller: Controller
   private readonly nodes: NodeTable
   private readonly verifier: Verifier
+  private readonly checks: Checks
 
-  constructor(options: NodeOptions, controller: Controller, nodes: NodeTable, verifier: Verifier) {
+  constructor(
+    options: NodeOptions,
+    controller: Controller,
+    nodes: NodeTable,
+    verifier: Verifier,
+    checks: Checks,
+  ) {
     this.options = options
     this.controller = controller
     this.nodes = nodes
     this.verifier = verifier
+    this.checks = checks
   }
 
   /** Runs a metadata command. */
@@ -45,21 +69,44 @@ export class Administration {
     }
   }
 
-  async leave(node: string, allowUnderReplicated: boolean): Promise<void> {
-    const { nodes, settings } = requireJoined(this.controller.metadata)
-    const members = nodes.filter(each => each.state === 'member')
-    const known = nodes.find(each => each.nodeId === node && each.state !== 'left')
-    if (known === undefined)
-      throw new RoundhouseError('UNKNOWN_NODE', { node, known: members.map(each => each.nodeId).join(' ') })
-    const left = members.filter(each => each !== known).length
-    if (left === 0) throw new RoundhouseError('LEAVE_REFUSED', { node, why: 'it is the last member' })
-    const { replicationFactor } = settings
-    if (left < replicationFactor && members.length >= replicationFactor && !allowUnderReplicated)
-      throw new RoundhouseError('LEAVE_REFUSED', {
-        node,
-        why: `${left} members would be left for a replication factor of ${replicationFactor}; pass --allow-under-replicated to remove it anyway`,
-      })
-    await this.execute('META.STATE', { nodeId: node, state: 'leaving' })
+  /** Starts draining the node, unless that breaks a placement rule that the request does not waive. */
+  leave(node: string, allowUnderReplicated: boolean, isForced = false): Promise<void> {
+    const waivers = {
+      replication_factor: allowUnderReplicated,
+      disk_space: isForced,
+      zones: isForced,
+      pins: isForced,
+    }
+    return this.remove(node, waivers, why => new RoundhouseError('LEAVE_REFUSED', { node, why }))
+  }
+
+  private async remove(node: string, waivers: Waivers, reject: (why: string) => Error): Promise<void> {
+    for (let attempt = 0; attempt < removalAttemptsMax; attempt++) {
+      const { nodes } = await this.current()
+      const members = memberIdsOf(nodes)
+      if (recordOf(nodes, node).state === 'leaving') return
+      if (members.every(member => member === node)) throw reject('it is the last member')
+      const { brokenRules } = await this.checks.preview({ add: [], remove: [node], replicationFactor: null })
+      // A move to a node that is down only waits, and the leaving node keeps its votes meanwhile.
+      const why = objection(brokenRules, { ...waivers, nodes_up: true })
+      if (why !== null) throw reject(why)
+      const request: StateRequest = { nodeId: node, state: 'leaving', members }
+      const { state } = await this.execute<NodeRecord>('META.STATE', request)
+      if (state === 'leaving' || state === 'left') return
+    }
+    throw reject('other requests keep changing the members')
+  }
+
+  /** Makes a leaving node a member again. It does nothing for a node that is not leaving. */
+  async cancelLeave(node: string): Promise<void> {
+    requireLevel(await this.current(), 'canceling a leave', featureLevels.canceledLeaves)
+    const { state } = await this.execute<NodeRecord>('META.STAY', { nodeId: node })
+    if (state === 'left')
+      throw rejection(
+        `cancel the removal of ${node}`,
+        'it has already left; it can rejoin with an empty data directory',
+      )
+    await this.checks.catchUp()
   }
 
   /**
@@ -67,31 +114,31 @@ export class Administration {
    * another member replaces it, its replicas move as they do for any node that leaves.
    */
   async replace(dead: string, replacement: string): Promise<void> {
-    const metadata = requireJoined(this.controller.metadata)
-    const nodes = metadata.nodes.filter(each => each.state !== 'left')
-    for (const node of [dead, replacement])
-      if (!nodes.some(each => each.nodeId === node))
-        throw new RoundhouseError('UNKNOWN_NODE', { node, known: nodes.map(each => each.nodeId).join(' ') })
+    const reject = (why: string) => new RoundhouseError('REPLACE_REFUSED', { node: dead, why })
+    const { nodes, level } = await this.current()
+    const [lost, successor] = [recordOf(nodes, dead), recordOf(nodes, replacement)]
     if (!this.nodes.isDown(dead))
-      throw new RoundhouseError('REPLACE_REFUSED', {
-        node: dead,
-        why: 'it is not dead; use leave instead, or stop it and wait until status shows it as dead',
-      })
+      throw reject('it is not dead; use leave instead, or stop it and wait until status shows it as dead')
+    // Just after a partition has healed, this node has a majority again but still considers the others dead.
+    const witness = lost.storeId === storeExpected ? null : await this.checks.witnessOf(dead)
+    if (witness !== null) throw reject(`it is not dead: ${witness} still hears from it`)
     if (dead === replacement) {
-      const lost = nodes.find(each => each.nodeId === dead)!
       const request: ReplaceRequest = { nodeId: dead }
       await this.execute(
         'META.REPLACE',
-        metadata.level < featureLevels.replacedStores ? request : { ...request, storeId: lost.storeId },
+        level < featureLevels.replacedStores ? request : { ...request, storeId: lost.storeId },
       )
       return
     }
-    if (nodes.find(each => each.nodeId === replacement)?.state !== 'member' || this.nodes.isDown(replacement))
-      throw new RoundhouseError('REPLACE_REFUSED', {
-        node: dead,
-        why: `${replacement} is not a live member`,
-      })
-    await this.execute('META.STATE', { nodeId: dead, state: 'leaving' })
+    if (successor.state !== 'member' || this.nodes.isDown(replacement))
+      throw reject(`${replacement} is not a live member`)
+    await this.remove(dead, {}, why => reject(`${why}, or use leave, which can waive the rule`))
+  }
+
+  /** The metadata with every change that was acknowledged before. Throws NO_MAJORITY. */
+  private async current(): Promise<ClusterMetadata> {
+    await this.checks.catchUp()
+    return requireJoined(this.controller.metadata)
   }
 
   async verify(shard: number): Promise<VerifyResult> {
@@ -111,4 +158,11 @@ export class Administration {
     const untilMs = clock.now() + 1_000
     while (this.controller.metadata?.isPaused !== isPaused && clock.now() < untilMs) await sleep(clock, 10)
   }
+}
+
+function recordOf(nodes: readonly NodeRecord[], node: string): NodeRecord {
+  const present = nodes.filter(({ state }) => state !== 'left')
+  const found = present.find(({ nodeId }) => nodeId === node)
+  if (found !== undefined) return found
+  throw new RoundhouseError('UNKNOWN_NODE', { node, known: present.map(({ nodeId }) => nodeId).join(' ') })
 }

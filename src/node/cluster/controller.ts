@@ -7,6 +7,7 @@ import {
   MetadataReader,
   metaCommands,
   type ReportRequest,
+  type StateRequest,
   type UnfitResponse,
 } from '../../metadata/commands.ts'
 import { clipped } from '../../metadata/event-log/rows.ts'
@@ -15,8 +16,10 @@ import {
   type ClusterMetadata,
   groupNaming,
   isOut,
+  memberIdsOf,
   membersOf,
   metaGroup,
+  type NodeRecord,
   type ShardRecord,
 } from '../../metadata/metadata.ts'
 import { encodeChange } from '../../shard/replica/configuration.ts'
@@ -367,8 +370,9 @@ export class Controller {
         this.options.log.info('member joined', { member: nodeId })
       }
       if (state === 'leaving' && this.isDrained(metadata, nodeId)) {
-        await this.execute('META.STATE', { nodeId, state: 'left' })
-        this.options.log.info('member left', { member: nodeId })
+        const request: StateRequest = { nodeId, state: 'left', members: memberIdsOf(metadata.nodes) }
+        const node = await this.execute<NodeRecord>('META.STATE', request)
+        if (node.state === 'left') this.options.log.info('member left', { member: nodeId })
       }
     }
   }

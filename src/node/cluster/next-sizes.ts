@@ -7,7 +7,7 @@ import { fillsOf } from '../../ring/placement.ts'
 import { fills } from '../../ring/sizes.ts'
 import type { SizeReport } from '../peer-methods.ts'
 import { currentPlacement, placementMembers, type RebalanceInput } from './rebalancer.ts'
-import { placementSizes } from './sized-target.ts'
+import { placementSizes, waitsForSpace } from './sized-target.ts'
 
 export interface Survey {
   /** By node. Nodes that did not respond are missing. */
@@ -20,6 +20,7 @@ export interface Survey {
 export const sizedBytesMin = 32 * 1024 * 1024
 /** The record is outdated when the shards together, or one capacity, have changed by this part. */
 const driftMax = 0.25
+const waitingDriftMax = 0.02
 /** If the last plan could not relieve a node, its fill must grow by this factor before the next attempt. */
 const worseningMin = 1.05
 
@@ -39,6 +40,11 @@ export function nextSizes(
     ([group, { operation }]) => group !== metaGroup && operation !== null,
   )
   const isAbsent = (node: string) => isDown(node) && !isLost(node)
+  // A move that waits for space must notice soon when an operator has freed some, even during an outage.
+  if (!isMoving && recorded !== undefined && waitsForSpace(metadata)) {
+    const measured = measuredSizes(metadata, reports)
+    if (hasDrifted(recorded, measured, waitingDriftMax)) return measured
+  }
   // Moves distort the measurements, and a restart or a short outage must not start any.
   if (
     !isJoin &&
@@ -52,7 +58,7 @@ export function nextSizes(
     sum(measured.shardBytes.filter((_, shard) => shards[shard]!.replicas.includes(nodeId))),
   )
   if (Math.max(...heldBytes) < (recorded === undefined ? bytesMin : bytesMin / 2)) return undefined
-  if (recorded === undefined || isJoin || hasDrifted(recorded, measured)) return measured
+  if (recorded === undefined || isJoin || hasDrifted(recorded, measured, driftMax)) return measured
 
   const cluster = {
     members: placementMembers(metadata, isLost),
@@ -83,14 +89,14 @@ function measuredSizes({ settings, nodes, sizes }: ClusterMetadata, reports: Sur
   }
 }
 
-function hasDrifted(recorded: SizesRecord, measured: SizesRecord): boolean {
+function hasDrifted(recorded: SizesRecord, measured: SizesRecord, partMax: number): boolean {
   const changes = measured.shardBytes.map((bytes, shard) => Math.abs(bytes - recorded.shardBytes[shard]!))
   const { capacityBytes } = placementSizes(recorded)
   return (
-    sum(changes) > driftMax * sum(recorded.shardBytes) ||
+    sum(changes) > partMax * sum(recorded.shardBytes) ||
     measured.capacities.some(({ nodeId, bytes }) => {
       const before = capacityBytes.get(nodeId) ?? 0
-      return Math.abs(bytes - before) > driftMax * before
+      return Math.abs(bytes - before) > partMax * before
     })
   )
 }

@@ -27,8 +27,9 @@ export function pinsAfterMove(input: Input, request: MoveRequest): ShardPin[] {
   const { state } = metadata.nodes.find(({ nodeId }) => nodeId === to)!
   const holders = membersOf(metadata.shards.get(shard)!).map(({ node }) => node)
   if (state !== 'member') throw reject(`${to} is ${state}`)
-  if (isDown(to)) throw reject(`${to} is down`)
-  if (isFull(to) && !holders.includes(to)) throw reject(`the disk of ${to} is full or nearly full`)
+  if (isDown(to)) throw reject(`${to} is down (rule nodes_up)`)
+  if (isFull(to) && !holders.includes(to))
+    throw reject(`the disk of ${to} is full or nearly full (rule disk_space)`)
 
   const before = pinsOf(metadata.pins ?? [], shard)
   const pinned = pinnedNodes(before)
@@ -44,7 +45,7 @@ export function pinsAfterMove(input: Input, request: MoveRequest): ShardPin[] {
     after = [...before.filter(pin => !isReplaced(pin)), { nodeId: to, role }]
     if (pinnedNodes(after).length > target.replicas.length)
       throw reject(
-        `all its replicas are pinned, to ${listText(pinned, 7)}; move one with --from, or unpin it`,
+        `all its replicas are pinned, to ${listText(pinned, 7)} (rule pins); move one with --from, or unpin it`,
       )
   } else {
     if (!holders.includes(from) && !pinned.includes(from)) {
@@ -74,7 +75,7 @@ export function pinsAfterMove(input: Input, request: MoveRequest): ShardPin[] {
   if (after.some(pin => !follows(result, pin) && !wasIgnored(pin))) {
     const zoneOf = (node: string) => metadata.nodes.find(each => each.nodeId === node)?.zone || 'no zone'
     const nodes = pinnedNodes(after).map(node => `${node} (${zoneOf(node)})`)
-    throw reject(`with ${listText(nodes, 7)}, one zone would hold a majority of its voters`)
+    throw reject(`with ${listText(nodes, 7)}, one zone would hold a majority of its voters (rule zones)`)
   }
   if (from !== null && result.replicas.includes(from))
     throw reject(`no other node can take the place of ${from}`)

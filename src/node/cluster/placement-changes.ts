@@ -3,7 +3,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { sleep } from '../../lib/clock.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
-import type { ClusterMetadata } from '../../metadata/metadata.ts'
+import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
 import {
   checkFactor,
   type Epoch,
@@ -15,16 +15,17 @@ import {
 } from '../../metadata/placement.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { requireMajority } from './majority.ts'
 import type { Survey } from './next-sizes.ts'
 import { checkShard, pinsAfterMove } from './pins.ts'
-import type { ClusterChange, MetricsService, MoveRequest, PlacementService, Preview } from './ports.ts'
-import { previewChange } from './preview.ts'
+import { objection } from './placement-rules.ts'
+import type { ClusterChange, MoveRequest, PlacementService, Preview } from './ports.ts'
+import { type PreviewInput, previewChange, rulesBrokenByMove } from './preview.ts'
 import type { RebalanceInput } from './rebalancer.ts'
 
 export interface PlacementChangesOptions
-  extends Pick<NodeContext, 'clock' | 'log' | 'metadata' | 'meta'>,
+  extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'metadata' | 'meta' | 'isSilent'>,
     Omit<RebalanceInput, 'metadata'> {
-  readonly metrics: Pick<MetricsService, 'of'>
   readonly survey: () => Promise<Survey>
   readonly bytesPerSecondMax: number
 }
@@ -40,52 +41,48 @@ export class PlacementChanges implements PlacementService {
     this.options = options
   }
 
-  /** Uses the local metadata, so it also works while the meta shard has no leader. */
   async preview(change: ClusterChange): Promise<Preview> {
-    const [sizes, survey] = await Promise.all([this.sizes(), this.options.survey()])
-    return previewChange(
-      { ...this.options, metadata: requireJoined(this.options.metadata()), sizes, survey },
-      change,
-    )
+    await this.catchUp()
+    return previewChange(await this.measured(), change)
   }
 
-  /** The size of each shard's largest replica. Those that are still being filled are smaller. */
-  private async sizes(): Promise<Map<number, number>> {
-    const { metadata, metrics, isDown } = this.options
-    const live = requireJoined(metadata()).nodes.filter(node => node.state !== 'left' && !isDown(node.nodeId))
-    const reports = await Promise.allSettled(
-      live.map(node => metrics.of(node.nodeId, Number.MAX_SAFE_INTEGER)),
-    )
-    const sizes = new Map<number, number>()
-    for (const report of reports)
-      for (const [shard, , bytes] of report.status === 'fulfilled' ? (report.value.sizes ?? []) : [])
-        sizes.set(shard, Math.max(sizes.get(shard) ?? 0, bytes))
-    return sizes
+  private async measured(): Promise<PreviewInput> {
+    const survey = await this.options.survey()
+    return { ...this.options, metadata: requireJoined(this.options.metadata()), survey }
   }
 
-  async setFactor(request: FactorRequest): Promise<void> {
-    const { meta, isDown, log } = this.options
-    const { factor } = request
+  async setFactor({ isForced = false, ...request }: FactorRequest & { isForced?: boolean }): Promise<void> {
+    const { meta, log } = this.options
+    const { factor, allowUnderReplicated } = request
     checkFactor(factor)
-    const { nodes, settings } = await this.current('changing the replication factor')
-    const from = settings.replicationFactor
-    const down = nodes.find(({ nodeId, state }) => state === 'member' && isDown(nodeId))
-    // The placement does not know which nodes are down, so shards would keep replicas there and delete working ones. If a node
-    // fails later, `nextStep` still demotes no voter that a majority needs.
-    if (factor < from && down !== undefined)
-      throw rejection(
-        `change the replication factor from ${from} to ${factor}`,
-        `${down.nodeId} is down; restart or remove it first`,
-      )
+    const from = (await this.current('changing the replication factor')).settings.replicationFactor
+    if (factor === from) return
+    const { brokenRules } = previewChange(await this.measured(), {
+      add: [],
+      remove: [],
+      replicationFactor: factor,
+    })
+    const why = objection(brokenRules, {
+      replication_factor: allowUnderReplicated,
+      disk_space: isForced,
+      zones: isForced,
+      // New replicas can wait for a node to return.
+      ...(factor > from && { nodes_up: true }),
+    })
+    if (why !== null) throw rejection(`change the replication factor from ${from} to ${factor}`, why)
     await this.reach(await meta<Epoch>('META.FACTOR', request))
-    if (factor !== from) log.info('replication factor changed', { from, to: factor })
+    log.info('replication factor changed', { from, to: factor })
   }
 
   async move(request: MoveRequest): Promise<void> {
     const { shard } = request
     for (let attempt = 0; attempt < moveAttemptsMax; attempt++) {
-      const metadata = await this.current('moving a shard')
-      const after = pinsAfterMove({ ...this.options, metadata }, request)
+      await this.current('moving a shard')
+      const input = await this.measured()
+      const { metadata } = input
+      const after = pinsAfterMove(input, request)
+      const why = objection(rulesBrokenByMove(input, shard, request.to), {})
+      if (why !== null) throw rejection(`move shard ${shard} to ${request.to}`, why)
       const pins: PinsRequest = { shard, before: pinsOf(metadata.pins ?? [], shard), after }
       const response = await this.options.meta<PinsResponse>('META.PINS', pins)
       if (!response.isApplied) continue
@@ -96,14 +93,19 @@ export class PlacementChanges implements PlacementService {
   }
 
   async unpin(shard: number | null): Promise<void> {
-    const metadata = requireJoined(this.options.metadata())
-    requireLevel(metadata, 'unpinning a shard', featureLevels.placement)
+    const metadata = await this.current('unpinning a shard')
     if (shard !== null) checkShard(metadata, shard)
     await this.reach(await this.options.meta<Epoch>('META.UNPIN', { shard }))
   }
 
   async catchUp(): Promise<void> {
-    const { metadata, meta } = this.options
+    const { nodeId, metadata, meta, isSilent } = this.options
+    const voters =
+      requireJoined(metadata())
+        .shards.get(metaGroup)
+        ?.voters.map(({ node }) => node) ?? []
+    // This only fails fast. The linearizable read is the proof.
+    requireMajority(nodeId, voters, voter => !isSilent(voter))
     // Below this level, there are no such changes, and the meta leader may not know the command.
     if (requireJoined(metadata()).level < featureLevels.placement) return
     if (!(await this.reach(await meta<Epoch>('META.EPOCH', {}))))

@@ -1,7 +1,7 @@
 /** The cluster as operators see and change it: its status, metrics and placement. */
 
 import type { Job } from '../../api/byte-progress.ts'
-import type { NewNode, PinRole, PinState } from '../../api/placement.ts'
+import type { BrokenRule, NewNode, PinRole, PinState } from '../../api/placement.ts'
 import type { DiskState, MemberRecord, ReplicaLag } from '../../gossip/member.ts'
 import type { BackupRecord, PinRecord } from '../../metadata/metadata.ts'
 import type { FactorRequest } from '../../metadata/placement.ts'
@@ -69,6 +69,8 @@ export interface ClusterStatus {
   readonly pins?: readonly PinStatus[]
   /** Client calls are rejected until the restore completes. */
   readonly isRestoring: boolean
+  /** Clients are rejected, and the restore has not started yet. */
+  readonly awaitsRestore?: boolean
   /** Scheduled backups, latest first. */
   readonly backups: readonly BackupRecord[]
 }
@@ -81,6 +83,8 @@ export interface NodeStatus {
   readonly zone: string
   readonly replicas: number
   readonly leaders: number
+  /** Set while the node is being removed, whatever its state. */
+  readonly leaving?: true
   /** The size of its replicas, and the free space of its disk. Absent if unknown. */
   readonly bytes?: { readonly data: number; readonly free: number }
   /** Absent if the disk is healthy. */
@@ -132,6 +136,8 @@ export interface ShardStatus {
   readonly leaderlessMs?: number
   /** The keys that have been locked for over 3 s, and the shard that decides the oldest of their transactions. */
   readonly locked?: { readonly keys: number; readonly primary: number }
+  /** The node failures that it survives if all its voters are up. */
+  readonly failuresTolerated?: number
   readonly voters: readonly string[]
   readonly learners: readonly string[]
   readonly applied: number
@@ -140,7 +146,7 @@ export interface ShardStatus {
 /** A shard that needs a node to keep running. Only `only_voter` does not end by itself. */
 export interface StopBlocker {
   readonly shard: number
-  readonly reason: 'not_in_sync' | 'no_leader' | 'changing_voters' | 'only_voter'
+  readonly reason: 'not_in_sync' | 'no_leader' | 'changing_voters' | 'out_of_reach' | 'only_voter'
   /** The other voters that are not in sync. */
   readonly lagging: readonly ReplicaLag[]
 }
@@ -202,7 +208,8 @@ export interface PlacementService {
   catchUp(): Promise<void>
   /** Changes nothing. */
   preview(change: ClusterChange): Promise<Preview>
-  setFactor(request: FactorRequest): Promise<void>
+  /** `isForced` overrides the rules on disk space and zones. */
+  setFactor(request: FactorRequest & { readonly isForced?: boolean }): Promise<void>
   move(request: MoveRequest): Promise<void>
   /** Null unpins all shards. */
   unpin(shard: number | null): Promise<void>
@@ -244,6 +251,7 @@ export interface PreviewedNode {
 }
 
 export interface Preview {
+  readonly brokenRules: readonly BrokenRule[]
   readonly moves: readonly PreviewedMove[]
   readonly nodes: readonly PreviewedNode[]
   /** The total size of the replicas to copy. */

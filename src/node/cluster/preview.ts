@@ -3,18 +3,18 @@
  * and passes that to the controller's own planner, so the two cannot use different rules. The controller plans again after every
  * move, and the order in which moves complete can change a few of its choices.
  */
+import type { BrokenRule } from '../../api/placement.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { ClusterMetadata, NodeRecord } from '../../metadata/metadata.ts'
 import { checkFactor } from '../../metadata/placement.ts'
 import { membersMax } from '../../ring/placement.ts'
 import { gapMsMax, wholeChunkBytes } from '../../shard/catch-up/pull-pace.ts'
 import { nextSizes, type Survey } from './next-sizes.ts'
+import { brokenRules } from './placement-rules.ts'
 import type { ClusterChange, Preview, PreviewedMove } from './ports.ts'
 import { currentPlacement, planRebalance, type RebalanceInput } from './rebalancer.ts'
 
 export interface PreviewInput extends RebalanceInput {
-  /** The size of one replica of each shard, where it is known. */
-  readonly sizes: ReadonlyMap<number, number>
   readonly survey: Survey
   /** The configured limit of what a node receives. */
   readonly bytesPerSecondMax: number
@@ -34,16 +34,12 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Previ
   // Liveness is about present nodes, and a new one may reuse the ID of one that has left.
   const isNew = (node: string) => change.add.some(({ nodeId }) => nodeId === node)
   const ofPresent = (test: (node: string) => boolean) => (node: string) => !isNew(node) && test(node)
-  const { target } = planRebalance({
-    ...input,
-    metadata,
-    isDown: ofPresent(input.isDown),
-    isLost: ofPresent(input.isLost),
-    isFull: ofPresent(input.isFull),
-  })
+  const [isDown, isLost, isFull] = [ofPresent(input.isDown), ofPresent(input.isLost), ofPresent(input.isFull)]
+  const { target } = planRebalance({ ...input, metadata, isDown, isLost, isFull })
   const before = currentPlacement(input.metadata).map(({ replicas }) => replicas)
   const after = target.shards.map(({ replicas }) => replicas)
-  const bytesOf = (shard: number) => input.sizes.get(shard) ?? 0
+  const shardBytes = shardSizes(input)
+  const bytesOf = (shard: number) => shardBytes.get(shard) ?? 0
   const moves = after.flatMap((nodes, shard) => movesOf(shard, before[shard]!, nodes, bytesOf(shard)))
   const nodes = metadata.nodes
     .toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
@@ -65,16 +61,56 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Previ
   const bytesPerSecond = Math.min(input.bytesPerSecondMax, typicalBytesPerSecond)
   const busyBytesPerSecond = Math.round(Math.min(input.bytesPerSecondMax, pacedBytesPerSecond))
   return {
+    brokenRules: brokenRules({
+      ...input,
+      before: input.metadata,
+      after: metadata,
+      moves,
+      nodes,
+      isDown,
+      isFull,
+    }),
     moves,
     nodes,
     bytes: sum(received),
-    shardsUnmeasured: after.filter((_, shard) => !input.sizes.has(shard)).length,
+    shardsUnmeasured: after.filter((_, shard) => !shardBytes.has(shard)).length,
     replicas: after[0]!.length,
     seconds: secondsAt(bytesPerSecond),
     bytesPerSecond,
     busySeconds: secondsAt(busyBytesPerSecond),
     busyBytesPerSecond,
   }
+}
+
+/** Checks one move like any other change. Balancing may move other shards off the node later, but the move must not rely on that. */
+export function rulesBrokenByMove(input: PreviewInput, shard: number, node: string): BrokenRule[] {
+  const { metadata } = input
+  const placement = currentPlacement(metadata).map(({ replicas }) => replicas)
+  const shardBytes = shardSizes(input)
+  const bytes = shardBytes.get(shard) ?? 0
+  const added = placement[shard]!.includes(node) ? [] : [node]
+  const nodes = added.map(nodeId => {
+    const held = shardsOn(placement, nodeId)
+    const bytesBefore = sum(held.map(each => shardBytes.get(each) ?? 0))
+    return {
+      nodeId,
+      replicasBefore: held.length,
+      replicasAfter: held.length + 1,
+      bytesBefore,
+      bytesAfter: bytesBefore + bytes,
+    }
+  })
+  const moves = added.map(to => ({ shard, from: null, to, bytes }))
+  return brokenRules({ ...input, before: metadata, after: metadata, moves, nodes })
+}
+
+/** The size of each shard's largest replica. Those that are still being filled are smaller. */
+function shardSizes({ survey }: PreviewInput): Map<number, number> {
+  const sizes = new Map<number, number>()
+  for (const { shards } of survey.reports.values())
+    for (const [shard, flushedBytes, bytes = flushedBytes] of shards)
+      sizes.set(shard, Math.max(sizes.get(shard) ?? 0, bytes))
+  return sizes
 }
 
 /** The metadata once the change has been requested and all joining nodes are admitted. */

@@ -125,6 +125,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   let open = 0
   const moves: Move[] = []
   const blocked: string[] = []
+  const waitingForSpace: string[] = []
   for (const [group, record] of metadata.shards) {
     if (group === metaGroup || record.operation === null) continue
     open++
@@ -145,7 +146,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   // Shards that have lost a replica get the free slots first, and those that must wait for space last.
   const ranks = target.shards.map(({ replicas }, shard) => {
     const added = replicas.filter(node => !today[shard]!.replicas.includes(node))
-    return hasLost(shard) ? 0 : space.fits(shard, added) ? 1 : 2
+    return hasLost(shard) ? 0 : space.lacking(shard, added, false) === null ? 1 : 2
   })
   const shards = [...ranks.keys()].sort((a, b) => ranks[a]! - ranks[b]!)
   for (const shard of shards) {
@@ -183,13 +184,19 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     if (metadata.isPaused || (current === null && open >= movesMax)) continue
     if (added.some(member => (receiving.get(member.node) ?? 0) >= receivingMax)) continue
     const receivers = added.map(({ node }) => node)
-    // Other moves may free the space. If none is left, waiting gains nothing, and `isFull` protects the disk.
-    if (current === null && open > 0 && !hasLost(shard) && !space.fits(shard, receivers)) continue
+    const isRepair = hasLost(shard) || membersOf(record).length < wanted.replicas.length
+    const lacking = space.lacking(shard, receivers, isRepair)
+    if (current === null && lacking !== null) {
+      waitingForSpace.push(`shard ${shard} must move to ${lacking}, whose disk has no space for it`)
+      continue
+    }
     space.take(shard, receivers)
     for (const member of added) receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
     if (current === null) open++
     operations.push(request)
   }
+  // Moves in progress may still free the space.
+  if (open === 0) blocked.push(...waitingForSpace)
   return {
     target,
     operations,

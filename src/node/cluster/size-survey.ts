@@ -42,10 +42,10 @@ export class SizeSurvey {
     return this.stored.bytes
   }
 
-  /** Memtables are left out, because they swell and empty all the time even if the data keeps its size. */
+  /** Balancing uses only what is in files, because the rest is an estimate that varies even if the data keeps its size. */
   report(): SizeReport {
     const shards = this.states().map(
-      ([shard, state]) => [shard, state.storedBytes - state.memtableBytes] as const,
+      ([shard, state]) => [shard, state.flushedBytes, state.storedBytes] as const,
     )
     const spareBytes = this.options.spareBytes()
     return {
@@ -60,7 +60,7 @@ export class SizeSurvey {
     )
   }
 
-  /** Whether sizes are recorded or may have to be. Otherwise no node is queried. */
+  /** Whether sizes are recorded or may have to be. Otherwise only an operator's request queries the nodes. */
   get isNeeded(): boolean {
     const { metadata, fullestBytes, bytesMin } = this.options
     const { level = 0, sizes } = metadata() ?? {}
@@ -69,9 +69,7 @@ export class SizeSurvey {
 
   async collect(): Promise<Survey> {
     const { nodeId: self, metadata, peers, isDown, addressOf, bytesMin } = this.options
-    const nodes = this.isNeeded
-      ? metadata()!.nodes.filter(node => node.state !== 'left' && !isDown(node.nodeId))
-      : []
+    const nodes = (metadata()?.nodes ?? []).filter(node => node.state !== 'left' && !isDown(node.nodeId))
     const reports = new Map<string, SizeReport>()
     await Promise.allSettled(
       nodes.map(async ({ nodeId }) => {
@@ -81,7 +79,7 @@ export class SizeSurvey {
           reports.set(nodeId, await callPeer(peers, address, 'sizes', {}, requestTimeoutMs))
       }),
     )
-    return { reports, bytesMin }
+    return { reports, bytesMin: this.isNeeded ? bytesMin : Number.POSITIVE_INFINITY }
   }
 
   tick(): void {

@@ -68,29 +68,46 @@ function isSameSet(a: readonly string[], b: readonly string[]): boolean {
 /** The space that each node has left. A replica occupies both its old and its new node until its operation closes. */
 export class SpaceLeft {
   private readonly shardBytes: readonly number[]
-  private readonly leftBytes: Map<string, number>
+  private readonly capacityBytes: ReadonlyMap<string, number>
+  private readonly usedBytes = new Map<string, number>()
 
   constructor({ sizes, shards }: ClusterMetadata) {
     this.shardBytes = sizes?.shardBytes ?? []
-    this.leftBytes = new Map(sizes?.capacities.map(({ nodeId, bytes }) => [nodeId, useMax * bytes]))
+    this.capacityBytes = new Map(sizes?.capacities.map(({ nodeId, bytes }) => [nodeId, bytes]))
     for (const shard of this.shardBytes.keys()) {
       const record = shards.get(shard)!
       const { voters = [], learners = [] } = record.operation ?? {}
-      this.take(shard, new Set([...membersOf(record), ...voters, ...learners].map(({ node }) => node)))
+      // The data of an unfit replica is lost, or is not part of its node's capacity.
+      const fit = [...membersOf(record), ...voters, ...learners].filter(
+        ({ replica }) => !record.unfit.includes(replica),
+      )
+      this.take(shard, new Set(fit.map(({ node }) => node)))
     }
   }
 
-  /** True where the size or the capacity is unknown. */
-  fits(shard: number, nodes: readonly string[]): boolean {
-    return nodes.every(
-      node => (this.shardBytes[shard] ?? 0) <= (this.leftBytes.get(node) ?? Number.POSITIVE_INFINITY),
-    )
+  /**
+   * Returns one of the nodes that lacks space for the shard, or null. An unknown size or capacity is no obstacle. A shard that
+   * lacks replicas may use the whole capacity, which ends where the disk is nearly full.
+   */
+  lacking(shard: number, nodes: readonly string[], isRepair: boolean): string | null {
+    const lacks = (node: string) =>
+      (this.usedBytes.get(node) ?? 0) + (this.shardBytes[shard] ?? 0) >
+      (isRepair ? 1 : useMax) * (this.capacityBytes.get(node) ?? Number.POSITIVE_INFINITY)
+    return nodes.find(lacks) ?? null
   }
 
   take(shard: number, nodes: Iterable<string>): void {
-    for (const node of nodes) {
-      const bytes = this.leftBytes.get(node)
-      if (bytes !== undefined) this.leftBytes.set(node, bytes - this.shardBytes[shard]!)
-    }
+    for (const node of nodes)
+      this.usedBytes.set(node, (this.usedBytes.get(node) ?? 0) + (this.shardBytes[shard] ?? 0))
   }
+}
+
+/** Whether a move of the recorded target waits because the recorded sizes leave no space for it. */
+export function waitsForSpace(metadata: ClusterMetadata): boolean {
+  const space = new SpaceLeft(metadata)
+  return (metadata.target?.moves ?? []).some(({ shard, nodes }) => {
+    const record = metadata.shards.get(shard)!
+    const added = nodes.filter(node => !membersOf(record).some(member => member.node === node))
+    return space.lacking(shard, added, false) !== null
+  })
 }

@@ -9,6 +9,7 @@ import {
   membersOf,
   metaGroup,
   type NodeRecord,
+  type ShardRecord,
   storeExpected,
 } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
@@ -223,6 +224,7 @@ export class ClusterView {
         ? {}
         : { leaderlessMs: Math.min(Math.round(this.clock.now() - since), uint32Max) }),
       ...(locked ? { locked: { keys: locked.keys, primary: locked.primary } } : {}),
+      failuresTolerated: failuresTolerated(record, this.votersOf(group)),
       voters: this.votersOf(group),
       learners:
         configuration === null
@@ -262,6 +264,7 @@ export class ClusterView {
         isUnreachable: state !== 'joining' && this.isUnreachable(nodeId),
         clockAheadMs: this.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
+        ...(state === 'leaving' && { leaving: true }),
         ...(version ? { version } : {}),
         ...(member && bytesOf(member, node)),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
@@ -318,6 +321,17 @@ export class ClusterView {
     }
     return sum
   }
+}
+
+/**
+ * The group's own configuration lists new voters while it is still joint, and so still needs the old ones. The record lists them
+ * only after the operation has closed. A removal shows in the configuration first, so the lower of the two counts.
+ */
+function failuresTolerated(record: ShardRecord | undefined, voters: readonly string[]): number {
+  if (record === undefined) return 0
+  const spare = (count: number) => Math.floor((count - 1) / 2)
+  const unfit = record.voters.filter(({ replica }) => record.unfit.includes(replica)).length
+  return Math.max(0, Math.min(spare(record.voters.length) - unfit, spare(voters.length)))
 }
 
 /** The last record of such a node says nothing about the present. */

@@ -9,9 +9,11 @@ import { nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type ShardSync, type SyncReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { requireMajority } from './majority.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from './ports.ts'
 
-export interface StopCheckOptions extends Pick<NodeContext, 'nodeId' | 'host' | 'peers' | 'addressOf'> {
+export interface StopCheckOptions
+  extends Pick<NodeContext, 'nodeId' | 'host' | 'peers' | 'addressOf' | 'isSilent' | 'metadata'> {
   readonly status: () => Pick<ClusterStatus, 'nodes' | 'shards' | 'meta'>
   /** Whether this node is shutting down. */
   readonly isStopping: () => boolean
@@ -37,21 +39,44 @@ export class StopCheck {
     const known = status().nodes.map(each => each.nodeId)
     if (node !== nodeId && !known.includes(node))
       throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
+    // A node may check itself even in a minority, or no node of a broken cluster could be restarted. It knows what it follows.
+    const reports = await (node === nodeId ? this.reports() : this.reportsOfMajority())
+    return stopBlockers(node, status(), reports)
+  }
+
+  /** A node that still hears from `node`, or null if a majority agrees that it is silent. Throws NO_MAJORITY. */
+  async witnessOf(node: string): Promise<string | null> {
+    for (const [reporter, report] of await this.reportsOfMajority())
+      if (report !== 'older_release' && report.silent?.includes(node) === false) return reporter
+    return null
+  }
+
+  private async reportsOfMajority(): Promise<SyncReports> {
+    const { nodeId, status } = this.options
+    const reports = await this.reports()
+    requireMajority(nodeId, status().meta.voters, voter => reports.has(voter))
+    return reports
+  }
+
+  private reports(): Promise<SyncReports> {
     this.collecting ??= this.collect().finally(() => {
       this.collecting = null
     })
-    const reports = await this.collecting
-    return stopBlockers(node, status(), reports)
+    return this.collecting
   }
 
   /** This node's part. */
   report(): SyncReport {
-    const { host, isStopping } = this.options
+    const { nodeId: self, host, isStopping, isSilent, metadata } = this.options
     const replicas = [...host.all()]
     return {
       led: replicas.filter(replica => replica.isLeader).map(replica => this.syncOf(replica)),
       lags: host.catchUp.lags,
       stale: replicas.filter(replica => !replica.isFresh).map(replica => replica.group),
+      following: replicas.filter(replica => replica.leaderNode !== null).map(replica => replica.group),
+      silent: (metadata()?.nodes ?? [])
+        .map(each => each.nodeId)
+        .filter(node => node !== self && isSilent(node)),
       isStopping: isStopping(),
     }
   }
@@ -105,8 +130,14 @@ export function stopBlockers(
     const quorums = known?.sync.quorums ?? [voters]
     const hasMajority = (counts: (voter: string) => boolean) =>
       quorums.every(quorum => quorum.filter(counts).length > quorum.length / 2)
-    // A shard that has already lost its quorum gains nothing if the node keeps running.
-    if (!quorums.flat().includes(node) || !hasMajority(voter => !down.has(voter))) return null
+    if (!quorums.flat().includes(node)) return null
+    // A shard that has already lost its quorum gains nothing if the node keeps running. But the voters that seem to be down may
+    // only be out of this node's reach, so the node in question must confirm that it has no leader either.
+    if (!hasMajority(voter => !down.has(voter))) {
+      const own = reports.get(node)
+      if (own === 'older_release' || (own !== undefined && !own.following?.includes(shard))) return null
+      return { shard, reason: 'out_of_reach', lagging: [] }
+    }
     if (quorums.every(quorum => quorum.length === 1)) return { shard, reason: 'only_voter', lagging: [] }
     if (known === undefined && reports.get(leader ?? '') !== 'older_release')
       return { shard, reason: 'no_leader', lagging: [] }

@@ -2,11 +2,17 @@
 import { nodeJson, pinJson, rebalanceJson, shardJson, statusJson } from '../../api/json/status.ts'
 import { adminChange } from '../../auth/operation.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { ClusterStatus } from '../../node/cluster/ports.ts'
 import { type AdminCalls, invalid } from './call.ts'
+import { flag, nodeId as nodeIdParameter } from './parameters.ts'
 import { blockerMessage, mapMessage, rebalanceMessage, statusMessage } from './status-messages.ts'
 
 const view = (path: string, summary: string, json: (status: StatusResponse) => unknown) =>
   ({ method: 'GET', path, summary, json }) as const
+
+const leaver = nodeIdParameter('node', 'The node ID, as in /nodes')
+const isLeaving = ({ nodes }: ClusterStatus, node: string) =>
+  nodes.some(({ nodeId, leaving }) => nodeId === node && leaving)
 
 const rebalanceActions = ['show', 'pause', 'resume']
 
@@ -51,13 +57,47 @@ export const clusterCalls = {
   leave: {
     need: 'admin',
     audit: ({ nodeId }) => `leave ${nodeId}`,
-    event({ nodeId }, node) {
-      const isLeaving = node.status().nodes.some(each => each.nodeId === nodeId && each.state === 'leaving')
-      return isLeaving ? null : adminChange(`the removal of ${nodeId} was started`, nodeId)
-    },
-    async run({ nodeId, allowUnderReplicated }, node) {
+    event: ({ nodeId }, node) =>
+      isLeaving(node.status(), nodeId) ? null : adminChange(`the removal of ${nodeId} was started`, nodeId),
+    routes: [
+      {
+        method: 'POST',
+        path: '/leaves/:node',
+        summary: 'Starts moving the replicas of a node to the others, and then removes it',
+        parameters: {
+          nodeId: leaver,
+          allowUnderReplicated: flag(
+            'allow_under_replicated',
+            'true proceeds even if fewer nodes remain than the replication factor',
+          ),
+          force: flag('force', 'true proceeds even if that breaks the rule on disk space, zones or pins'),
+        },
+        json: (_, { nodeId }) => ({ node_id: nodeId, leaving: true }),
+      },
+    ],
+    async run({ nodeId, allowUnderReplicated, force = false }, node) {
       if (nodeId === '') throw invalid('node_id', 'a node ID')
-      await node.administration.leave(nodeId, allowUnderReplicated)
+      await node.administration.leave(nodeId, allowUnderReplicated, force)
+      return {}
+    },
+  },
+  cancelLeave: {
+    need: 'admin',
+    audit: ({ nodeId }) => `leave ${nodeId} --cancel`,
+    event: ({ nodeId }, node) =>
+      isLeaving(node.status(), nodeId) ? adminChange(`the removal of ${nodeId} was canceled`, nodeId) : null,
+    routes: [
+      {
+        method: 'DELETE',
+        path: '/leaves/:node',
+        summary: 'Cancels the removal of a node',
+        parameters: { nodeId: leaver },
+        json: (_, { nodeId }) => ({ node_id: nodeId, leaving: false }),
+      },
+    ],
+    async run({ nodeId }, node) {
+      if (nodeId === '') throw invalid('node_id', 'a node ID')
+      await node.administration.cancelLeave(nodeId)
       return {}
     },
   },

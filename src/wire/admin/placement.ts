@@ -51,12 +51,18 @@ export const placementCalls = {
             'allow_under_replicated',
             'true allows a rise above the number of nodes',
           ),
+          force: flag('force', 'true proceeds even if that breaks the rule on disk space or zones'),
         },
         json: (_, { replicationFactor }) => ({ replication_factor: replicationFactor }),
       },
     ],
-    async run({ replicationFactor, allowLowering, allowUnderReplicated }, { placement }) {
-      await placement.setFactor({ factor: replicationFactor, allowLowering, allowUnderReplicated })
+    async run({ replicationFactor, allowLowering, allowUnderReplicated, force = false }, { placement }) {
+      await placement.setFactor({
+        factor: replicationFactor,
+        allowLowering,
+        allowUnderReplicated,
+        isForced: force,
+      })
       return {}
     },
   },
@@ -120,9 +126,10 @@ export const placementCalls = {
   },
 } satisfies Partial<AdminCalls>
 
-function planMessage({ moves, nodes, bytes, ...plain }: Preview): PlanRebalanceResponse {
+function planMessage({ moves, nodes, bytes, brokenRules, ...plain }: Preview): PlanRebalanceResponse {
   return {
     ...plain,
+    brokenRules: [...brokenRules],
     bytes: BigInt(bytes),
     moves: moves.map(move => ({
       shardId: move.shard,

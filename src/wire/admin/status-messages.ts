@@ -1,4 +1,5 @@
 /** Converts the cluster's status to its protobuf messages. */
+import { missingVoters } from '../../api/cluster-readiness.ts'
 import type {
   MapResponse,
   StopBlocker as ProtoBlocker,
@@ -28,6 +29,8 @@ export function mapMessage(status: ClusterStatus): MapResponse {
     leaders,
     timeMs: BigInt(timeMs),
     lagging: lagging.map(lagMessage),
+    missingVoters: missingVoters(statusMessage(status)) ?? undefined,
+    restore: status.isRestoring ? (status.awaitsRestore ? 'awaited' : 'running') : undefined,
   }
 }
 
@@ -43,6 +46,7 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     rebalance: rebalanceMessage(status.rebalance),
     pins: (status.pins ?? []).map(({ shard, ...pin }) => ({ shardId: shard, ...pin })),
     restoring: status.isRestoring,
+    awaitsRestore: status.awaitsRestore || undefined,
     timeMs: BigInt(status.timeMs),
     replicationFactor: status.replicationFactor,
     backups: status.backups.map(({ startedMs, finishedMs, keys, records, bytes, ...backup }) => ({
@@ -98,6 +102,7 @@ function writeShard(shard: ShardStatus): ProtoShard {
     term: BigInt(shard.term),
     leader: shard.leader ?? '',
     leaderlessMs: shard.leaderlessMs,
+    failuresTolerated: shard.failuresTolerated,
     lockedKeys: shard.locked?.keys,
     lockPrimaryShard: shard.locked?.primary,
     voters: [...shard.voters],

@@ -3,8 +3,9 @@
  * would fix nothing else. A node is ready if it has joined and can serve, regardless of other nodes: a lost quorum must
  * not take all nodes out of service at once.
  */
+import { missingVoters } from '../../api/cluster-readiness.ts'
 import { stopText } from '../../api/health/lag.ts'
-import { blockerMessage } from '../admin/status-messages.ts'
+import { blockerMessage, statusMessage } from '../admin/status-messages.ts'
 import { isLoopback } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 import { text } from './exchange.ts'
@@ -16,7 +17,19 @@ interface Check {
   readonly reason: string | null
 }
 
-export function checkRoutes(service: NodeView): readonly Route[] {
+export function checkRoutes(service: NodeView, isNewNode = false): readonly Route[] {
+  let hasHadVoters = !isNewNode
+  /**
+   * A new node waits once for the voters that its arrival makes possible, so that the last node of a new cluster is ready only when
+   * the cluster tolerates a failure. It never waits for another node to start, which would block a bootstrap. A restarted node never
+   * waits, and no node fails later, because either could take all nodes out of service during a long rebalancing.
+   */
+  const votersCheck = (isOtherwiseReady: boolean): Check => {
+    const status = hasHadVoters ? null : statusMessage(service.status())
+    const reason = status?.rebalance?.state === 'running' ? missingVoters(status) : null
+    hasHadVoters ||= isOtherwiseReady && reason === null
+    return { name: 'voters', reason }
+  }
   const checks = () => {
     const { clusterId, nodes } = service.status()
     const own = nodes.find(({ nodeId }) => nodeId === service.nodeId)
@@ -43,6 +56,8 @@ export function checkRoutes(service: NodeView): readonly Route[] {
         verbose: 'Print one line per check',
         quorum:
           'Also fail unless the node reaches a quorum of at least one shard, as the gRPC health check does',
+        voters:
+          'Also fail while a new node’s cluster is still creating the voters that it needs to tolerate a failure',
         peers:
           'Also fail while one of the node’s shards would have no majority in sync without it, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”; the check then passes if all running nodes are being stopped',
       },
@@ -54,6 +69,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
           query.get('peers') === 'terminating' && isLoopback(connection.socket.remoteAddress ?? '')
         const isClusterTerminating = isTerminating && (await service.announceTermination())
         const found: Check[] = checks()
+        if (query.has('voters')) found.push(votersCheck(found.every(({ reason }) => reason === null)))
         if (query.has('quorum'))
           found.push({
             name: 'quorum',

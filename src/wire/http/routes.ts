@@ -45,7 +45,7 @@ export function httpRoutes(
     subscribeRoute(options),
     ...adminRoutes(options.clock),
     adminDataRoute(monitored),
-    ...checkRoutes(options.node),
+    ...checkRoutes(options.node, options.isNewNode),
     metricsRoute(options, monitored, stats),
   ]
   const all = [...proglogRoutes(options, routes), ...routes]

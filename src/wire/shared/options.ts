@@ -53,6 +53,8 @@ export interface ProtocolOptions {
   readonly clock: Clock
   /** Called with errors other than RoundhouseError, which are bugs. The caller gets INTERNAL. */
   readonly onUnexpected: (error: unknown) => void
+  /** Whether this is the first process with its data directory. */
+  readonly isNewNode?: boolean
   /** Host names that HTTP requests may use besides those of the members. `.example.com` covers all subdomains. */
   readonly allowedHosts?: readonly string[]
   /** The measurements that `/metrics` reports besides the node's counters. */

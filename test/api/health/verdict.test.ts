@@ -40,7 +40,7 @@ describe('the verdict', () => {
   })
 
   it('warns of fewer than four shards per node, and names a shard count that is enough', () => {
-    const status = statusOf({ n1: '' })
+    const status = statusOf({ n1: '' }, { replicationFactor: 1 })
     const findings = (shardCount: number, states: readonly string[]) =>
       verdictOf({
         ...status,
@@ -104,7 +104,7 @@ describe('the verdict', () => {
       [{ zone: 'a' }, { zone: 'b' }, { zone: 'c' }],
       [{ voters: ['n2'], learners: ['n1', 'n3'] }],
     )
-    assert.deepEqual(sole.brief, ['healthy', 'zone b holds a majority of the voters of 1 shard'])
+    assert.equal(sole.brief.at(-1), 'zone b holds a majority of the voters of 1 shard')
     assert.match(inZones('', '', 'a').join(), /^healthy,the nodes without a zone hold a majority/)
   })
 
@@ -127,10 +127,12 @@ describe('the verdict', () => {
   })
 
   it('is unavailable as soon as a majority is down, even if a leader is still known', () => {
-    const { brief } = verdict([{}, { unreachable: true }, { state: 'dead' }])
-    assert.deepEqual(brief.slice(0, 4), [
+    const { brief, findings } = verdict([{}, { unreachable: true }, { state: 'dead' }])
+    assert.ok(!findings.some(({ actions }) => actions.some(({ command }) => command?.[0] === 'replace')))
+    assert.deepEqual(brief.slice(0, 5), [
       'unavailable',
       '2 of 2 shards have no quorum',
+      'this node reaches no majority of the cluster, so nodes that it reports as down may be running',
       'n2 is down',
       'n3 is down',
     ])
@@ -142,6 +144,10 @@ describe('the verdict', () => {
       'this node has not joined a cluster yet',
     ])
     assert.equal(verdict([], [], { restoring: true }).state, 'unavailable')
+    assert.equal(
+      verdict([], [], { restoring: true, awaitsRestore: true }).findings[0]!.code,
+      'awaiting_restore',
+    )
   })
 
   it('is degraded by one full disk and unavailable when a majority is full', () => {
@@ -150,10 +156,17 @@ describe('the verdict', () => {
     assert.equal(verdict([full, full]).findings[0]!.code, 'writes_rejected')
   })
 
-  it('reports missing replicas unless they are being created', () => {
+  it('is degraded until every shard tolerates the promised failures', () => {
     const short = [{ voters: ['n1'] }]
     assert.deepEqual(verdict([], short).brief, ['degraded', '1 shard has fewer than 3 replicas'])
-    assert.deepEqual(verdict([], short, { rebalance: rebalanceOf({ state: 'running' }) }).brief, ['healthy'])
+    const running = { rebalance: rebalanceOf({ state: 'running' }) }
+    const missing = ['degraded', '1 of 2 shards would not survive the loss of 1 node yet']
+    assert.deepEqual(verdict([], short, running).brief, missing)
+    assert.deepEqual(verdict([], [{ failuresTolerated: 0 }], running).brief, missing, 'a joint configuration')
+    assert.deepEqual(verdict([{}, {}, { state: 'joining' }], short, running).brief, ['healthy'])
+    assert.deepEqual(verdict([], short, { ...running, replicationFactor: 2 }).brief, ['healthy'])
+    const meta = { ...statusOf({ n1: '' }).meta!, voters: ['n1'] }
+    assert.match(verdict([], [], { ...running, meta }).brief.join(), /^degraded,the meta shard would not/)
   })
 
   it('warns two weeks before a certificate expires', () => {

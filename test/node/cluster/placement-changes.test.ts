@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { missingVoters } from '../../../src/api/cluster-readiness.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import type { ClusterChange } from '../../../src/node/cluster/ports.ts'
+import { statusMessage } from '../../../src/wire/admin/status-messages.ts'
 import { SimCluster, type SimMachine, type SimSettings } from '../../sim/sim-cluster.ts'
 
 class Scene {
@@ -91,6 +93,88 @@ describe('after a change of the replication factor', () => {
     scene.machine('node3').crash()
     await scene.until(() => scene.node.status().nodes.some(({ state }) => state === 'dead'))
     await assert.rejects(scene.setFactor(1), /node3 is down/)
+  })
+})
+
+describe('a node that is cut off', () => {
+  it('decides nothing about others, not even just after the partition has healed', async () => {
+    const scene = await Scene.of(3)
+    const { address, node } = scene.machine('node3')
+    const { administration, placement } = node!
+    scene.cluster.network.isolate(address)
+    await scene.until(() => node!.status().nodes.filter(({ state }) => state === 'dead').length === 2)
+    const decisions: (() => Promise<unknown>)[] = [
+      () => node!.checkStop('node2'),
+      () => administration.leave('node2', true, true),
+      () => administration.cancelLeave('node2'),
+      () => administration.replace('node2', 'node2'),
+      () => placement.preview({ add: [], remove: ['node2'], replicationFactor: null }),
+      () => placement.move({ shard: 0, role: 'leader', to: 'node3', from: null }),
+      () => placement.unpin(null),
+      () => placement.setFactor({ factor: 1, allowLowering: true, allowUnderReplicated: true }),
+    ]
+    for (const decide of decisions) await assert.rejects(scene.finish(decide()), { code: 'NO_MAJORITY' })
+    assert.deepEqual(await scene.finish(node!.checkStop('node3')), [], 'it may still be restarted')
+    assert.equal(
+      await scene.finish(scene.machine('node1').node!.checkStop('node2')).then(each => each.length),
+      3,
+    )
+    scene.cluster.network.heal()
+    await assert.rejects(scene.finish(administration.replace('node2', 'node2')))
+    await scene.settled(3)
+  })
+})
+
+describe('a leave', () => {
+  it('checks the rules, also against a concurrent one, and can be canceled until the node has left', async () => {
+    const scene = await Scene.of(4)
+    const { administration, placement } = scene.machine('node1').node!
+    const leaving = () => scene.node.status().nodes.flatMap(({ nodeId, leaving }) => (leaving ? nodeId : []))
+    await scene.finish(placement.move({ shard: 0, role: 'replica', to: 'node4', from: null }))
+    await assert.rejects(scene.finish(administration.leave('node4', false)), /\(rule pins\).*--force/)
+    await scene.finish(placement.unpin(null))
+    await scene.settled(4)
+
+    await scene.finish(administration.pauseRebalance(true))
+    const holders = ['node2', 'node3', 'node4'].filter(node =>
+      scene.replicas().some(each => each.endsWith(node)),
+    )
+    const both = holders.slice(0, 2).map(node => administration.leave(node, false))
+    const outcomes = await scene.finish(Promise.allSettled(both))
+    assert.match(
+      outcomes.map(each => ('reason' in each ? each.reason : '')).join(''),
+      /rule replication_factor/,
+    )
+    await scene.until(() => leaving().length === 1)
+    const [leaver] = leaving() as [string]
+    for (let i = 0; i < 2; i++) await scene.finish(administration.cancelLeave(leaver))
+    await scene.finish(administration.pauseRebalance(false))
+    await scene.settled(4)
+    assert.ok(scene.node.status().nodes.every(({ state }) => state === 'alive'))
+
+    await scene.finish(administration.leave(leaver, false))
+    await scene.until(() => scene.machine(leaver).ended === 'left')
+    await assert.rejects(scene.finish(administration.cancelLeave(leaver)), /already left/)
+  })
+})
+
+describe('a growing cluster', () => {
+  it('is not ready until it survives the loss of its first node', async () => {
+    const scene = await Scene.of(1, { shardCount: 8 })
+    const first = scene.machine('node1')
+    await scene.finish(first.node!.administration.pauseRebalance(true))
+    for (let i = 0; i < 2; i++) void scene.cluster.add().start({ seeds: [first.address] })
+    const status = () => statusMessage(first.node!.status())
+    await scene.until(() => status().nodes.filter(({ state }) => state === 'alive').length === 3)
+    assert.match(missingVoters(status())!, /^8 of 8 shards/)
+    void first.node!.administration.pauseRebalance(false).catch(() => {})
+    await scene.until(() => missingVoters(status()) === null)
+    first.crash()
+    const isLed = ({ leader }: { leader: string | null }) => leader !== null && leader !== 'node1'
+    await scene.until(() => {
+      const { shards, meta } = scene.machine('node2').node!.status()
+      return [...shards, meta].every(isLed)
+    })
   })
 })
 

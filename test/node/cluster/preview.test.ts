@@ -7,8 +7,11 @@ import { PlannedCluster, zoneOf } from './planned-cluster.ts'
 const mebibyte = 1024 * 1024
 
 function preview(cluster: PlannedCluster, change: Partial<ClusterChange>, bytesPerSecondMax = 2 ** 30) {
-  const sizes = new Map(cluster.shards.map(shard => [shard, 64 * mebibyte]))
-  const input = { ...cluster.input, sizes, survey: cluster.survey, bytesPerSecondMax }
+  if (cluster.shardBytes.length === 0) {
+    cluster.shardBytes = cluster.shards.map(() => 64 * mebibyte)
+    cluster.bytesMin = Number.POSITIVE_INFINITY
+  }
+  const input = { ...cluster.input, survey: cluster.survey, bytesPerSecondMax }
   return previewChange(input, { add: [], remove: [], replicationFactor: null, ...change })
 }
 
@@ -58,6 +61,37 @@ describe('a preview', () => {
     const slow = preview(cluster, adding('n4'), mebibyte)
     assert.deepEqual([slow.seconds, slow.busySeconds], [770, 770])
     assert.deepEqual([preview(cluster, {}).moves, preview(cluster, {}).seconds], [[], 0])
+  })
+
+  it('names each placement rule that the change would break', () => {
+    const broken = (cluster: PlannedCluster, change: Partial<ClusterChange>) =>
+      preview(cluster, change).brokenRules.map(({ rule, message }) => `${rule}: ${message}`)
+    const cluster = new PlannedCluster('a-1 b-1 c-1 a-2')
+    assert.deepEqual([broken(cluster, {}), broken(cluster, { remove: ['a-2'] })], [[], []])
+    assert.match(broken(cluster, { remove: ['c-1'] }).join(), /^zones: one zone would hold a majority[^:]+$/)
+    assert.deepEqual(broken(cluster, { remove: ['c-1'], ...adding('c-2') }), [])
+    assert.match(broken(cluster, { remove: ['a-1', 'a-2'] }).join(), /^replication_factor: 2 members[^:]+$/)
+    assert.match(broken(cluster, { replicationFactor: 5 }).join(), /^replication_factor: the cluster has 4/)
+
+    cluster.capacityBytes.set('a-1', 1_024 * mebibyte)
+    const noSpace = ['disk_space: a-1 would hold 1.0 GiB, but has space for 922 MiB']
+    assert.deepEqual(broken(cluster, { remove: ['a-2'] }), noSpace)
+    assert.deepEqual(broken(cluster, { replicationFactor: 4 }), noSpace)
+    cluster.capacityBytes.clear()
+    cluster.full.add('a-1')
+    assert.deepEqual(broken(cluster, { remove: ['a-2'] }), [
+      'disk_space: the disk of a-1 is full or nearly full',
+    ])
+    cluster.full.clear()
+
+    cluster.move(3, 'a-2').move(3, 'c-1').settle()
+    assert.deepEqual(broken(cluster, { remove: ['a-2'] }), ['pins: shard 3 is pinned to a-2'])
+    assert.deepEqual(broken(cluster, { replicationFactor: 1 }), [
+      'pins: shard 3 is pinned to more than 1 node',
+    ])
+    cluster.down.add('c-1')
+    assert.deepEqual(broken(cluster, { remove: ['c-1'] }), [], 'a dead node protects no zone and no pin')
+    assert.deepEqual(broken(cluster, { replicationFactor: 2 }), ['nodes_up: c-1 is down'])
   })
 
   it('rejects a change that cannot happen', () => {

@@ -117,7 +117,7 @@ describe('a target by size', () => {
       for (let seed = 1; seed <= 3; seed++) {
         const cluster = skewed(seed, nodes)
         const check = (change: Partial<ClusterChange>, act: () => void) => {
-          const input = { ...cluster.input, sizes: new Map(), survey: cluster.survey, bytesPerSecondMax: 1 }
+          const input = { ...cluster.input, survey: cluster.survey, bytesPerSecondMax: 1 }
           const { moves } = previewChange(input, { add: [], remove: [], replicationFactor: null, ...change })
           cluster.created = []
           act()
@@ -172,6 +172,20 @@ describe('a target by size', () => {
       cluster.measure()
       cluster.settle()
     }
+  })
+
+  it('waits for space that no move can free, says so, and continues once there is some', () => {
+    const cluster = new PlannedCluster('n1 n2 n3 n4')
+    cluster.shardBytes = cluster.shards.map(() => 1_000)
+    for (const node of ['n1', 'n2', 'n3', 'n4'])
+      cluster.capacityBytes.set(node, node === 'n3' ? 17_000 : 100_000)
+    cluster.measure()
+    cluster.settle().remove('n4').settle()
+    assert.equal(bytesOn(cluster, 'n3'), 15_000)
+    assert.match(planRebalance(cluster.input).blockedBy!, /must move to n3, whose disk has no space for it/)
+    cluster.capacityBytes.set('n3', 18_000)
+    assert.ok(cluster.measure())
+    assert.equal(bytesOn(cluster.settle(), 'n4'), 0)
   })
 
   it('fits into one request at the largest shard count', () => {

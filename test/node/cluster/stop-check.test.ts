@@ -16,6 +16,8 @@ interface Facts {
   readonly older?: string
   readonly stale?: string
   readonly isElecting?: boolean
+  /** The nodes that know a leader. */
+  readonly following?: string
 }
 
 /** Returns `reason: lagging nodes`, or null if the node can stop. */
@@ -44,6 +46,7 @@ function check(node: string, facts: Facts = {}): string | null {
       led,
       lags: [],
       stale: stale.includes(each) ? [0] : [],
+      following: facts.following?.includes(each) ? [0] : [],
       isStopping: stopping.includes(each),
     }
     reports.set(each, older.includes(each) ? 'older_release' : report)
@@ -88,6 +91,11 @@ describe('a node is needed', () => {
   it('while either half of a joint configuration needs it', () => {
     assert.equal(check('b', { voters: 'abd', outgoing: 'abc', behind: 'c' }), 'not_in_sync: c')
     assert.equal(check('a', { outgoing: 'a' }), 'changing_voters: ')
+  })
+
+  it('while it may have a quorum with voters that the queried node cannot reach', () => {
+    assert.equal(check('b', { dead: 'ab' }), 'out_of_reach: ')
+    assert.equal(check('b', { dead: 'ac', following: 'b' }), 'out_of_reach: ')
   })
 
   it('during an election', () => assert.equal(check('b', { isElecting: true }), 'no_leader: '))

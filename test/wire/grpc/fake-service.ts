@@ -177,6 +177,7 @@ export class FakeService implements NodeService {
       if (node === 'n9') throw new RoundhouseError('UNKNOWN_NODE', { node, known: 'n1' })
       this.left.push({ node, allowUnderReplicated })
     },
+    cancelLeave: async node => void this.actions.push(`cancel ${node}`),
     replace: async (dead, replacement) => void this.replaced.push({ dead, replacement }),
     async verify(shard) {
       const digest = { count: 3, sum: 0xab, mixed: 0xcd }

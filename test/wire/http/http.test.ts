@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import type { StopBlocker } from '../../../src/node/cluster/ports.ts'
-import { someLag } from '../grpc/fake-service.ts'
+import { checkRoutes } from '../../../src/wire/http/checks.ts'
+import { someLag, someStatus } from '../grpc/fake-service.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
 
@@ -219,6 +220,29 @@ describe('HTTP on the node’s port', () => {
     t.mock.method(h.service, 'isServing', () => false)
     assert.equal((await h.call('GET', '/readyz?quorum')).status, 503)
     assert.equal((await h.call('GET', '/readyz')).status, 200)
+  })
+
+  it('waits once, as a new node, for the voters that are being created', async () => {
+    const nodes = ['n1', 'n2', 'n3'].map(nodeId => ({
+      ...someStatus.nodes[0]!,
+      nodeId,
+      state: 'alive' as const,
+    }))
+    let failuresTolerated = 0
+    const status = () => ({
+      ...someStatus,
+      nodes,
+      replicationFactor: 3,
+      shards: someStatus.shards.map(shard => ({ ...shard, failuresTolerated })),
+      meta: { ...someStatus.meta, failuresTolerated },
+      rebalance: { ...someStatus.rebalance, state: 'running' as const },
+    })
+    const node = Object.assign(Object.create(h.service), { status })
+    const request = { query: new URLSearchParams('voters') } as never
+    const [fresh, restarted] = [true, false].map(isNew => checkRoutes(node, isNew)[1]!)
+    const statuses = [(await restarted!.serve(request, [])).status]
+    for (failuresTolerated of [0, 1, 0]) statuses.push((await fresh!.serve(request, [])).status)
+    assert.deepEqual(statuses, [200, 503, 200, 200])
   })
 
   it('reports on request whether its shards need it, unless waiting would not help', async t => {

@@ -161,10 +161,10 @@ spec:
             # A hung process ignores SIGTERM, and would otherwise get the pod's long grace period.
             terminationGracePeriodSeconds: 30
           readinessProbe:
-            httpGet: { path: /readyz, port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
+            httpGet: { path: '/readyz?voters', port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
             periodSeconds: 5
             timeoutSeconds: 5
-            # Readiness ignores other nodes, so that pods can start together. The next pod's preStop hook waits for this one.
+            # Readiness waits for no other pod, so that pods can start together. The next pod's preStop hook waits for this one.
             successThreshold: 3
           lifecycle:
             preStop:

@@ -6,6 +6,7 @@ export const adminAccess = {
   stats: 'read',
   checkStop: 'read',
   leave: 'write',
+  cancelLeave: 'write',
   replace: 'write',
   verify: 'write',
   rebalance: 'write',

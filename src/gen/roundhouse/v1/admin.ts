@@ -48,6 +48,8 @@ export interface StatusResponse {
   lagging: ReplicaLag[];
   /** Ordered by shard. */
   pins: Pin[];
+  /** The cluster was created with await_restore, and no restore has started. `restoring` is true as well. */
+  awaitsRestore?: boolean | undefined;
 }
 
 /** A replica that does not respond, or takes over 3 s to apply what its leader has applied. */
@@ -79,7 +81,10 @@ export interface CheckStopResponse {
 
 export interface StopBlocker {
   shardId: number;
-  /** not_in_sync | no_leader | changing_voters | only_voter (waiting does not help) */
+  /**
+   * not_in_sync | no_leader | changing_voters | out_of_reach (the node may form a quorum with voters that the responding node cannot reach) |
+   * only_voter (waiting does not help)
+   */
   reason: string;
   /** The other voters that are not in sync. */
   lagging: ReplicaLag[];
@@ -133,7 +138,11 @@ export interface NodeStatus {
     | undefined;
   /** The size of the node's replicas, and the free space of its disk, as last reported. Absent before release 0.6. */
   dataBytes?: bigint | undefined;
-  freeBytes?: bigint | undefined;
+  freeBytes?:
+    | bigint
+    | undefined;
+  /** Set while the node is being removed, also if it is down. */
+  leaving?: boolean | undefined;
 }
 
 export interface ShardStatus {
@@ -155,7 +164,14 @@ export interface ShardStatus {
     | number
     | undefined;
   /** The shard that decides the oldest of those transactions. */
-  lockPrimaryShard?: number | undefined;
+  lockPrimaryShard?:
+    | number
+    | undefined;
+  /**
+   * The node failures that the shard survives if all its voters are up. A voter counts once its promotion is complete, and
+   * no longer once its data is lost. Absent before release 0.7.
+   */
+  failuresTolerated?: number | undefined;
 }
 
 export interface RebalanceStatus {
@@ -186,6 +202,12 @@ export interface MapResponse {
   timeMs: bigint;
   /** As in StatusResponse. */
   lagging: ReplicaLag[];
+  /** Set while shards tolerate fewer node failures than the replication factor promises. It says which. */
+  missingVoters?:
+    | string
+    | undefined;
+  /** Set while client requests are rejected: awaited | running */
+  restore?: string | undefined;
 }
 
 export interface SlowLogRequest {
@@ -265,9 +287,18 @@ export interface StatsResponse_CountersEntry {
 export interface LeaveRequest {
   nodeId: string;
   allowUnderReplicated: boolean;
+  /** Proceeds even if that breaks one of the other rules in BrokenRule. */
+  force?: boolean | undefined;
 }
 
 export interface LeaveResponse {
+}
+
+export interface CancelLeaveRequest {
+  nodeId: string;
+}
+
+export interface CancelLeaveResponse {
 }
 
 export interface ReplaceRequest {
@@ -340,6 +371,14 @@ export interface PlanRebalanceResponse {
   /** The same for a cluster whose clients slow the moves as far as they can. */
   busySeconds: number;
   busyBytesPerSecond: number;
+  /** The placement rules that the change would break. */
+  brokenRules: BrokenRule[];
+}
+
+export interface BrokenRule {
+  /** replication_factor | disk_space | zones | pins | nodes_up */
+  rule: string;
+  message: string;
 }
 
 export interface PlannedMove {
@@ -366,6 +405,8 @@ export interface SetReplicationFactorRequest {
   allowLowering: boolean;
   /** Allows a rise above the number of nodes. */
   allowUnderReplicated: boolean;
+  /** Proceeds even if that breaks the rule disk_space or zones. */
+  force?: boolean | undefined;
 }
 
 export interface SetReplicationFactorResponse {
@@ -670,6 +711,7 @@ function createBaseStatusResponse(): StatusResponse {
     replicationFactor: undefined,
     lagging: [],
     pins: [],
+    awaitsRestore: undefined,
   };
 }
 
@@ -719,6 +761,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     for (const v of message.pins) {
       Pin.encode(v!, writer.uint32(242).fork()).join();
+    }
+    if (message.awaitsRestore !== undefined) {
+      writer.uint32(248).bool(message.awaitsRestore);
     }
     return writer;
   },
@@ -840,6 +885,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.pins.push(Pin.decode(reader, reader.uint32()));
             continue;
           }
+          case 31: {
+            if (tag !== 248) {
+              break;
+            }
+
+            message.awaitsRestore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -874,6 +927,7 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.replicationFactor = object.replicationFactor ?? undefined;
     message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
     message.pins = object.pins?.map((e) => Pin.fromPartial(e)) || [];
+    message.awaitsRestore = object.awaitsRestore ?? undefined;
     return message;
   },
 };
@@ -1218,6 +1272,7 @@ function createBaseNodeStatus(): NodeStatus {
     version: undefined,
     dataBytes: undefined,
     freeBytes: undefined,
+    leaving: undefined,
   };
 }
 
@@ -1288,6 +1343,9 @@ export const NodeStatus: MessageFns<NodeStatus> = {
         throw new globalThis.Error("value provided for field message.freeBytes of type uint64 too large");
       }
       writer.uint32(408).uint64(message.freeBytes);
+    }
+    if (message.leaving !== undefined) {
+      writer.uint32(416).bool(message.leaving);
     }
     return writer;
   },
@@ -1457,6 +1515,14 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.freeBytes = reader.uint64() as bigint;
             continue;
           }
+          case 52: {
+            if (tag !== 416) {
+              break;
+            }
+
+            message.leaving = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1499,6 +1565,7 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.freeBytes = (object.freeBytes !== undefined && object.freeBytes !== null)
       ? BigInt(object.freeBytes)
       : undefined;
+    message.leaving = object.leaving ?? undefined;
     return message;
   },
 };
@@ -1516,6 +1583,7 @@ function createBaseShardStatus(): ShardStatus {
     leaderlessMs: undefined,
     lockedKeys: undefined,
     lockPrimaryShard: undefined,
+    failuresTolerated: undefined,
   };
 }
 
@@ -1559,6 +1627,9 @@ export const ShardStatus: MessageFns<ShardStatus> = {
     }
     if (message.lockPrimaryShard !== undefined) {
       writer.uint32(88).uint32(message.lockPrimaryShard);
+    }
+    if (message.failuresTolerated !== undefined) {
+      writer.uint32(96).uint32(message.failuresTolerated);
     }
     return writer;
   },
@@ -1664,6 +1735,14 @@ export const ShardStatus: MessageFns<ShardStatus> = {
             message.lockPrimaryShard = reader.uint32();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.failuresTolerated = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1692,6 +1771,7 @@ export const ShardStatus: MessageFns<ShardStatus> = {
     message.leaderlessMs = object.leaderlessMs ?? undefined;
     message.lockedKeys = object.lockedKeys ?? undefined;
     message.lockPrimaryShard = object.lockPrimaryShard ?? undefined;
+    message.failuresTolerated = object.failuresTolerated ?? undefined;
     return message;
   },
 };
@@ -1909,7 +1989,17 @@ export const MapRequest: MessageFns<MapRequest> = {
 };
 
 function createBaseMapResponse(): MapResponse {
-  return { clusterId: "", epoch: 0n, shardCount: 0, nodes: [], leaders: [], timeMs: 0n, lagging: [] };
+  return {
+    clusterId: "",
+    epoch: 0n,
+    shardCount: 0,
+    nodes: [],
+    leaders: [],
+    timeMs: 0n,
+    lagging: [],
+    missingVoters: undefined,
+    restore: undefined,
+  };
 }
 
 export const MapResponse: MessageFns<MapResponse> = {
@@ -1940,6 +2030,12 @@ export const MapResponse: MessageFns<MapResponse> = {
     }
     for (const v of message.lagging) {
       ReplicaLag.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message.missingVoters !== undefined) {
+      writer.uint32(66).string(message.missingVoters);
+    }
+    if (message.restore !== undefined) {
+      writer.uint32(74).string(message.restore);
     }
     return writer;
   },
@@ -2013,6 +2109,22 @@ export const MapResponse: MessageFns<MapResponse> = {
             message.lagging.push(ReplicaLag.decode(reader, reader.uint32()));
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.missingVoters = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.restore = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2037,6 +2149,8 @@ export const MapResponse: MessageFns<MapResponse> = {
     message.leaders = object.leaders?.map((e) => e) || [];
     message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : 0n;
     message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
+    message.missingVoters = object.missingVoters ?? undefined;
+    message.restore = object.restore ?? undefined;
     return message;
   },
 };
@@ -2818,7 +2932,7 @@ export const StatsResponse_CountersEntry: MessageFns<StatsResponse_CountersEntry
 };
 
 function createBaseLeaveRequest(): LeaveRequest {
-  return { nodeId: "", allowUnderReplicated: false };
+  return { nodeId: "", allowUnderReplicated: false, force: undefined };
 }
 
 export const LeaveRequest: MessageFns<LeaveRequest> = {
@@ -2828,6 +2942,9 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
     }
     if (message.allowUnderReplicated !== false) {
       writer.uint32(16).bool(message.allowUnderReplicated);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(24).bool(message.force);
     }
     return writer;
   },
@@ -2861,6 +2978,14 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
             message.allowUnderReplicated = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2880,6 +3005,7 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
     const message = createBaseLeaveRequest();
     message.nodeId = object.nodeId ?? "";
     message.allowUnderReplicated = object.allowUnderReplicated ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -2923,6 +3049,104 @@ export const LeaveResponse: MessageFns<LeaveResponse> = {
   },
   fromPartial(_: DeepPartial<LeaveResponse>): LeaveResponse {
     const message = createBaseLeaveResponse();
+    return message;
+  },
+};
+
+function createBaseCancelLeaveRequest(): CancelLeaveRequest {
+  return { nodeId: "" };
+}
+
+export const CancelLeaveRequest: MessageFns<CancelLeaveRequest> = {
+  encode(message: CancelLeaveRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CancelLeaveRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCancelLeaveRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CancelLeaveRequest>): CancelLeaveRequest {
+    return CancelLeaveRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CancelLeaveRequest>): CancelLeaveRequest {
+    const message = createBaseCancelLeaveRequest();
+    message.nodeId = object.nodeId ?? "";
+    return message;
+  },
+};
+
+function createBaseCancelLeaveResponse(): CancelLeaveResponse {
+  return {};
+}
+
+export const CancelLeaveResponse: MessageFns<CancelLeaveResponse> = {
+  encode(_: CancelLeaveResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CancelLeaveResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCancelLeaveResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CancelLeaveResponse>): CancelLeaveResponse {
+    return CancelLeaveResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<CancelLeaveResponse>): CancelLeaveResponse {
+    const message = createBaseCancelLeaveResponse();
     return message;
   },
 };
@@ -3564,6 +3788,7 @@ function createBasePlanRebalanceResponse(): PlanRebalanceResponse {
     bytesPerSecond: 0,
     busySeconds: 0,
     busyBytesPerSecond: 0,
+    brokenRules: [],
   };
 }
 
@@ -3598,6 +3823,9 @@ export const PlanRebalanceResponse: MessageFns<PlanRebalanceResponse> = {
     }
     if (message.busyBytesPerSecond !== 0) {
       writer.uint32(73).double(message.busyBytesPerSecond);
+    }
+    for (const v of message.brokenRules) {
+      BrokenRule.encode(v!, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -3687,6 +3915,14 @@ export const PlanRebalanceResponse: MessageFns<PlanRebalanceResponse> = {
             message.busyBytesPerSecond = reader.double();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.brokenRules.push(BrokenRule.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3713,6 +3949,74 @@ export const PlanRebalanceResponse: MessageFns<PlanRebalanceResponse> = {
     message.bytesPerSecond = object.bytesPerSecond ?? 0;
     message.busySeconds = object.busySeconds ?? 0;
     message.busyBytesPerSecond = object.busyBytesPerSecond ?? 0;
+    message.brokenRules = object.brokenRules?.map((e) => BrokenRule.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseBrokenRule(): BrokenRule {
+  return { rule: "", message: "" };
+}
+
+export const BrokenRule: MessageFns<BrokenRule> = {
+  encode(message: BrokenRule, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.rule !== "") {
+      writer.uint32(10).string(message.rule);
+    }
+    if (message.message !== "") {
+      writer.uint32(18).string(message.message);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BrokenRule {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBrokenRule();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rule = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BrokenRule>): BrokenRule {
+    return BrokenRule.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BrokenRule>): BrokenRule {
+    const message = createBaseBrokenRule();
+    message.rule = object.rule ?? "";
+    message.message = object.message ?? "";
     return message;
   },
 };
@@ -3925,7 +4229,7 @@ export const PlannedNode: MessageFns<PlannedNode> = {
 };
 
 function createBaseSetReplicationFactorRequest(): SetReplicationFactorRequest {
-  return { replicationFactor: 0, allowLowering: false, allowUnderReplicated: false };
+  return { replicationFactor: 0, allowLowering: false, allowUnderReplicated: false, force: undefined };
 }
 
 export const SetReplicationFactorRequest: MessageFns<SetReplicationFactorRequest> = {
@@ -3938,6 +4242,9 @@ export const SetReplicationFactorRequest: MessageFns<SetReplicationFactorRequest
     }
     if (message.allowUnderReplicated !== false) {
       writer.uint32(24).bool(message.allowUnderReplicated);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(32).bool(message.force);
     }
     return writer;
   },
@@ -3979,6 +4286,14 @@ export const SetReplicationFactorRequest: MessageFns<SetReplicationFactorRequest
             message.allowUnderReplicated = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3999,6 +4314,7 @@ export const SetReplicationFactorRequest: MessageFns<SetReplicationFactorRequest
     message.replicationFactor = object.replicationFactor ?? 0;
     message.allowLowering = object.allowLowering ?? false;
     message.allowUnderReplicated = object.allowUnderReplicated ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
@@ -6463,7 +6779,7 @@ export const AdminService = {
   },
   /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
-   * result is current, but it reserves nothing.
+   * result is current, but it reserves nothing. A node that reaches no majority fails with NO_MAJORITY, except for itself.
    */
   checkStop: {
     path: "/roundhouse.v1.Admin/CheckStop" as const,
@@ -6476,7 +6792,7 @@ export const AdminService = {
   },
   /**
    * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
-   * left.
+   * left. The call fails if the removal would break a placement rule.
    */
   leave: {
     path: "/roundhouse.v1.Admin/Leave" as const,
@@ -6486,6 +6802,16 @@ export const AdminService = {
     requestDeserialize: (value: Buffer): LeaveRequest => LeaveRequest.decode(value),
     responseSerialize: (value: LeaveResponse): Buffer => Buffer.from(LeaveResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): LeaveResponse => LeaveResponse.decode(value),
+  },
+  /** Makes a leaving node a member again. It fails once the node has left, and needs feature level 7. */
+  cancelLeave: {
+    path: "/roundhouse.v1.Admin/CancelLeave" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CancelLeaveRequest): Buffer => Buffer.from(CancelLeaveRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CancelLeaveRequest => CancelLeaveRequest.decode(value),
+    responseSerialize: (value: CancelLeaveResponse): Buffer => Buffer.from(CancelLeaveResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CancelLeaveResponse => CancelLeaveResponse.decode(value),
   },
   /**
    * Declares a dead node's data lost. If the node replaces itself, it may rejoin with an empty directory. Otherwise its
@@ -6689,14 +7015,16 @@ export interface AdminServer extends UntypedServiceImplementation {
   slowLog: handleUnaryCall<SlowLogRequest, SlowLogResponse>;
   /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
-   * result is current, but it reserves nothing.
+   * result is current, but it reserves nothing. A node that reaches no majority fails with NO_MAJORITY, except for itself.
    */
   checkStop: handleUnaryCall<CheckStopRequest, CheckStopResponse>;
   /**
    * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
-   * left.
+   * left. The call fails if the removal would break a placement rule.
    */
   leave: handleUnaryCall<LeaveRequest, LeaveResponse>;
+  /** Makes a leaving node a member again. It fails once the node has left, and needs feature level 7. */
+  cancelLeave: handleUnaryCall<CancelLeaveRequest, CancelLeaveResponse>;
   /**
    * Declares a dead node's data lost. If the node replaces itself, it may rejoin with an empty directory. Otherwise its
    * replicas are rebuilt on the other nodes.
@@ -6809,7 +7137,7 @@ export interface AdminClient extends Client {
   ): ClientUnaryCall;
   /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
-   * result is current, but it reserves nothing.
+   * result is current, but it reserves nothing. A node that reaches no majority fails with NO_MAJORITY, except for itself.
    */
   checkStop(
     request: CheckStopRequest,
@@ -6828,7 +7156,7 @@ export interface AdminClient extends Client {
   ): ClientUnaryCall;
   /**
    * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
-   * left.
+   * left. The call fails if the removal would break a placement rule.
    */
   leave(
     request: LeaveRequest,
@@ -6844,6 +7172,22 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: LeaveResponse) => void,
+  ): ClientUnaryCall;
+  /** Makes a leaving node a member again. It fails once the node has left, and needs feature level 7. */
+  cancelLeave(
+    request: CancelLeaveRequest,
+    callback: (error: ServiceError | null, response: CancelLeaveResponse) => void,
+  ): ClientUnaryCall;
+  cancelLeave(
+    request: CancelLeaveRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: CancelLeaveResponse) => void,
+  ): ClientUnaryCall;
+  cancelLeave(
+    request: CancelLeaveRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: CancelLeaveResponse) => void,
   ): ClientUnaryCall;
   /**
    * Declares a dead node's data lost. If the node replaces itself, it may rejoin with an empty directory. Otherwise its
