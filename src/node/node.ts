@@ -106,7 +106,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
       this.movements.fit()
     })
     intervals.every(ShardCopies.idleCheckMs, () => {
-      this.copies.dropIdle()
+      this.copies.held.expire()
       this.images.dropIdle()
     })
     intervals.every(MetricsSampler.pollMs, () => this.metrics.sample())
@@ -232,17 +232,16 @@ export class Node extends FeatureParts implements NodeService, PeerService {
   }
 
   /** Waits as long as a journal write takes now, so that receivers pull more slowly from a busy disk (shard/catch-up/pull-pace.ts). */
-  async readChunk({ shard, snapshot, part, position, length }: Transfer): Promise<Bytes> {
+  async readChunk(transfer: Transfer): Promise<Bytes> {
+    const { shard, snapshot, part, position, length } = transfer
     const image = this.host.images.read(shard, snapshot, part, position, length)
     if (image !== null) return image
     const { syncMs } = this.host
     if (syncMs > 0 && this.view.yieldsToClients() && !this.host.catchUp.isHurried(shard))
       await sleep(this.options.clock, Math.min(syncMs, chunkPauseMsMax))
-    const source = this.copies.snapshotOf(snapshot) ?? this.host.snapshotter.snapshotOf(snapshot)
-    const loading = source.load?.(part, position, length)
-    if (loading != null) await loading
-    const copied = this.copies.held(snapshot, part, position, length)
-    return copied ?? this.host.snapshotter.read(snapshot, part, position, length)
+    if (this.copies.held.get(snapshot) !== undefined) return this.copies.readLocally(transfer)
+    await this.host.snapshotter.snapshotOf(snapshot).load?.(part, position, length)
+    return this.host.snapshotter.read(snapshot, part, position, length)
   }
 
   status(): ClusterStatus {

@@ -111,7 +111,7 @@ export class PeerRequests {
 
       cut: ({ step }) => copies.runBarrierStep(step),
       'copy-shard': ({ shard, index }) => copies.createLocally(shard, index ?? null),
-      'drop-copy': ({ id }) => copies.release(id),
+      'drop-copy': ({ id }) => copies.held.release(id),
       'install-image': request => options.images.lead(request),
       'fetch-image': request => options.images.fetch(request),
 

@@ -13,3 +13,9 @@ export function requireAddress(node: string, address: string | null): string {
     throw new RoundhouseError('UNREACHABLE', { address: node, why: 'its address is not known' })
   return address
 }
+
+/** Throws INVALID_ARGUMENT unless a cluster of `count` shards has this one. */
+export function requireShard(shard: number, count: number): void {
+  if (!(Number.isInteger(shard) && shard >= 0 && shard < count))
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: `shard ${shard}`, accepted: `0 to ${count - 1}` })
+}

@@ -1,5 +1,6 @@
 import type { Job } from '../../api/byte-progress.ts'
 import type { Clock } from '../../lib/clock.ts'
+import { Leases } from '../../transfer/leases.ts'
 
 /** A job that has not reported for this long has ended. */
 const silentMsMax = 5_000
@@ -7,20 +8,18 @@ const jobsMax = 16
 
 /** The backups and restores that report their progress to this node. They are only displayed, so they stay in memory. */
 export class Jobs {
-  private readonly clock: Pick<Clock, 'now'>
-  private readonly byId = new Map<string, { readonly job: Job; readonly atMs: number }>()
+  private readonly byId: Leases<Job>
 
   constructor(clock: Pick<Clock, 'now'>) {
-    this.clock = clock
+    this.byId = new Leases({ clock, idleMsMax: silentMsMax })
   }
 
   report(job: Job): void {
-    if (this.running().length < jobsMax || this.byId.has(job.id))
-      this.byId.set(job.id, { job, atMs: this.clock.now() })
+    if (this.running().length < jobsMax || this.byId.get(job.id) !== undefined) this.byId.set(job.id, job)
   }
 
   running(): Job[] {
-    for (const [id, { atMs }] of this.byId) if (this.clock.now() - atMs > silentMsMax) this.byId.delete(id)
-    return Array.from(this.byId.values(), ({ job }) => job)
+    this.byId.expire()
+    return this.byId.entries().map(([, job]) => job)
   }
 }

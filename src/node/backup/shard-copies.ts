@@ -6,10 +6,10 @@ import { sleep } from '../../lib/clock.ts'
 import type { RestoreRequest } from '../../metadata/backups.ts'
 import type { BackupRecord, RestoreRecord } from '../../metadata/metadata.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
-import { noSpaceRetryMs } from '../../shard/loop/host-options.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
+import { Leases } from '../../transfer/leases.ts'
 import {
   type BarrierStep,
   callPeer,
@@ -19,16 +19,11 @@ import {
   type PeerResponse,
 } from '../peer-methods.ts'
 import type { Transfer } from '../ports.ts'
-import { requireAddress, requireJoined } from '../require.ts'
+import { requireAddress, requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Admission } from '../transactions/admission.ts'
 import { BarrierCopies } from './barrier-copies.ts'
 import type { ClusterBarrier, CopyService, ShardBarrier, ShardCopy } from './ports.ts'
-
-interface Held {
-  readonly snapshot: Snapshot
-  usedAtMs: number
-}
 
 /** The most copies held or in progress at one node. Each takes as much disk space as its shard. */
 const copiesMax = 16
@@ -41,10 +36,7 @@ const drainMsMax = 800
 const barrierRetryMs = 1_000
 /** Time limit for the advance checkpoints, which keep those at the barrier short. */
 const prepareMsMax = 10_000
-/** A copy that is not read for this long is dropped. */
-const idleMsMax = 60_000
-/** These are long because on a busy node checkpoints queue up, and a copy pauses between its parts. */
-const checkpointMsMax = 60_000
+/** A copy waits for its checkpoint, and pauses between its parts. */
 const copyMsMax = 300_000
 const pollMs = 10
 export const copyReadBytesMax = 1024 * 1024
@@ -65,8 +57,8 @@ export const copyReadBytesMax = 1024 * 1024
  */
 export class ShardCopies implements CopyService {
   static readonly idleCheckMs = 5_000
+  readonly held: Leases<Snapshot>
   private readonly options: NodeContext
-  private readonly copies = new Map<string, Held>()
   private readonly transactions: Admission
   private readonly marked: BarrierCopies
   private making = 0
@@ -75,6 +67,7 @@ export class ShardCopies implements CopyService {
   constructor(options: NodeContext, transactions: Admission) {
     this.options = options
     this.transactions = transactions
+    this.held = new Leases({ clock: options.clock, free: snapshot => snapshot.release() })
     this.marked = new BarrierCopies(
       options.clock,
       (replica, index) => this.copyAt(replica, index),
@@ -173,12 +166,7 @@ export class ShardCopies implements CopyService {
   }
 
   create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy> {
-    const count = requireJoined(this.options.shardCount())
-    if (!(Number.isInteger(shard) && shard >= 0 && shard < count))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `shard ${shard}`,
-        accepted: `0 to ${count - 1}`,
-      })
+    requireShard(shard, requireJoined(this.options.shardCount()))
     if (barrier !== null) {
       if (barrier.node === this.options.nodeId) return this.createLocally(shard, barrier.index)
       return this.callOther(barrier.node, 'copy-shard', { shard, index: barrier.index }, copyMsMax)
@@ -194,23 +182,15 @@ export class ShardCopies implements CopyService {
         what: `length ${length}`,
         accepted: `1 to ${copyReadBytesMax} bytes of a part`,
       })
-    if (node !== nodeId)
-      return peers.fetchChunk(
-        requireAddress(node, this.options.addressOf(node)),
-        { shard: 0, snapshot, part, position, length },
-        timeoutMsMax,
-      )
-    const loading = this.snapshotOf(snapshot)?.load?.(part, position, length)
-    if (loading != null) await loading
-    const bytes = this.held(snapshot, part, position, length)
-    if (bytes === null) throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot })
-    return bytes
+    const transfer = { shard: 0, snapshot, part, position, length }
+    if (node === nodeId) return this.readLocally(transfer)
+    return peers.fetchChunk(requireAddress(node, this.options.addressOf(node)), transfer, timeoutMsMax)
   }
 
   async drop(node: string, id: string): Promise<void> {
     if (node !== this.options.nodeId)
       await this.callOther(node, 'drop-copy', { id }, 2 * this.options.timeoutMsMax)
-    else this.release(id)
+    else this.held.release(id)
   }
 
   /** Records a scheduled backup of this node in the cluster metadata. */
@@ -223,47 +203,32 @@ export class ShardCopies implements CopyService {
     return (await this.options.meta<RestoreRecord | null>('META.RESTORE.FIND', {}))?.note ?? ''
   }
 
-  snapshotOf(id: string): Snapshot | undefined {
-    return this.copies.get(id)?.snapshot
-  }
-
-  /** Reads from a copy held by this node. Returns null if there is no copy with this ID. */
-  held(id: string, part: string, position: number, length: number): Bytes | null {
-    const held = this.copies.get(id)
-    if (held === undefined) return null
-    const known = held.snapshot.manifest.parts.find(({ name }) => name === part)
+  async readLocally({ snapshot: id, part, position, length }: Transfer): Promise<Bytes> {
+    const snapshot = this.held.use(id)
+    const known = snapshot.manifest.parts.find(({ name }) => name === part)
     if (known === undefined || position + length > known.bytes)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `part ${JSON.stringify(part)} from ${position}`,
         accepted: 'a range within a part listed in the manifest',
       })
-    held.usedAtMs = this.options.clock.now()
     this.marked.noteUse()
-    return held.snapshot.read(part, position, length)
-  }
-
-  dropIdle(): void {
-    const now = this.options.clock.now()
-    for (const [id, { usedAtMs }] of this.copies) if (now - usedAtMs > idleMsMax) this.release(id)
+    await snapshot.load?.(part, position, length)
+    // The copy may have been dropped meanwhile.
+    return this.held.use(id).read(part, position, length)
   }
 
   stop(): void {
     this.isStopped = true
     this.marked.discardAll()
-    for (const id of [...this.copies.keys()]) this.release(id)
-  }
-
-  release(id: string): void {
-    this.copies.get(id)?.snapshot.release()
-    this.copies.delete(id)
+    for (const [id] of this.held.entries()) this.held.release(id)
   }
 
   async createLocally(shard: number, at: number | null = null): Promise<ShardCopy> {
-    const { host, nodeId, clock } = this.options
+    const { host, nodeId } = this.options
     const replica = host.group(shard)
     if (replica === undefined || (at === null && !replica.isLeader))
       throw new RoundhouseError('NOT_LEADER', { shard, leader: this.options.leaderOf(shard), address: null })
-    if (this.copies.size + this.making >= copiesMax)
+    if (this.held.size + this.making >= copiesMax)
       throw new RoundhouseError('OVERLOADED', { what: 'shard copies', max: copiesMax })
     this.making++
     try {
@@ -273,7 +238,7 @@ export class ShardCopies implements CopyService {
         throw new RoundhouseError('SHUTTING_DOWN', {})
       }
       const { id, term, parts } = snapshot.manifest
-      this.copies.set(id, { snapshot, usedAtMs: clock.now() })
+      this.held.set(id, snapshot)
       return { node: nodeId, id, index: snapshot.manifest.index, term, parts }
     } catch (error) {
       if (!isError(error, 'NO_SPACE')) throw error
@@ -285,12 +250,12 @@ export class ShardCopies implements CopyService {
   }
 
   private async copyNow(replica: Replica): Promise<Snapshot> {
-    await this.checkpointed(replica, await this.confirmed(replica))
+    await this.options.host.checkpointer.cover(replica, await this.confirmed(replica))
     return await replica.state.takeSnapshot()
   }
 
   private async copyAt(replica: Replica, index: number): Promise<Snapshot> {
-    await this.checkpointed(replica, index)
+    await this.options.host.checkpointer.cover(replica, index)
     const snapshot = await replica.state.takeSnapshot()
     if (replica.copiedAt === index) replica.copiedAt = null
     if (snapshot.manifest.index === index) return snapshot
@@ -308,26 +273,6 @@ export class ShardCopies implements CopyService {
       replica.enqueueRead({ command: get, args: [emptyBytes], deadline: clock.now() + timeoutMsMax, settle })
       host.touch(replica)
     })
-  }
-
-  /** Resolves when the entry is in a durable checkpoint. */
-  private async checkpointed(replica: Replica, index: number): Promise<void> {
-    const { host, clock } = this.options
-    const startedMs = clock.now()
-    const untilMs = startedMs + checkpointMsMax
-    replica.checkpointWantedAt = Math.max(replica.checkpointWantedAt, index)
-    host.touch(replica)
-    while ((replica.state.checkpointed?.index ?? 0) < index) {
-      const isGone = replica.halted !== null || host.replica(replica.id) !== replica
-      // A failure from before this call is retried by then.
-      if (host.checkpointer.isOutOfSpace && clock.now() > startedMs + 2 * noSpaceRetryMs)
-        throw new RoundhouseError('NO_SPACE', { what: 'a checkpoint', why: 'its checkpoint does not fit' })
-      if (isGone || clock.now() > untilMs || this.isStopped)
-        throw new RoundhouseError('NOT_READY', {
-          why: `shard ${replica.group} did not complete a checkpoint`,
-        })
-      await sleep(clock, pollMs)
-    }
   }
 
   private async callOther<Name extends PeerMethod>(

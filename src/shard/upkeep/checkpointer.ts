@@ -1,4 +1,4 @@
-import { isError } from '../../errors.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import { sleep } from '../../lib/clock.ts'
 import { Durations } from '../../lib/durations.ts'
@@ -10,6 +10,9 @@ import type { Compactor } from './compactor.ts'
 
 /** The shares of memory that a replica may accumulate while its checkpoint is retained for copying. */
 export const copiedMemtables = 4
+/** On a busy node, checkpoints queue up. */
+const coverMsMax = 60_000
+const coverPollMs = 10
 
 /**
  * Chooses the next replica to checkpoint, and has the journal compacted after each checkpoint. One checkpoint runs at a
@@ -230,6 +233,26 @@ export class Checkpointer {
       while (this.isRunning && clock.now() < untilMs) await sleep(clock, 2)
       if (clock.now() >= untilMs || this.loop.isStopped || clock.now() < this.nextMs) return
       if (!this.isRunning && this.isBehind(replica)) await this.checkpoint(replica)
+    }
+  }
+
+  /** Resolves when the entry is in a durable checkpoint. */
+  async cover(replica: Replica, index: number): Promise<void> {
+    const { clock } = this.options
+    const startedMs = clock.now()
+    const untilMs = startedMs + coverMsMax
+    replica.checkpointWantedAt = Math.max(replica.checkpointWantedAt, index)
+    this.loop.touch(replica)
+    while ((replica.state.checkpointed?.index ?? 0) < index) {
+      const isGone = replica.halted !== null || this.replicas.get(replica.id) !== replica
+      // A failure from before this call is retried by then.
+      if (this.isOutOfSpace && clock.now() > startedMs + 2 * noSpaceRetryMs)
+        throw new RoundhouseError('NO_SPACE', { what: 'a checkpoint', why: 'its checkpoint does not fit' })
+      if (isGone || clock.now() > untilMs || this.loop.isStopped)
+        throw new RoundhouseError('NOT_READY', {
+          why: `shard ${replica.group} did not complete a checkpoint`,
+        })
+      await sleep(clock, coverPollMs)
     }
   }
 
