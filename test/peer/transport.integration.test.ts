@@ -2,14 +2,12 @@ import assert from 'node:assert/strict'
 import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net'
 import { after, afterEach, before, beforeEach, describe, it, mock } from 'node:test'
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js'
-import { isError, RemoteError, RoundhouseError } from '../../src/errors.ts'
+import { isError, RoundhouseError } from '../../src/errors.ts'
 import { ClusterNodeService, CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
-import type { MemberRecord } from '../../src/gossip/member.ts'
-import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { type Clock, systemClock } from '../../src/lib/clock.ts'
 import { disposable } from '../../src/lib/disposable.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import type { Call, CallResult } from '../../src/node/ports.ts'
 import { Channel } from '../../src/peer/channel.ts'
 import { frameLimits } from '../../src/peer/frames.ts'
 import { linkLimits } from '../../src/peer/link.ts'
@@ -21,8 +19,7 @@ import { Network } from '../chaos/network.ts'
 import { idleSlowLog } from '../node/idle-slow-log.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 import { type Harness, startServer, until } from '../wire/grpc/harness.ts'
-
-const me = { clusterId: 'c1', nodeId: 'n2', storeId: 's2' }
+import { call, failing, heartbeat, me, peersContract } from './peers-contract.ts'
 
 const createPeers = (addresses: Readonly<Record<string, string>>, clock: Clock = systemClock) =>
   new GrpcPeers({
@@ -32,10 +29,6 @@ const createPeers = (addresses: Readonly<Record<string, string>>, clock: Clock =
     random: new Prng(7),
   })
 
-const heartbeat = (term: number, group = 1): PeerMessage => ({
-  group,
-  message: draft('MsgHeartbeat', 1, 2, term),
-})
 const append = (index: number, bytes: number): PeerMessage => ({
   group: 1,
   message: {
@@ -43,18 +36,6 @@ const append = (index: number, bytes: number): PeerMessage => ({
     index,
     entries: [{ term: 1, index: index + 1, kind: 'normal', data: new Uint8Array(bytes).fill(index) }],
   },
-})
-
-const call = (fields: Partial<Call> = {}): Call => ({
-  command: 'SET',
-  args: [fromUtf8('k'), fromUtf8('v')],
-  session: null,
-  read: 'linearizable',
-  forward: true,
-  hops: 1,
-  shard: null,
-  timeoutMs: 2000,
-  ...fields,
 })
 
 /** Returns a port with no listener. */
@@ -84,6 +65,13 @@ const startSilent = async () => {
   }
 }
 
+describe('the gRPC transport', () =>
+  peersContract(async () => {
+    const h = await startServer()
+    const vacantAddress = `127.0.0.1:${await freePort()}`
+    return { ...h, vacantAddress, connect: () => createPeers({ n1: h.address }), stop: h.close }
+  }))
+
 describe('frames between nodes', () => {
   let h: Harness
   let peers: GrpcPeers
@@ -97,24 +85,6 @@ describe('frames between nodes', () => {
   })
 
   const received = () => h.peerService.received.flatMap(each => each.messages)
-
-  it('include the frames of read rounds', async () => {
-    const frame = { kind: 'request', epoch: 7, number: 1, cells: [1, 2, 3] } as const
-    peers.sendRound('n1', frame)
-    await until('it arrives', () => h.peerService.rounds.length > 0)
-    assert.deepEqual(h.peerService.rounds, [{ from: 'n2', frame }])
-  })
-
-  it('arrive in order, attributed to the sender in the handshake', async () => {
-    for (let term = 1; term <= 100; term++) peers.send('n1', 'control', [heartbeat(term), heartbeat(term, 2)])
-    await until('all arrive', () => received().length === 200)
-    assert.deepEqual(
-      received().map(({ group, message }) => [group, message.term]),
-      Array.from({ length: 200 }, (_, i) => [(i % 2) + 1, Math.floor(i / 2) + 1]),
-    )
-    assert.deepEqual([...new Set(h.peerService.received.map(each => each.from))], ['n2'])
-    assert.deepEqual(h.peerService.admitted, [me, me])
-  })
 
   it('share their connection with gossip, which uses a channel only to learn why it was rejected', async () => {
     const gossip = () =>
@@ -301,41 +271,7 @@ describe('a peer', () => {
     await h.close()
   })
 
-  const failing = (promise: Promise<unknown>): Promise<RoundhouseError | RemoteError> =>
-    promise.then(
-      () => assert.fail('it was answered'),
-      error => error,
-    )
-
   describe('that receives a request', () => {
-    it('learns who the caller is and responds', async () => {
-      h.peerService.onRequest = async (from, method, body) =>
-        JSON.stringify({ from, method, body: JSON.parse(body) })
-      const response = await peers.request(h.address, 'join', '{"a":"ü"}', 2000)
-      assert.deepEqual(JSON.parse(response), { from: me, method: 'join', body: { a: 'ü' } })
-    })
-
-    it('rejects it with its own code, text and leader', async () => {
-      const rejection = new RoundhouseError('NOT_LEADER', { shard: 0, leader: 'n3', address: '10.0.0.3:1' })
-      h.peerService.onRequest = () => Promise.reject(rejection)
-      const error = await failing(peers.request(h.address, 'join', '{}', 2000))
-      assert.ok(error instanceof RemoteError)
-      assert.deepEqual(
-        [error.code, error.message, error.leaderAddress],
-        ['NOT_LEADER', rejection.message, '10.0.0.3:1'],
-      )
-    })
-
-    it('is UNREACHABLE if nothing is listening', async () => {
-      const error = await failing(peers.request(`127.0.0.1:${await freePort()}`, 'join', '{}', 2000))
-      assert.equal(error.code, 'UNREACHABLE')
-    })
-
-    it('causes DEADLINE if it does not respond in time', async () => {
-      h.peerService.onRequest = () => new Promise(() => {})
-      assert.equal((await failing(peers.request(h.address, 'join', '{}', 50))).code, 'DEADLINE')
-    })
-
     it('is UNREACHABLE if the connection is not established in time', async () => {
       const silent = await startSilent()
       assert.equal((await failing(peers.request(silent.address, 'join', '{}', 100))).code, 'UNREACHABLE')
@@ -343,115 +279,7 @@ describe('a peer', () => {
     })
   })
 
-  it('exchanges views', async () => {
-    const record: MemberRecord = {
-      nodeId: 'n2',
-      storeId: 's2',
-      peerAddress: '10.0.0.2:8080',
-      clientAddress: 'two.example:8080',
-      zone: '',
-      incarnation: 1,
-      heartbeat: 9,
-      state: 'alive',
-      load: { replicas: 1, leaders: 1, storedBytes: 0, freeBytes: 1, operationsPerSecond: 0 },
-      leads: [{ shard: 5, term: 6 }],
-    }
-    const theirs: MemberRecord = { ...record, nodeId: 'n1', storeId: 's1', state: 'leaving' }
-    h.service.view = [theirs, record]
-    const response = await peers.heartbeat(
-      h.address,
-      { clusterId: 'c1', view: [record, theirs], wallMs: 77, clusterMs: 78 },
-      2000,
-    )
-    assert.deepEqual(h.service.heartbeats.at(-1), {
-      clusterId: 'c1',
-      view: [record, theirs],
-      wallMs: 77,
-      clusterMs: 78,
-    })
-    assert.deepEqual(response, {
-      clusterId: 'c1',
-      view: [theirs, record],
-      wallMs: 1_700_000_000_000,
-      clusterMs: 1_700_000_000_005,
-    })
-  })
-
   describe('that receives a forwarded call', () => {
-    it('gets all of its fields', async () => {
-      const session = { id: new Uint8Array(16).fill(3), sequence: 7, ackedBelow: 5 }
-      const sent = call({
-        args: [Uint8Array.of(0xff, 0), fromUtf8('')],
-        session,
-        read: 'stale',
-        forward: false,
-        shard: 3,
-      })
-      await peers.execute(h.address, sent)
-      const got = h.service.calls.at(-1)!
-      assert.deepEqual(
-        got.args.map(each => [...each]),
-        [[0xff, 0], []],
-      )
-      assert.deepEqual([...got.session!.id], [...session.id])
-      assert.deepEqual([got.session!.sequence, got.session!.ackedBelow], [7, 5])
-      assert.deepEqual(
-        [got.command, got.read, got.forward, got.hops, got.shard],
-        ['SET', 'stale', false, 1, 3],
-      )
-      assert.ok(got.timeoutMs > 1000 && got.timeoutMs <= 2001)
-    })
-
-    it('gets the arguments of a keyless command, including an empty one or none', async () => {
-      for (const args of [[], [''], ['', 'b'], ['a', 'b']]) {
-        await peers.execute(h.address, call({ command: 'PING', args: args.map(fromUtf8) }))
-        assert.deepEqual(h.service.calls.at(-1)!.args.map(toUtf8), args)
-      }
-    })
-
-    const list: CallResult['reply'] = {
-      kind: 'list',
-      items: [
-        { key: fromUtf8('a'), value: fromUtf8('1') },
-        { key: Uint8Array.of(0xff) },
-        { key: fromUtf8('') },
-        { value: fromUtf8('') },
-        {},
-      ],
-    }
-    for (const reply of [
-      { kind: 'nil' },
-      { kind: 'value', value: Uint8Array.of(0, 255) },
-      { kind: 'value', value: fromUtf8('') },
-      { kind: 'success', success: false },
-      { kind: 'success', success: true, integer: 0 },
-      { kind: 'count', count: -3 },
-      { kind: 'count', count: 2n ** 62n + 1n },
-      list,
-      { ...list, cursor: fromUtf8('') },
-      { kind: 'list', items: [], cursor: fromUtf8('c') },
-    ] as const satisfies CallResult['reply'][]) {
-      const name = JSON.stringify(reply, (_key, each) => (typeof each === 'bigint' ? `${each}` : each))
-      it(`returns the reply ${name.slice(0, 60)} unchanged`, async () => {
-        h.service.onExecute = async () => ({ reply, revision: 2 ** 45, lagMs: 3 })
-        assert.deepEqual(
-          plainBytes(await peers.execute(h.address, call())),
-          plainBytes({ reply, revision: 2 ** 45, lagMs: 3 }),
-        )
-      })
-    }
-
-    it('returns its error unchanged', async () => {
-      const rejection = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
-      h.service.onExecute = () => Promise.reject(rejection)
-      const error = await failing(peers.execute(h.address, call()))
-      assert.ok(error instanceof RemoteError)
-      assert.deepEqual(
-        [error.code, error.kind, error.message],
-        ['WRONG_TYPE', 'precondition', rejection.message],
-      )
-    })
-
     it('leaves the outcome unknown if it fails without a reason', async () => {
       h.service.onExecute = () => Promise.reject(new TypeError('a fault'))
       assert.equal((await failing(peers.execute(h.address, call()))).code, 'OUTCOME_UNKNOWN')
@@ -468,34 +296,10 @@ describe('a peer', () => {
       assert.ok(isError(error, 'OUTCOME_UNKNOWN'), error.message)
       await own.close()
     })
-
-    it('is definitely UNREACHABLE if its process had already exited', async () => {
-      const own = await startServer()
-      await peers.execute(own.address, call())
-      await own.close()
-      // The first call may still be sent on the dying connection, which leaves its outcome unknown.
-      const codes: string[] = []
-      while (codes.at(-1) !== 'UNREACHABLE' && codes.length < 100) {
-        codes.push((await failing(peers.execute(own.address, call()))).code)
-      }
-      assert.equal(codes.at(-1), 'UNREACHABLE')
-      assert.ok(codes.length < 10, codes.join())
-    })
   })
 
   describe('that holds a snapshot', () => {
     const transfer = { shard: 3, snapshot: 's1', part: 'rows', position: 0, length: 1000 }
-    const data = Buffer.from(Array.from({ length: 5000 }, (_, i) => i % 251))
-
-    it('serves many chunks concurrently', async () => {
-      h.service.onReadChunk = async ({ position, length }) => data.subarray(position, position + length)
-      const chunks = await Promise.all(
-        [0, 1000, 2000, 3000, 4000].map(position =>
-          peers.fetchChunk(h.address, { ...transfer, position }, 2000),
-        ),
-      )
-      assert.deepEqual(Buffer.concat(chunks), data)
-    })
 
     it('serves chunks that span many frames and socket reads, and frees what it has sent', async () => {
       const part = Buffer.from(new Prng(1).bytes(4_000_000))
@@ -511,31 +315,6 @@ describe('a peer', () => {
       )
       assert.ok(Buffer.concat(chunks).equals(part))
       assert.ok(sent.every(({ length }) => length === 0))
-    })
-
-    it('reports a missing snapshot, and the stream stays open', async () => {
-      h.service.onReadChunk = async ({ snapshot, position, length }) => {
-        if (snapshot !== 's1') throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot })
-        return data.subarray(position, position + length)
-      }
-      const [gone, here] = await Promise.allSettled([
-        peers.fetchChunk(h.address, { ...transfer, snapshot: 'gone' }, 2000),
-        peers.fetchChunk(h.address, transfer, 2000),
-      ])
-      assert.equal(gone.status === 'rejected' && gone.reason.code, 'NO_SUCH_TRANSFER')
-      assert.equal(here.status === 'fulfilled' && here.value.length, 1000)
-    })
-
-    it('is abandoned if it is late, and can be called again', async () => {
-      h.service.onReadChunk = () => new Promise(() => {})
-      assert.equal((await failing(peers.fetchChunk(h.address, transfer, 50))).code, 'DEADLINE')
-      h.service.onReadChunk = async () => data.subarray(0, 10)
-      assert.equal((await peers.fetchChunk(h.address, transfer, 2000)).length, 10)
-    })
-
-    it('is UNREACHABLE if nothing is listening', async () => {
-      const error = await failing(peers.fetchChunk(`127.0.0.1:${await freePort()}`, transfer, 2000))
-      assert.equal(error.code, 'UNREACHABLE')
     })
 
     it('is rejected if it sends a wrong checksum, more than was requested, or no chunk', async () => {
@@ -593,10 +372,3 @@ describe('a peer', () => {
     await own.close()
   })
 })
-
-function plainBytes(each: unknown): unknown {
-  if (each instanceof Uint8Array) return [...each]
-  if (Array.isArray(each)) return each.map(plainBytes)
-  if (typeof each !== 'object' || each === null) return each
-  return Object.fromEntries(Object.entries(each).map(([key, part]) => [key, plainBytes(part)]))
-}

@@ -234,6 +234,7 @@ class SimPeers implements Peers {
   private readonly self: Endpoint
   private readonly addressOf: (node: string) => string | null
   private readonly listeners: ((node: string) => void)[] = []
+  private isClosed = false
 
   constructor(network: SimNetwork, self: Endpoint, addressOf: (node: string) => string | null) {
     this.network = network
@@ -245,7 +246,7 @@ class SimPeers implements Peers {
     const { network, self } = this
     network.onSend?.(self.address, sent)
     const to = this.addressOf(node)
-    if (to === null || network.isLost(self.address, to)) return
+    if (this.isClosed || to === null || network.isLost(self.address, to)) return
     const target = network.at(to)
     if (target === undefined) return
     const frame = sent.filter(({ message }) => !network.isKindLost(message.kind))
@@ -264,7 +265,8 @@ class SimPeers implements Peers {
     // The worst moment for a very late copy of a response: a new process uses the same round number.
     if (frame.kind === 'request') network.oldResponses.get(`${node}>${nodeId} ${frame.number}`)?.()
     const to = this.addressOf(node)
-    if (to === null || network.isLost(self.address, to) || network.isKindLost('round')) return
+    if (this.isClosed || to === null || network.isLost(self.address, to) || network.isKindLost('round'))
+      return
     const target = network.at(to)
     if (target === undefined) return
     if (frame.kind === 'response' && frame.number <= oldRoundsMax)
@@ -367,14 +369,21 @@ class SimPeers implements Peers {
   }
 
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {
-    return this.exchange('fetchChunk', address, timeoutMs, service => service.readChunk(transfer))
+    return this.exchange('fetchChunk', address, timeoutMs, service => service.readChunk(transfer)).then(
+      bytes => {
+        if (bytes.length <= transfer.length) return bytes
+        throw new RoundhouseError('CORRUPT', { where: transfer.part, what: 'the chunk is too long' })
+      },
+    )
   }
 
   onRefused(listener: (node: string) => void): void {
     this.listeners.push(listener)
   }
 
-  async close(): Promise<void> {}
+  async close(): Promise<void> {
+    this.isClosed = true
+  }
 }
 
 /** Even an empty append takes some bytes, so that it cannot overtake the others on a limited link. */
