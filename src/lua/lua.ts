@@ -27,7 +27,7 @@ export class LuaError {
 export const registry = { nan: 1, globals: 2 } as const
 
 /**
- * The layout of Lua's structures in the pinned build (vm.ts), in words. Reading the stack directly saves two calls into the
+ * The layout of Lua's structures in the build that vm.ts loads, in words. Reading the stack directly saves two calls into the
  * module for each argument of a command.
  */
 const layout = { stateTop: 2, stateBase: 3, value: 4, valueType: 2, stringLength: 3, string: 4 } as const

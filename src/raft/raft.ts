@@ -177,7 +177,7 @@ export class Raft {
   /** On a leader: a follower has not been told the commit index. The host must call `announceCommits` soon. */
   hasUnannouncedCommit = false
   /** The host of a leader sets it, and a follower learns it from heartbeats. A wrong value costs space or a snapshot, not safety. */
-  retention: Retention = { neededAfter: 0, pinnedAfter: 0 }
+  retention: Retention = { neededAfter: 0, protectedAfter: 0 }
 
   messages: Message[] = []
   messagesAfterAppend: Message[] = []
@@ -757,9 +757,9 @@ export class Raft {
   private handleHeartbeat(message: Message): StepResult {
     const result = this.handleCommit(message)
     if (result !== 'ok') return result
-    const { logTerm: neededAfter, rejectHint: pinnedAfter } = message
-    if (neededAfter !== this.retention.neededAfter || pinnedAfter !== this.retention.pinnedAfter)
-      this.retention = { neededAfter, pinnedAfter }
+    const { logTerm: neededAfter, rejectHint: protectedAfter } = message
+    if (neededAfter !== this.retention.neededAfter || protectedAfter !== this.retention.protectedAfter)
+      this.retention = { neededAfter, protectedAfter }
     const response = this.draft('MsgHeartbeatResp', message.from)
     if (this.config.reportsUnapplied && this.log.unstable.snapshot === null)
       response.rejectHint = this.log.committed - this.log.applied
@@ -1131,7 +1131,7 @@ export class Raft {
       if (context.length === 0 && this.isIdle(id)) message.index = this.log.lastIndex()
       message.leaderCommit = leaderCommit
       message.logTerm = this.retention.neededAfter
-      message.rejectHint = this.retention.pinnedAfter
+      message.rejectHint = this.retention.protectedAfter
       message.context = context
       this.messages.push(message)
     }

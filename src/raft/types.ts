@@ -89,7 +89,7 @@ export interface Retention {
   /** Some member lacks the entries after this index. 0 if that is unknown, for example under a leader of release 0.5. */
   readonly neededAfter: number
   /** A member that is catching up lacks the entries after this index. 0 if there is none. */
-  readonly pinnedAfter: number
+  readonly protectedAfter: number
 }
 
 export type MessageKind =

@@ -52,13 +52,13 @@ export interface Journal {
   /** Allows entries up to `index` to be deleted. A durable checkpoint covers them, and no follower needs them. */
   compact(replica: number, index: number, term: number): void
   /** From half of the budget on, the replicas that have uncompacted entries in the oldest segment. */
-  pinnedBy(): readonly number[]
+  oldestSegmentUsers(): readonly number[]
   /**
    * At the budget, the replicas that must be compacted so that the oldest segment can be freed, and through which index. The
-   * journal moves the entries of the others to a newer segment, preferably those for which `isPinned` is true.
+   * journal moves the entries of the others to a newer segment, preferably those for which `isProtected` is true.
    */
   overflow(
-    isPinned: (replica: number) => boolean,
+    isProtected: (replica: number) => boolean,
   ): readonly { readonly replica: number; readonly index: number }[]
   readonly budgetBytes: number
 }

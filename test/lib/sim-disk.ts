@@ -39,7 +39,7 @@ export interface SimDiskOptions {
   readonly capacityBytes?: number
 }
 
-/** One generation of unsynced sectors: the previous content of each, and the byte range that was written. */
+/** One layer of unsynced sectors: the previous content of each, and the byte range that was written. */
 type Layer = Map<number, { old: Bytes; from: number; to: number }>
 
 interface FileNode {

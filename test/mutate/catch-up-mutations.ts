@@ -18,7 +18,7 @@ export const catchUpMutations: readonly Mutation[] = [
     replace: 'message.logTerm = this.log.lastIndex()',
   },
   {
-    name: 'pin-ends-with-snapshot',
+    name: 'protection-ends-with-snapshot',
     reason:
       'The entries after a snapshot are retained only until it is installed, so steady writes cause another one.',
     file: 'src/shard/catch-up/catch-up.ts',

@@ -492,8 +492,8 @@ export const mutations: readonly Mutation[] = [
     name: 'segment-goes-with-entries',
     reason: 'A segment is reused while it has entries that are not checkpointed.',
     file: 'src/storage/journal/journal.ts',
-    find: 'return Math.min(pinned?.number ?? Number.POSITIVE_INFINITY, this.files.current.number)',
-    replace: 'return pinned === undefined ? this.files.current.number : this.files.current.number',
+    find: 'return Math.min(referenced?.number ?? Number.POSITIVE_INFINITY, this.files.current.number)',
+    replace: 'return referenced === undefined ? this.files.current.number : this.files.current.number',
   },
   {
     name: 'failed-sync-tried-again',

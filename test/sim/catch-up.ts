@@ -21,7 +21,7 @@ const keyCount = 64
 const recordCount = 40
 const writeEveryMs = 40
 const inSyncMsMax = 90_000
-/** Twice the budget is pinned at most, and the slowest rate of writes goes on beyond that. */
+/** Twice the budget is protected at most, and the slowest rate of writes goes on beyond that. */
 const journalBytesMax = 4 * budgetBytes
 const writeGapMsMax = 3_000
 

@@ -422,7 +422,7 @@ export class SimMachine {
   }
 
   get isJournalPinned(): boolean {
-    return (this.journal?.pinnedBy().length ?? 0) > 0
+    return (this.journal?.oldestSegmentUsers().length ?? 0) > 0
   }
 
   /** Whether its node still has a reading of a clock that was set ahead and has since been corrected. */
@@ -561,7 +561,7 @@ export class SimMachine {
       disk.fault === null &&
       !Number.isFinite(disk.capacityBytes) &&
       !clock.isPaused &&
-      this.journal?.pinnedBy().length === 0
+      this.journal?.oldestSegmentUsers().length === 0
     )
   }
 
@@ -652,7 +652,10 @@ export class SimCluster {
         ({ sync, neededAfter }) =>
           sync !== 'behind' && neededAfter + trailingEntriesMin < replica.appliedIndex,
       )
-    if (isPaused || [...host.all()].some(each => each.raft.raft.retention.pinnedAfter > 0 || isKeeping(each)))
+    if (
+      isPaused ||
+      [...host.all()].some(each => each.raft.raft.retention.protectedAfter > 0 || isKeeping(each))
+    )
       machine.pinnedAtMs = this.world.nowMs
     if (!machine.isJournalPinned) machine.unpinnedAtMs = this.world.nowMs
   }

@@ -13,7 +13,7 @@ function started() {
   const fake = {
     used: 1_000,
     reusable: 0,
-    pinned: 0,
+    stuck: 0,
     passes: 0,
     sparse: 0,
     checkpoints: 0,
@@ -36,8 +36,8 @@ function started() {
       punch: async fromPage => {
         if (fromPage === 0) fake.passes++
         if (!fake.canPunch) return { kind: 'unsupported' }
-        fake.reusable = Math.max(fake.pinned, fake.reusable - 100)
-        return fake.reusable > fake.pinned ? { kind: 'more', nextPage: fromPage + 1 } : { kind: 'done' }
+        fake.reusable = Math.max(fake.stuck, fake.reusable - 100)
+        return fake.reusable > fake.stuck ? { kind: 'more', nextPage: fromPage + 1 } : { kind: 'done' }
       },
     },
     journal: { shrink: bytes => fake.journalBudgets.push(bytes / mebibyte) >= 2 },
@@ -80,9 +80,9 @@ describe('the space reclaimer', () => {
 
   it('backs off while a reader holds the pages, and returns them afterwards', async () => {
     const { fake, run } = started()
-    await run({ reusable: 500, pinned: 500 }, 600_000)
+    await run({ reusable: 500, stuck: 500 }, 600_000)
     assert.ok(fake.passes < 12, `${fake.passes} passes`)
-    await run({ pinned: 0 }, 125_000)
+    await run({ stuck: 0 }, 125_000)
     assert.equal(fake.reusable, 0)
   })
 

@@ -44,7 +44,7 @@ export interface Call extends CallSpec {
   isInFlight: boolean
   attempts: number
   /** Increases when an attempt starts or is abandoned, so that errors of earlier attempts can be ignored. */
-  generation: number
+  attemptId: number
   /** True while an attempt has been sent and has no response. */
   isSent: boolean
   /** The number of failed attempts, not counting redirects. */
@@ -107,7 +107,7 @@ export function newCall(
     isSettled: false,
     isInFlight: false,
     attempts: 0,
-    generation: 0,
+    attemptId: 0,
     isSent: false,
     tries: 0,
     redirects: 0,

@@ -264,7 +264,7 @@ export class Engine {
     call.cancel = null
     call.commandStream = null
     // The map may have arrived or changed since the last attempt.
-    if (call.generation > 0) this.locate(call)
+    if (call.attemptId > 0) this.locate(call)
     const target = this.target(call)
     const link = this.nodes.link(target.address)
     if (call.queue?.mayGo(call, !target.isLeader || !link.isReady) === false) {
@@ -274,7 +274,7 @@ export class Engine {
     call.isAttempting = true
     call.isToLeader = target.isLeader
     call.address = target.address
-    const number = ++call.generation
+    const number = ++call.attemptId
     call.sentMs = performance.now()
     // A write that may be sent only once gets the whole timeout, because an election outlasts one attempt.
     const waitMs = isOnce(call) ? Number.POSITIVE_INFINITY : this.options.retry.attemptMs
@@ -283,7 +283,7 @@ export class Engine {
     if (link.isReady) this.send(call, link, settle)
     else {
       void link.ready().then(isReady => {
-        if (call.isSettled || number !== call.generation) return
+        if (call.isSettled || number !== call.attemptId) return
         if (isReady) this.send(call, link, settle)
         else {
           link.suspect()
@@ -364,7 +364,7 @@ export class Engine {
       call.resolve({ response: attempt.response, address })
       return
     }
-    if (number === call.generation) this.failed(call, address, attempt.failure)
+    if (number === call.attemptId) this.failed(call, address, attempt.failure)
   }
 
   // --- After a failure ----------------------------------------------------------------------------------------------
@@ -485,7 +485,7 @@ export class Engine {
     }
     if (call.isSent) this.nodes.known(address)?.timedOut(call.sentMs)
     call.cancel?.()
-    call.generation++
+    call.attemptId++
     const outcome = call.isSent ? 'unknown' : 'refused'
     const retry = isOver ? 'never' : 'later'
     this.failed(call, address, failureOf('DEADLINE', `${address} did not respond`, { outcome, retry }))

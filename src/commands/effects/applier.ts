@@ -192,7 +192,7 @@ export class EffectsApplier implements ChangeVisitor {
     rows.commitRow(key, value)
   }
 
-  /** The rows of a large write are released together. Those of many small writes would pin an arena's slabs. */
+  /** The rows of a large write are released together. Those of many small writes would keep an arena's slabs alive. */
   private copyOf(view: Bytes): Bytes {
     if (this.chunks === 0) return view.slice()
     const copy = this.options.keyspace.keys.arena.take(view.length)

@@ -42,7 +42,7 @@ export class RecentWrites {
     this.bytesMax = bytesMax
   }
 
-  /** Ignores a piece that does not fit. Each of the two generations has half of the space. */
+  /** Ignores a piece that does not fit. Each of the two maps has half of the space. */
   add(shard: number, { id, revision, piece }: RecentWrite): void {
     const bytesLeft = this.bytesMax / 2 - this.currentBytes
     const bytes = bytesOf(piece, bytesLeft)

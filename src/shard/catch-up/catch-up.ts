@@ -3,7 +3,7 @@
  *
  * A leader decides which entries its group must retain, and its heartbeats tell the followers, because any of them may lead
  * next. Entries that some member lacks are *needed*: compactor.ts retains them while the journal is within its budget. Those
- * that a member lacks while it is catching up are *pinned*, and write-throttle.ts bounds them instead. A member that keeps
+ * that a member lacks while it is catching up are *protected*, and write-throttle.ts bounds them instead. A member that keeps
  * making progress therefore never needs a second snapshot.
  */
 import type { Retention } from '../../raft/types.ts'
@@ -88,7 +88,7 @@ export class CatchUp {
 
   /** Whether a follower of this leader is catching up. Another leader would have to start its snapshot again. */
   isHelping(replica: Replica): boolean {
-    return replica.isLeader && this.retentionOf(replica).pinnedAfter > 0
+    return replica.isLeader && this.retentionOf(replica).protectedAfter > 0
   }
 
   retentionOf(replica: Replica): Retention {
@@ -97,12 +97,12 @@ export class CatchUp {
   }
 
   /**
-   * The entries after this index stay even in a journal beyond its budget, or none if it is infinite. Besides the pinned ones, a
+   * The entries after this index stay even in a journal beyond its budget, or none if it is infinite. Besides the protected ones, a
    * leader keeps those that a follower lacks until it counts as behind, which are at most 3 s of writes. A follower would
    * otherwise lose them just after it has caught up, or before its first response to a new leader.
    */
   keptAfter(replica: Replica): number {
-    let index = this.retentionOf(replica).pinnedAfter || Number.POSITIVE_INFINITY
+    let index = this.retentionOf(replica).protectedAfter || Number.POSITIVE_INFINITY
     if (!replica.isLeader) return index
     for (const { sync, neededAfter } of this.ledBy(replica).followers.values())
       if (sync !== 'behind') index = Math.min(index, neededAfter)
@@ -162,14 +162,14 @@ export class CatchUp {
     const { followers, inherited } = led
     const compactedIndex = replica.raft.firstIndex - 1
     let neededAfter = replica.raft.lastIndex
-    let pinnedAfter = 0
+    let protectedAfter = 0
     for (const id of followers.keys()) if (!raft.tracker.progress.has(id)) followers.delete(id)
     for (const [id, { match, unapplied, isRecentlyActive, wasActiveBefore }] of raft.tracker.progress) {
       if (id === replica.id) continue
       let follower = followers.get(id)
       if (follower === undefined) {
         const assumedMatch = Math.max(inherited.neededAfter, compactedIndex)
-        follower = new FollowerLag(replica.appliedIndex, assumedMatch, inherited.pinnedAfter > 0)
+        follower = new FollowerLag(replica.appliedIndex, assumedMatch, inherited.protectedAfter > 0)
         followers.set(id, follower)
       }
       follower.observe(
@@ -185,14 +185,14 @@ export class CatchUp {
       // The log cannot help this follower until it has a snapshot.
       if (index < compactedIndex) continue
       neededAfter = Math.min(neededAfter, index)
-      if (follower.isCatchingUp && (pinnedAfter === 0 || index < pinnedAfter)) pinnedAfter = index
+      if (follower.isCatchingUp && (protectedAfter === 0 || index < protectedAfter)) protectedAfter = index
     }
-    if (neededAfter !== raft.retention.neededAfter || pinnedAfter !== raft.retention.pinnedAfter)
-      raft.retention = { neededAfter, pinnedAfter }
+    if (neededAfter !== raft.retention.neededAfter || protectedAfter !== raft.retention.protectedAfter)
+      raft.retention = { neededAfter, protectedAfter }
     return led
   }
 
-  /** A receiver without disk space retries its download forever. That is no reason to pin entries or to slow writers. */
+  /** A receiver without disk space retries its download forever. That is no reason to protect entries or to slow writers. */
   private transferTo(replica: Replica, member: number): TransferProgress | null {
     const transfer = this.snapshotter.transferTo(replica, member)
     if (transfer === null || this.options.freeSpace?.isNearlyFull(replica.nodeOf(member) ?? '') !== true)
@@ -239,20 +239,25 @@ export class CatchUp {
   /** Includes the shards that this node only follows, because they share its journal. */
   private pressure(): JournalPressure {
     const { journal, freeSpace } = this.options
-    let pinnedBytes = 0
+    let protectedBytes = 0
     let shards = 0
     for (const replica of this.replicas.all()) {
-      if (replica.raft.raft.retention.pinnedAfter === 0) continue
-      pinnedBytes += this.pinnedBytesOf(replica)
+      if (replica.raft.raft.retention.protectedAfter === 0) continue
+      protectedBytes += this.protectedBytesOf(replica)
       shards++
     }
     const { budgetBytes } = journal
     const freeBytes = freeSpace?.freeBytes() ?? Number.POSITIVE_INFINITY
-    return { pinnedBytes, budgetBytes, limitBytes: limitBytesOf(pinnedBytes, budgetBytes, freeBytes), shards }
+    return {
+      protectedBytes,
+      budgetBytes,
+      limitBytes: limitBytesOf(protectedBytes, budgetBytes, freeBytes),
+      shards,
+    }
   }
 
-  private pinnedBytesOf({ id, raft }: Replica): number {
-    return this.options.journal.bytesAfter(id, raft.raft.retention.pinnedAfter)
+  private protectedBytesOf({ id, raft }: Replica): number {
+    return this.options.journal.bytesAfter(id, raft.raft.retention.protectedAfter)
   }
 
   private regulate(replica: Replica, led: Led, pressure: JournalPressure | null): void {
@@ -268,17 +273,17 @@ export class CatchUp {
     }
     // Both last until the followers are in sync. Otherwise a slow one would stay just below the threshold forever.
     led.isHurried ||= needsHurry(pressure)
-    const pinnedBytes = this.pinnedBytesOf(replica)
+    const protectedBytes = this.protectedBytesOf(replica)
     if (led.throttle === null) {
       if (!needsThrottle(pressure)) return
       led.throttle = new WriteThrottle(this.nodeBudget, clock.now())
-      log.warn('writes are slowed so that a replica can catch up', { group, bytes: pinnedBytes })
+      log.warn('writes are slowed so that a replica can catch up', { group, bytes: protectedBytes })
       const nodes = [...led.followers].flatMap(([id, each]) =>
         isHelped(each) ? (replica.nodeOf(id) ?? []) : [],
       )
       this.options.onNotice?.({ kind: 'writes_slowed', group, nodes })
     }
-    const rates = helped.map(follower => allowedBytesPerSecond(pressure, pinnedBytes, follower))
+    const rates = helped.map(follower => allowedBytesPerSecond(pressure, protectedBytes, follower))
     led.throttle.bytesPerSecond = Math.min(...rates)
     this.throttledCount++
   }

@@ -31,7 +31,7 @@ export interface Observation {
 
 export class FollowerLag {
   sync: Sync = 'unconfirmed'
-  /** It is not in sync and has recently made progress, so the entries that it lacks are pinned (catch-up.ts). */
+  /** It is not in sync and has recently made progress, so the entries that it lacks are protected (catch-up.ts). */
   isCatchingUp: boolean
   /** What it lacked at the last measurement. */
   bytes = 0

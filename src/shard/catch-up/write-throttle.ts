@@ -1,8 +1,8 @@
 /**
  * Slows the writers of a shard whose follower would otherwise never catch up.
  *
- * The entries that such a follower lacks are *pinned* in the journal, even beyond its budget, because dropping them would start
- * another snapshot that the same writes would outrun again. The pinned bytes of all shards decide what a node does:
+ * The entries that such a follower lacks are *protected* in the journal, even beyond its budget, because dropping them would start
+ * another snapshot that the same writes would outrun again. The protected bytes of all shards decide what a node does:
  *
  *     over half of the budget    snapshots are sent without pauses and without the bandwidth limit
  *     over half of the limit     writers are slowed until the follower is in sync
@@ -23,29 +23,29 @@ const burstSeconds = 0.25
 const debtSecondsMax = 1
 
 export interface JournalPressure {
-  readonly pinnedBytes: number
+  readonly protectedBytes: number
   readonly budgetBytes: number
   readonly limitBytes: number
-  /** The number of shards with pinned entries. */
+  /** The number of shards with protected entries. */
   readonly shards: number
 }
 
-export function limitBytesOf(pinnedBytes: number, budgetBytes: number, diskFreeBytes: number): number {
-  return Math.min(2 * budgetBytes, pinnedBytes + diskFreeBytes / 2)
+export function limitBytesOf(protectedBytes: number, budgetBytes: number, diskFreeBytes: number): number {
+  return Math.min(2 * budgetBytes, protectedBytes + diskFreeBytes / 2)
 }
 
-export function needsThrottle({ pinnedBytes, limitBytes }: JournalPressure): boolean {
-  return pinnedBytes > limitBytes / 2
+export function needsThrottle({ protectedBytes, limitBytes }: JournalPressure): boolean {
+  return protectedBytes > limitBytes / 2
 }
 
 export function needsHurry(pressure: JournalPressure): boolean {
-  return pressure.pinnedBytes > pressure.budgetBytes / 2 || needsThrottle(pressure)
+  return pressure.protectedBytes > pressure.budgetBytes / 2 || needsThrottle(pressure)
 }
 
-/** The write rate at which one follower catches up. `pinnedBytes` is its shard's part of the pressure. */
+/** The write rate at which one follower catches up. `protectedBytes` is its shard's part of the pressure. */
 export function allowedBytesPerSecond(
   pressure: JournalPressure,
-  pinnedBytes: number,
+  protectedBytes: number,
   follower: {
     readonly state: string
     readonly bytesPerSecond: number | null
@@ -53,9 +53,9 @@ export function allowedBytesPerSecond(
   },
 ): number {
   const { state, bytesPerSecond, secondsLeft } = follower
-  const share = pinnedBytes / Math.max(1, pressure.pinnedBytes)
+  const share = protectedBytes / Math.max(1, pressure.protectedBytes)
   const horizonSeconds = Math.max(horizonSecondsMin, secondsLeft ?? 0)
-  const fitting = (share * (pressure.limitBytes - pressure.pinnedBytes)) / horizonSeconds
+  const fitting = (share * (pressure.limitBytes - pressure.protectedBytes)) / horizonSeconds
   // At half of the rate at which the follower receives the log, its lag shrinks by the other half.
   const converging = state === 'log' && bytesPerSecond !== null ? bytesPerSecond / 2 : fitting
   return Math.max(converging, (budgetSharePerSecondMin * pressure.budgetBytes) / pressure.shards)

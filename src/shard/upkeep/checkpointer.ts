@@ -79,7 +79,8 @@ export class Checkpointer {
     this.shares = 0
     for (const each of this.replicas.all()) this.shares += this.sharesOf(each)
     // Every entry beyond a checkpoint counts toward the shares.
-    if (this.shares === 0 && this.broken.size === 0 && this.options.journal.pinnedBy().length === 0) return
+    if (this.shares === 0 && this.broken.size === 0 && this.options.journal.oldestSegmentUsers().length === 0)
+      return
     const replica = this.candidate() ?? (isCrowded ? this.largest() : null)
     if (replica !== null) void this.checkpoint(replica)
   }

@@ -13,7 +13,7 @@ const firstEntryIndex = initialIndex + 1
  *
  *     below half of its budget    the latest `entriesRetained` entries, and all that a member needs (catch-up.ts)
  *     within its budget           the entries that a member needs
- *     at its budget               the pinned entries, those that a follower not yet behind lacks, and as many other needed ones as fit
+ *     at its budget               the protected entries, those that a follower not yet behind lacks, and as many other needed ones as fit
  *     on a nearly full disk       nothing for other members, which a snapshot can still bring back
  */
 export class Compactor {
@@ -52,7 +52,7 @@ export class Compactor {
   relieve(): Replica[] {
     const { journal } = this.options
     const wanted: Replica[] = []
-    for (const id of journal.pinnedBy()) {
+    for (const id of journal.oldestSegmentUsers()) {
       const replica = this.replicas.get(id)
       if (replica === undefined || replica.halted !== null) continue
       // Compact first. Under steady writes a replica is always ahead of its checkpoint, and would never free entries.
@@ -60,7 +60,7 @@ export class Compactor {
       if (checkpointOf(replica) < this.neededAfter(replica)) wanted.push(replica)
     }
     // Only the oldest entries go.
-    for (const { replica: id, index } of journal.overflow(id => this.isPinned(id))) {
+    for (const { replica: id, index } of journal.overflow(id => this.isProtected(id))) {
       const replica = this.replicas.get(id)
       if (replica === undefined || replica.halted !== null) continue
       this.compactThrough(replica, Math.min(index, this.keptAfter(replica)))
@@ -83,16 +83,16 @@ export class Compactor {
     return raft.firstIndex === firstEntryIndex && this.options.journal.bytesAfter(id, 0) > replayedBytesMax
   }
 
-  private isPinned(id: number): boolean {
+  private isProtected(id: number): boolean {
     const replica = this.replicas.get(id)
     return replica !== undefined && this.keptAfter(replica) <= replica.raft.firstIndex
   }
 
   private neededAfter(replica: Replica): number {
     if (this.isDiskShort) return Number.POSITIVE_INFINITY
-    const { neededAfter, pinnedAfter } = this.catchUp.retentionOf(replica)
+    const { neededAfter, protectedAfter } = this.catchUp.retentionOf(replica)
     const oldest = checkpointOf(replica) - this.limits.neededEntriesMax
-    return Math.min(Math.max(neededAfter, oldest), pinnedAfter || Number.POSITIVE_INFINITY)
+    return Math.min(Math.max(neededAfter, oldest), protectedAfter || Number.POSITIVE_INFINITY)
   }
 
   private keptAfter(replica: Replica): number {

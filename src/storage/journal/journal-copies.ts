@@ -1,5 +1,5 @@
 /**
- * Relocates the entries that pin the oldest segment. If the journal is at its budget and their replicas cannot be
+ * Relocates the entries that reference the oldest segment. If the journal is at its budget and their replicas cannot be
  * compacted yet, the few remaining entries are rewritten as `copy` records and the segment is freed. Copies only
  * restate existing entries, so they never truncate the log on replay.
  */
@@ -25,16 +25,16 @@ export interface Relocation {
 }
 
 export class Copier {
-  private readonly pins: SegmentReferences
+  private readonly references: SegmentReferences
   /** The last segment that was too full to be worth copying, and its number of live entries then. */
   private rejected = { segment: 0, count: 0 }
 
-  constructor(pins: SegmentReferences) {
-    this.pins = pins
+  constructor(references: SegmentReferences) {
+    this.references = references
   }
 
   /**
-   * Returns the next copies of the entries that pin `segment`, or none if it is too full for copying to pay off. If
+   * Returns the next copies of the entries that reference `segment`, or none if it is too full for copying to pay off. If
    * `read` throws CORRUPT, that replica's entries stay in place.
    */
   next(
@@ -43,18 +43,18 @@ export class Copier {
     read: (log: ReplicaLog, from: number, to: number) => Entry[],
   ): { records: CopyRecord[]; relocations: Relocation[] } {
     const key = segmentKey(segment)
-    const count = this.pins.count(key)
+    const count = this.references.count(key)
     const records: CopyRecord[] = []
     const relocations: Relocation[] = []
     if (count === 0) return { records, relocations }
     if (this.rejected.segment === segment && count > this.rejected.count / 2) return { records, relocations }
-    const pinning = [...logs].filter(log => log.index.pins.count(key) > 0)
-    if (pinning.reduce((sum, log) => sum + bytesIn(log, key), 0) > segmentBytes / 2) {
+    const users = [...logs].filter(log => log.index.references.count(key) > 0)
+    if (users.reduce((sum, log) => sum + bytesIn(log, key), 0) > segmentBytes / 2) {
       this.rejected = { segment, count }
       return { records, relocations }
     }
     let bytes = 0
-    for (const log of pinning) {
+    for (const log of users) {
       for (const run of runsIn(log, key)) {
         let to = run.from
         while (to < run.to && bytes < copyBytesMax) bytes += log.index.lengthAt(to++)
@@ -90,16 +90,16 @@ export function overflowOf(
   { number: segment, bytes: segmentBytes }: Segment,
   logs: Iterable<ReplicaLog>,
   mayRelocate: boolean,
-  isPinned: (replica: number) => boolean,
+  isProtected: (replica: number) => boolean,
 ): Overflow[] {
   const key = segmentKey(segment)
-  const pinning = [...logs]
-    .filter(log => log.index.pins.count(key) > 0)
-    .map(log => ({ log, bytes: bytesIn(log, key), isPinned: isPinned(log.replica) }))
-    .sort((a, b) => Number(b.isPinned) - Number(a.isPinned) || a.bytes - b.bytes)
+  const users = [...logs]
+    .filter(log => log.index.references.count(key) > 0)
+    .map(log => ({ log, bytes: bytesIn(log, key), isProtected: isProtected(log.replica) }))
+    .sort((a, b) => Number(b.isProtected) - Number(a.isProtected) || a.bytes - b.bytes)
   const overflow: Overflow[] = []
   let stayingBytes = 0
-  for (const { log, bytes } of pinning) {
+  for (const { log, bytes } of users) {
     stayingBytes += bytes
     if (mayRelocate && stayingBytes <= segmentBytes / 4) continue
     let index = 0
@@ -119,7 +119,7 @@ function bytesIn(log: ReplicaLog, key: number): number {
 
 /** Yields the index ranges [from, to) of `log` that are stored in the segment with this `key`. */
 function* runsIn(log: ReplicaLog, key: number): Generator<{ from: number; to: number }> {
-  let left = log.index.pins.count(key)
+  let left = log.index.references.count(key)
   for (let index = log.index.first; left > 0; index++) {
     if (log.index.keyAt(index) !== key) continue
     const from = index

@@ -2,7 +2,7 @@
  * Maps one replica's log indexes to their locations in the journal, with 24 bytes per entry in a single array.
  *
  * A *hole* is an entry that is known to exist but is unreadable: its frame is corrupt, or replay has not reached its
- * copy yet. A dropped or overwritten entry releases its segment, and a segment without pins can be freed.
+ * copy yet. A dropped or overwritten entry releases its segment, and a segment without references can be freed.
  */
 import { BrokenInvariant } from '../../lib/assert.ts'
 
@@ -50,8 +50,8 @@ export class JournalIndex {
   /** The index of the first entry. The next entry gets `first + length`. */
   first: number
   length = 0
-  readonly pins = new SegmentReferences()
-  private readonly allPins: SegmentReferences
+  readonly references = new SegmentReferences()
+  private readonly allReferences: SegmentReferences
   /** The slot of the first entry. Compaction leaves unused slots in front, up to half of the capacity. */
   private head = 0
   private capacity = 0
@@ -59,9 +59,9 @@ export class JournalIndex {
   /** By block number. Only complete blocks are here, so appending does not change them. */
   private readonly blockBytes = new Map<number, number>()
 
-  constructor(first: number, allPins: SegmentReferences) {
+  constructor(first: number, allReferences: SegmentReferences) {
     this.first = first
-    this.allPins = allPins
+    this.allReferences = allReferences
   }
 
   get last(): number {
@@ -224,8 +224,8 @@ export class JournalIndex {
 
   private count(key: number, change: number): void {
     if (key === holeKey) return
-    this.pins.add(key, change)
-    this.allPins.add(key, change)
+    this.references.add(key, change)
+    this.allReferences.add(key, change)
   }
 
   private moveToFront(): void {

@@ -30,13 +30,13 @@ type Copy<E> = Extract<FrameRecord<E>, { kind: 'copy' }>
 
 /** Logs by replica id. */
 export class ReplicaLogs extends Map<number, ReplicaLog> {
-  readonly pins: SegmentReferences
+  readonly references: SegmentReferences
   readonly cache: JournalCache
   private recent: ReplicaLog | undefined
 
-  constructor(pins: SegmentReferences, cache: JournalCache) {
+  constructor(references: SegmentReferences, cache: JournalCache) {
     super()
-    this.pins = pins
+    this.references = references
     this.cache = cache
   }
 
@@ -56,7 +56,7 @@ export class ReplicaLogs extends Map<number, ReplicaLog> {
     let log = this.get(replica)
     if (log === undefined) {
       assert(Number.isSafeInteger(replica) && replica > 0, `journal: replica id ${replica}`)
-      log = new ReplicaLog(replica, this.pins, this.cache)
+      log = new ReplicaLog(replica, this.references, this.cache)
       this.set(replica, log)
     }
     return log
@@ -75,9 +75,9 @@ export class ReplicaLog {
   /** The parts that an unreadable frame may have changed. Set by replay and kept until the next append. */
   private doubt = { log: false, hardState: false, configuration: false }
 
-  constructor(replica: number, pins: SegmentReferences, cache: JournalCache) {
+  constructor(replica: number, references: SegmentReferences, cache: JournalCache) {
     this.replica = replica
-    this.index = new JournalIndex(1, pins)
+    this.index = new JournalIndex(1, references)
     this.cached = new CachedEntries(cache)
   }
 

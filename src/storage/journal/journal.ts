@@ -126,7 +126,7 @@ export class Journal {
   private shrinkBytes = Number.POSITIVE_INFINITY
   private readonly onNoSpace: (error: Error) => void
   private readonly logs: ReplicaLogs
-  private readonly pins: SegmentReferences
+  private readonly references: SegmentReferences
   private readonly cache: JournalCache
   private readonly copier: Copier
   private readonly prefetch: JournalPrefetch | null
@@ -165,9 +165,9 @@ export class Journal {
     this.files = files
     this.budgetBytes = budgetBytes
     this.onNoSpace = options.onNoSpace ?? (() => {})
-    this.pins = logs.pins
+    this.references = logs.references
     this.cache = logs.cache
-    this.copier = new Copier(logs.pins)
+    this.copier = new Copier(logs.references)
     this.prefetch = options.load === undefined ? null : new JournalPrefetch(files, options.load)
     this.journalId = recovered?.journalId ?? 1 + options.random.below(2 ** 53 - 1)
     this.logs = logs
@@ -319,27 +319,27 @@ export class Journal {
     this.pendingBounds.add(log)
   }
 
-  /** The replicas that pin the oldest segment and should be checkpointed first. Empty below half of the budget. */
-  pinnedBy(): readonly number[] {
+  /** The replicas that reference the oldest segment and should be checkpointed first. Empty below half of the budget. */
+  oldestSegmentUsers(): readonly number[] {
     const oldest = this.files.inUse[0]!
     const budgetBytes = Math.min(this.budgetBytes, this.shrinkBytes)
     if (this.files.usedBytes * 2 < budgetBytes || oldest === this.files.current) return []
     const key = segmentKey(oldest.number)
-    return [...this.logs.values()].filter(log => log.index.pins.count(key) > 0).map(log => log.replica)
+    return [...this.logs.values()].filter(log => log.index.references.count(key) > 0).map(log => log.replica)
   }
 
   /** At the budget, the compactions without which the oldest segment cannot be freed. */
-  overflow(isPinned: (replica: number) => boolean): readonly Overflow[] {
+  overflow(isProtected: (replica: number) => boolean): readonly Overflow[] {
     const { inUse, usedBytes, segmentBytes } = this.files
-    const isShrinking = this.shrinkBytes < this.budgetBytes && this.pinnedBy().length > 0
+    const isShrinking = this.shrinkBytes < this.budgetBytes && this.oldestSegmentUsers().length > 0
     if (!isShrinking && !this.isSpent) return []
     // Relocation gains nothing for a journal that should shrink, and may be too slow for the writes.
     const mayRelocate = !isShrinking && usedBytes < this.budgetBytes + segmentBytes
     // The search visits every entry of the segment, and an idle journal may stay at its budget for days.
     const oldest = inUse[0]!
-    const facts = [oldest.number, this.pins.count(segmentKey(oldest.number)), mayRelocate].join()
+    const facts = [oldest.number, this.references.count(segmentKey(oldest.number)), mayRelocate].join()
     if (this.lastOverflow.facts !== facts)
-      this.lastOverflow = { facts, found: overflowOf(oldest, this.logs.values(), mayRelocate, isPinned) }
+      this.lastOverflow = { facts, found: overflowOf(oldest, this.logs.values(), mayRelocate, isProtected) }
     return this.lastOverflow.found
   }
 
@@ -350,7 +350,7 @@ export class Journal {
 
   /**
    * Shrinks the journal as if its budget were `budgetBytes`. Call it repeatedly until it returns true, which restores the
-   * configured budget. It drops no entry itself: `pinnedBy` names the replicas to checkpoint and compact, and a segment is
+   * configured budget. It drops no entry itself: `oldestSegmentUsers` names the replicas to checkpoint and compact, and a segment is
    * released as always, once a durable frame says that it is no longer needed.
    */
   shrink(budgetBytes: number): boolean {
@@ -599,8 +599,8 @@ export class Journal {
 
   private oldestNeeded(): number {
     const { inUse } = this.files
-    const pinned = inUse.find(segment => this.pins.count(segmentKey(segment.number)) > 0)
-    return Math.min(pinned?.number ?? Number.POSITIVE_INFINITY, this.files.current.number)
+    const referenced = inUse.find(segment => this.references.count(segmentKey(segment.number)) > 0)
+    return Math.min(referenced?.number ?? Number.POSITIVE_INFINITY, this.files.current.number)
   }
 
   private copies(): { records: FrameRecord<Entry>[]; relocations: Relocation[] } {

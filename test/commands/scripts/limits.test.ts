@@ -64,7 +64,7 @@ describe('the results of scripts', () => {
     assert.deepEqual(replica.dump(), node.shards[0]!.dump())
   })
 
-  it('are pinned to feature level 4: a change here makes replicas of two releases diverge', async () => {
+  it('are fixed at feature level 4: a change here makes replicas of two releases diverge', async () => {
     const node = new ScriptedNode()
     await node.eval(revealing)
     assert.equal(

@@ -51,7 +51,7 @@ describe('a follower', () => {
     assert.deepEqual([bench.follower.neededAfter, bench.follower.lacksAfter], [bench.leaderIndex, 1_100])
   })
 
-  it('is behind if it does not respond, even with a complete log, and pins nothing then', () => {
+  it('is behind if it does not respond, even with a complete log, and protects nothing then', () => {
     const bench = new Bench()
     bench.review({})
     assert.equal(bench.review({ isResponsive: false }, 7), 'behind')

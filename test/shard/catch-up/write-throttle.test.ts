@@ -9,15 +9,15 @@ import {
 } from '../../../src/shard/catch-up/write-throttle.ts'
 
 const budgetBytes = 256_000
-const pressureOf = (pinnedBytes: number, freeBytes = Number.POSITIVE_INFINITY, shards = 1) => ({
-  pinnedBytes,
+const pressureOf = (protectedBytes: number, freeBytes = Number.POSITIVE_INFINITY, shards = 1) => ({
+  protectedBytes,
   budgetBytes,
-  limitBytes: limitBytesOf(pinnedBytes, budgetBytes, freeBytes),
+  limitBytes: limitBytesOf(protectedBytes, budgetBytes, freeBytes),
   shards,
 })
 const downloading = { state: 'snapshot', bytesPerSecond: 5_000, secondsLeft: 20 }
 
-describe('pinned entries', () => {
+describe('protected entries', () => {
   it('hurry a snapshot from half of the budget, and slow the writers from the whole', () => {
     const measures = (bytes: number) => [needsHurry(pressureOf(bytes)), needsThrottle(pressureOf(bytes))]
     assert.deepEqual(measures(100_000), [false, false])

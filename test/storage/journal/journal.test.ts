@@ -277,7 +277,7 @@ describe('the segments of the journal', () => {
     const last = fill(harness, 1, 1, 40)
     const { usedBytes, budgetBytes } = harness.journal.stats()
     assert.ok(usedBytes > budgetBytes)
-    assert.deepEqual(harness.journal.pinnedBy(), [1])
+    assert.deepEqual(harness.journal.oldestSegmentUsers(), [1])
     const { recovered } = harness.crash()
     assert.deepEqual([recovered[0]!.lastIndex, recovered[0]!.damaged], [last, null])
     harness.journal.compact(1, last, 1)
@@ -287,34 +287,37 @@ describe('the segments of the journal', () => {
     assert.ok(harness.paths().length * harness.options.segmentBytes <= budgetBytes)
   })
 
-  it('name the replicas that pin the oldest one only when the budget runs short', () => {
+  it('name the replicas that reference the oldest one only when the budget runs short', () => {
     const harness = opened()
     harness.write(record(7, { entries: harness.entriesOf(1, 3, 1) }))
-    assert.deepEqual(harness.journal.pinnedBy(), [])
+    assert.deepEqual(harness.journal.oldestSegmentUsers(), [])
     fill(harness, 1, 1, 12)
-    assert.deepEqual(harness.journal.pinnedBy(), [7, 1])
+    assert.deepEqual(harness.journal.oldestSegmentUsers(), [7, 1])
     harness.journal.compact(1, 12, 1)
-    assert.deepEqual(harness.journal.pinnedBy(), [7])
+    assert.deepEqual(harness.journal.oldestSegmentUsers(), [7])
   })
 
   it('overflow only at the budget, and spare the replica whose few entries can be copied forward', () => {
     const harness = opened()
     harness.write(record(7, { entries: harness.entriesOf(1, 3, 1) }))
     let last = 0
-    while (harness.journal.pinnedBy().length === 0) last = fill(harness, 1, last + 1, 1)
-    assert.deepEqual([harness.journal.pinnedBy(), harness.journal.overflow(() => false)], [[7, 1], []])
+    while (harness.journal.oldestSegmentUsers().length === 0) last = fill(harness, 1, last + 1, 1)
+    assert.deepEqual(
+      [harness.journal.oldestSegmentUsers(), harness.journal.overflow(() => false)],
+      [[7, 1], []],
+    )
     while (harness.journal.overflow(() => false).length === 0) last = fill(harness, 1, last + 1, 1)
     const [overflow, ...others] = harness.journal.overflow(() => false)
     assert.deepEqual([overflow!.replica, others], [1, []])
     assert.ok(overflow!.index < last / 2)
     harness.journal.compact(1, overflow!.index, 1)
-    assert.deepEqual(harness.journal.pinnedBy(), [7])
+    assert.deepEqual(harness.journal.oldestSegmentUsers(), [7])
   })
 
-  it('are released by copying forward the few old entries that pin them', () => {
+  it('are released by copying forward the few old entries that reference them', () => {
     const harness = opened()
-    const pinned = harness.entriesOf(1, 3, 5)
-    harness.write(record(7, { entries: pinned, hardState: state(5, 1, 1) }))
+    const referenced = harness.entriesOf(1, 3, 5)
+    harness.write(record(7, { entries: referenced, hardState: state(5, 1, 1) }))
     let last = 0
     for (let round = 0; round < 40; round++) {
       last = fill(harness, 1, last + 1, 1)
@@ -325,7 +328,7 @@ describe('the segments of the journal', () => {
     const check = () => {
       assert.deepEqual(
         harness.journal.entries(7, 1, 4, 1e6).map(entry => Buffer.from(entry.data).toString('hex')),
-        pinned.map(entry => Buffer.from(entry.data).toString('hex')),
+        referenced.map(entry => Buffer.from(entry.data).toString('hex')),
       )
       assert.deepEqual(harness.journal.term(7, 3), 5)
     }
@@ -385,9 +388,9 @@ describe('the segments of the journal', () => {
       const harness = opened(steps + 1, { budgetBytes: 2 ** 20 })
       const last = fill(harness, 1, 1, 40)
       const { journal } = harness
-      assert.deepEqual(journal.pinnedBy(), [])
+      assert.deepEqual(journal.oldestSegmentUsers(), [])
       assert.equal(journal.shrink(0), false)
-      assert.deepEqual(journal.pinnedBy(), [1])
+      assert.deepEqual(journal.oldestSegmentUsers(), [1])
       journal.compact(1, last - 1, 1)
       for (let step = 0; step < steps && !isShrunk; step++) {
         harness.settle()
