@@ -37,7 +37,9 @@ export async function runCli(
     subcommand = found.subcommand
     json = found.parsed.output === 'json'
     return await runWatchingOutput(subcommand, inputOf(subcommand, found.parsed), shell)
-  } catch (error) {
+  } catch (thrown) {
+    // Node.js reports an aborted file or timer with an error of its own, instead of the signal's reason.
+    const error = thrown instanceof Error && thrown.cause instanceof Interrupted ? thrown.cause : thrown
     if (json && shell.stdout.closed?.aborted !== true)
       shell.stdout.write(`${JSON.stringify(reportOf(error, subcommand?.isWrite === true))}\n`)
     else shell.stderr.write(describeError(colorsFor(shell.stderr, shell.env), error, subcommand))

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { connectionOptions } from '../../../src/cli/core/connection.ts'
-import type { Input, Subcommand } from '../../../src/cli/core/shell.ts'
+import { type Input, Interrupted, type Subcommand } from '../../../src/cli/core/shell.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
 /** Runs a command line against a subcommand that only records its input. */
@@ -40,6 +41,12 @@ describe('a command line', () => {
     for (const text of ['007', '1e3', '0x10', '-5', '', '"quoted"', "'x'", 'true', 'a b', 'ключ']) {
       assert.deepEqual((await parse(['put', text, 'v'])).input?.positionals, [text, 'v'])
     }
+  })
+
+  it('reports Ctrl-C as an interruption when Node.js wraps it in an AbortError', async () => {
+    const run = () => sleep(0, 0, { signal: AbortSignal.abort(new Interrupted(2)) })
+    const { code, err } = await parse(['put', 'k', 'v'], { run })
+    assert.deepEqual({ code, err }, { code: 130, err: 'interrupted\n' })
   })
 
   it('accepts arguments that start with a dash after --', async () => {
