@@ -15,7 +15,7 @@ import { type Security, securityOf } from './client/core/tls.ts'
 import { readSettings } from './config.ts'
 import { isError } from './errors.ts'
 import { AdminClient, type StatusResponse } from './gen/roundhouse/v1/admin.ts'
-import { createLogger, silentLogger } from './lib/logger.ts'
+import { createLogger, loggerTo, silentLogger } from './lib/logger.ts'
 import { freePort } from './net/free-port.ts'
 import { startNode } from './server/start-node.ts'
 
@@ -30,6 +30,8 @@ export interface ClusterOptions {
   readonly tls?: { readonly ca: string; readonly node: Pair; readonly admin: Pair }
   /** Nodes log nothing by default. */
   readonly logLevel?: 'debug' | 'info' | 'warn' | 'error' | 'silent'
+  /** Receives each line of the nodes' logs as JSON, instead of standard error. */
+  readonly onLog?: (line: string) => void
   /** The startup timeout in milliseconds. Defaults to 30,000. */
   readonly timeout?: number
 }
@@ -179,6 +181,7 @@ class Member implements ClusterNode {
   readonly id: string
   readonly address: string
   private readonly flags: Readonly<Record<string, string>>
+  private readonly onLog: ClusterOptions['onLog']
   private running: RunningNode | null = null
 
   constructor(
@@ -186,8 +189,9 @@ class Member implements ClusterNode {
     port: number,
     dataDir: string,
     joinSettings: Readonly<Record<string, string>>,
-    { shardCount = 8, settings = {}, tls, logLevel = 'silent' }: ClusterOptions,
+    { shardCount = 8, settings = {}, tls, logLevel = 'silent', onLog }: ClusterOptions,
   ) {
+    this.onLog = onLog
     this.id = id
     this.address = `127.0.0.1:${port}`
     const files =
@@ -209,7 +213,12 @@ class Member implements ClusterNode {
     if (this.running !== null) throw new Error(`${this.id} is already running`)
     const settings = readSettings(this.flags, {})
     const level = settings.logLevel
-    const log = level === 'silent' ? silentLogger : createLogger({ level, pretty: false })
+    const log =
+      level === 'silent'
+        ? silentLogger
+        : this.onLog === undefined
+          ? createLogger({ level, pretty: false })
+          : loggerTo(level, this.onLog)
     const running = await startNode(settings, log.child({ node: this.id }), new AbortController().signal)
     this.running = running
     void running.finished.then(() => {

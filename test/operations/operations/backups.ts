@@ -1,0 +1,226 @@
+/** Operations that copy data out of a cluster and back into one. Each of them is sometimes interrupted and repeated. */
+
+import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
+import { fetchStatus } from '../../../src/cli/core/calls.ts'
+import type { Dice } from '../dice.ts'
+import { Fault } from '../fault.ts'
+import {
+  allKeys,
+  everything,
+  expectRestored,
+  isEmpty,
+  oneStream,
+  type Selected,
+  type Selection,
+  select,
+  someKeys,
+} from '../restored.ts'
+import { someShape } from '../site.ts'
+import { databases, itemOf, prefixes, type Settings, streamNames } from '../state.ts'
+import type { Backup, Operation, World } from '../world.ts'
+
+const isNew = 'keep-existing' in restoreSubcommand.options!
+
+function someSelection(dice: Dice, streams: ReadonlyMap<string, unknown>, mayRename: boolean): Selection {
+  const [prefix, database, isRenamed] = [
+    dice.pick(prefixes),
+    dice.pick(databases),
+    dice.chance(0.4) && mayRename,
+  ]
+  const stream = dice.pickWhere(streamNames, name => streams.has(name))
+  const ofStream = stream === undefined ? everything : oneStream(stream, isRenamed ? 'copy' : null)
+  return dice.pick([
+    everything,
+    everything,
+    ofStream,
+    ofStream,
+    ofStream,
+    someKeys(prefix, null, isRenamed ? 'old:' : null),
+    someKeys(dice.pick([prefix, null]), database, null),
+  ])
+}
+
+/** Runs a subcommand that copies the cluster's data, and returns what the copy must hold. */
+async function copyWith(world: World, line: string, options: Parameters<World['run']>[1] = {}) {
+  // The model could not tell whether the copy has a topic that is created meanwhile.
+  world.clients.mayCreateTopic = false
+  await world.run(line, { resume: () => line, ...options })
+  return world.model.copy()
+}
+
+const withSettings = (
+  { values, streams }: Selected,
+  changes: (name: string) => Partial<Settings>,
+): Selected => ({
+  values,
+  streams: new Map(
+    [...streams].map(([name, each]) => [name, { ...each, settings: { ...each.settings, ...changes(name) } }]),
+  ),
+})
+
+async function restore(
+  world: World,
+  { path, copy }: Backup,
+  selection: Selection,
+  flag: string,
+): Promise<void> {
+  const { model, site } = world
+  const selected = select(copy, selection)
+  const isFull = selection === everything
+  const rule = { overwrites: flag === '--overwrite', replacesEmptyStreams: isFull && flag === '' && isNew }
+  const isDry = isNew && world.dice.chance(0.1)
+  const line = `restore ${path} ${selection.flags} ${flag} ${isDry ? '--dry-run' : ''}`
+  const unlimited = withSettings(selected, () => ({ retentionMs: null }))
+  let wasRepeated = false
+  const resume = async () => {
+    wasRepeated = true
+    if (!isNew || (await fetchStatus(site.node(site.addresses[0]!))).restoring) return line
+    const partly = model.clone()
+    if (!isDry)
+      for (const each of [selected, unlimited]) expectRestored(partly, each, { ...rule, isPartial: true })
+    await world.withoutClients(() =>
+      world.check(Object.assign(partly, { mayAutoCreate: model.mayAutoCreate })),
+    )
+    return line
+  }
+  const { status, text } = await world.run(line, { resume, mayFail: flag === '' ? /--overwrite/ : undefined })
+  if (flag === '' && !isDry) checkConflict(world, selected, selection, status !== 0, wasRepeated)
+  if (isDry || (status !== 0 && !wasRepeated)) return
+  const retentionCommands = Array.from(
+    text.matchAll(/npx roundhouse (stream change .*)/g),
+    match => match[1]!,
+  )
+  for (const command of retentionCommands) await world.run(command)
+  // A conflict after an interruption may be with the restore's own data, if only its last response was missing.
+  if (status !== 0) expectRestored(model, unlimited, { ...rule, isPartial: true })
+  expectRestored(model, selected, { ...rule, isPartial: status !== 0 })
+}
+
+/** Without a rule, a restore is rejected if it would replace data, and only if the selection has data. */
+function checkConflict(
+  { model, clients }: World,
+  { values, streams }: Selected,
+  selection: Selection,
+  isRejected: boolean,
+  wasRepeated: boolean,
+): void {
+  const { state, writes } = model
+  const collisions = [
+    ...[...values].filter(
+      ([name, saved]) =>
+        itemOf(name).kind !== 'offset' &&
+        !saved.includes(null) &&
+        state.values.has(name) &&
+        !writes.some(each => each.name === name),
+    ),
+    ...[...state.streams].filter(
+      ([name, stream]) =>
+        streams.has(name) &&
+        !(selection === everything && (isEmpty(stream) || stream.settings.retentionMs !== null)),
+    ),
+  ]
+  if (!isRejected && collisions.length > 0) throw new Fault('a restore ignores a conflict', collisions[0]![0])
+  const hasKeys =
+    !selection.flags.startsWith('--stream') &&
+    [...state.values.keys()].some(name => itemOf(name).kind !== 'offset')
+  const hasStreams = [...state.streams].some(([name, stream]) =>
+    selection === everything ? !isNew || !isEmpty(stream) : streams.has(name),
+  )
+  if (isRejected && !hasKeys && !hasStreams && !wasRepeated && !clients.areRunning && writes.length === 0)
+    throw new Fault('a restore reports a conflict with nothing', selection.flags)
+}
+
+const someRule = (dice: Dice) => dice.pick(['', '--overwrite', '--overwrite', isNew ? '--keep-existing' : ''])
+
+export const backupOperations: Readonly<Record<string, Operation>> = {
+  backup: {
+    weight: 3,
+    async run(world, dice) {
+      const [path, format] = [world.newPath('backup'), dice.pick(['physical', 'physical', 'jsonl'])]
+      const earlier = world.backups.findLast(each => each.format === format)
+      const since = dice.chance(0.4) && earlier !== undefined ? `--since ${earlier.path}` : ''
+      const line = `backup ${path} --format ${format} ${dice.pick(['--full-speed', '--barrier'])} ${since}`
+      world.backups.push({ path, format, copy: await copyWith(world, line) })
+    },
+  },
+
+  restore: {
+    weight: 6,
+    async run(world, dice) {
+      const backup = world.backups.at(dice.pick([-1, -1, -1, 0]))
+      if (backup === undefined) return
+      const selection = dice.chance(0.15) && isNew ? allKeys : someSelection(dice, backup.copy.streams, true)
+      await restore(world, backup, selection, someRule(dice))
+    },
+  },
+
+  /** The cluster is lost, and its applications reconnect to a new one, which may have another shape. */
+  disaster: {
+    weight: 1,
+    async run(world, dice) {
+      const backup = world.backups.at(-1)
+      if (backup === undefined) return
+      const [shape, flag] = [someShape(dice), someRule(dice)]
+      const awaits = dice.chance(0.4) && isNew
+      await world.withoutClients(async () => {
+        await world.site.stop()
+        world.site = await world.startSite(awaits ? { ...shape, settings: { await_restore: 'true' } } : shape)
+      })
+      await restore(world, backup, everything, flag)
+    },
+  },
+
+  'export-import': {
+    weight: 2,
+    async run(world, dice) {
+      const [path, selection] = [
+        world.newPath('export'),
+        someSelection(dice, world.model.state.streams, false),
+      ]
+      const copy = await copyWith(world, `export --file ${path} ${selection.flags}`)
+      await world.check()
+      await world.withoutClients(() => world.clients.write(dice, 3))
+      await world.check()
+      // An export has no retention, and it has groups only if it has everything.
+      const { values, streams } = withSettings(select(copy, selection), () => ({ retentionMs: null }))
+      const exported = [...values].filter(
+        ([name]) => selection === everything || itemOf(name).kind !== 'offset',
+      )
+      const overwrites = dice.chance(0.5) || streams.size > 0
+      const line = `import ${path} ${overwrites ? '--overwrite' : ''}`
+      let fromLine = ''
+      await world.run(line, {
+        resume: ({ text }) => {
+          fromLine = /--from-line \d+/.exec(text)?.[0] ?? fromLine
+          return `${line} ${fromLine}`
+        },
+      })
+      expectRestored(
+        world.model,
+        { values: new Map(exported), streams },
+        { overwrites, replacesEmptyStreams: false, isPartial: false },
+      )
+    },
+  },
+
+  /** Mirrors a stream to a new cluster, and again after more writes. */
+  mirror: {
+    weight: 1,
+    async run(world, dice) {
+      const stream = world.someStream(dice)
+      // Retention could delete records before they are copied, which stops a mirror.
+      if (stream === undefined || stream.settings.retentionMs !== null) return
+      const site = await world.startSite({ nodes: 1, shardCount: dice.pick([1, 2]) })
+      const line = `mirror --from ${world.site.addresses.join(',')} --streams ${stream.name} --once`
+      for (let round = 0; round < 2; round++) {
+        const copy = await copyWith(world, line, { site })
+        await world.check()
+        site.model.changeStream(stream.name, () => [copy.streams.get(stream.name)!])
+        await world.check(site.model, site)
+        await world.withoutClients(() => world.clients.write(dice, 3))
+        await world.check()
+      }
+      await site.stop()
+    },
+  },
+}

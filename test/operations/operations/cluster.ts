@@ -1,0 +1,104 @@
+/** Operations on nodes and placement. None of them may change any data. */
+
+import { deepStrictEqual, equal } from 'node:assert/strict'
+import { expectedReplicas, unsettledReason } from '../../../src/api/cluster-readiness.ts'
+import { fetchStatus } from '../../../src/cli/core/calls.ts'
+import { eventually } from '../fault.ts'
+import type { Site } from '../site.ts'
+import type { Operation, World } from '../world.ts'
+
+const nodesMax = 4
+
+/** Waits until the cluster has the members, the replication factor and the pins of the model, and nothing moves. */
+export function settled(site: Site): Promise<void> {
+  return eventually('the cluster does not settle', async () => {
+    const status = await fetchStatus(site.node(site.addresses[0]!))
+    const nodes = status.nodes.filter(each => each.state !== 'left')
+    const ids = site.members.map(each => each.id)
+    deepStrictEqual(new Set(nodes.map(each => each.nodeId)), new Set(ids))
+    equal(status.replicationFactor, site.replicationFactor)
+    deepStrictEqual(new Map(status.pins.map(each => [each.shardId, each.nodeId])), site.pins)
+    equal(unsettledReason({ ...status, nodes }, ids), null)
+    for (const [shard, node] of site.pins) {
+      const { voters, learners } = status.shards[shard]!
+      equal([...voters, ...learners].includes(node), true, `shard ${shard} is not on ${node}`)
+    }
+  })
+}
+
+/** Runs a subcommand that only shows the progress of a change, so that Ctrl-C does not stop the change. */
+const follow = (world: World, line: string, ifRepeated = /^$/) =>
+  world.run(line, { resume: () => line, ifRepeated })
+
+export const clusterOperations: Readonly<Record<string, Operation>> = {
+  /** The next steps run while the data moves. */
+  'add-node': {
+    weight: 1,
+    async run({ site, note }) {
+      if (site.members.length === nodesMax) return
+      const node = await site.cluster.add()
+      note(`start ${node.id}`)
+      await eventually('a node does not join', async () => {
+        const { nodes } = await fetchStatus(site.node(node.address))
+        equal(nodes.find(each => each.nodeId === node.id)?.state, 'alive')
+      })
+      site.members = [...site.members, node]
+    },
+  },
+
+  leave: {
+    weight: 1,
+    async run(world, dice) {
+      const { site } = world
+      if (site.members.length === 1) return
+      const node = dice.pick(site.members)
+      await follow(world, `leave ${node.id} --allow-under-replicated`, /has left|no node/)
+      site.members = site.members.filter(each => each !== node)
+      for (const [shard, id] of site.pins) if (id === node.id) site.pins.delete(shard)
+      await eventually('a node that has left keeps running', async () => equal(node.isRunning, false))
+      await world.withoutClients(() => site.disconnect())
+      await settled(site)
+    },
+  },
+
+  restart: {
+    weight: 1.5,
+    async run(world, dice) {
+      const { members, replicationFactor } = world.site
+      const node = dice.pick(members)
+      if (dice.chance(0.5) && expectedReplicas(members.length, replicationFactor).voters >= 3) {
+        await settled(world.site)
+        await world.run(`can-stop ${node.id} --wait`)
+      }
+      world.note(`restart ${node.id}`)
+      await node.stop()
+      // An outgoing connection may have taken the port for a while.
+      await eventually('a node does not restart', () => node.start())
+      await world.run(`health --wait --nodes ${members.length}`)
+    },
+  },
+
+  pin: {
+    weight: 1,
+    async run(world, dice) {
+      const { site } = world
+      const [shard, node] = [dice.below(site.shardCount), dice.pick(site.members)]
+      if (site.pins.delete(shard)) await world.run(`unpin ${shard}`)
+      else {
+        await follow(world, `move ${shard} ${node.id} ${dice.pick(['', '--leader'])}`)
+        site.pins.set(shard, node.id)
+      }
+      await settled(site)
+    },
+  },
+
+  'replication-factor': {
+    weight: 1,
+    async run(world, dice) {
+      const factor = 1 + dice.below(3)
+      await follow(world, `replication-factor ${factor} --yes --allow-under-replicated`)
+      world.site.replicationFactor = factor
+      await settled(world.site)
+    },
+  },
+}

@@ -1,0 +1,91 @@
+/** Turns a seed into a sequence of operations, and a failing sequence into a shorter one. */
+
+import { Dice } from './dice.ts'
+import { backupOperations } from './operations/backups.ts'
+import { clusterOperations } from './operations/cluster.ts'
+import { dataOperations } from './operations/data.ts'
+import { streamOperations } from './operations/streams.ts'
+import { type Shape, someShape } from './site.ts'
+
+export const operations = {
+  ...streamOperations,
+  ...dataOperations,
+  ...backupOperations,
+  ...clusterOperations,
+}
+
+export interface Step {
+  /** The position in the seed's whole sequence. */
+  readonly index: number
+  readonly operation: string
+  /** Decides the operation's arguments, which therefore do not depend on the other steps. */
+  readonly seed: number
+  readonly hasClients: boolean
+}
+
+export interface Plan {
+  readonly seed: number
+  readonly shape: Shape
+  readonly steps: readonly Step[]
+}
+
+/** Gives the other operations something to work on. */
+const opening = ['create', 'create', 'write', null, null, 'backup']
+const stepCount = 16
+
+export function planOf(seed: number): Plan {
+  const dice = new Dice(seed)
+  // A seed omits some operations and favors others, so that rare combinations are common in some seeds (swarm testing).
+  const weighted = Object.entries(operations).map(([name, { weight }]) => ({
+    name,
+    weight: weight * dice.pick([0, 1, 1, 4]),
+  }))
+  const someOperation = () => {
+    let rest = dice.next() * weighted.reduce((sum, each) => sum + each.weight, 0)
+    for (const { name, weight } of weighted) {
+      rest -= weight
+      if (rest < 0) return name
+    }
+    return 'write'
+  }
+  const steps = Array.from({ length: stepCount }, (_, index) => ({
+    index,
+    operation: opening[index] ?? someOperation(),
+    seed: dice.uint32(),
+    hasClients: dice.chance(index < 2 ? 0.2 : 0.75),
+  }))
+  return { seed, shape: someShape(dice), steps }
+}
+
+/** `0,2q,7` stands for steps 0, 2 and 7, of which 2 is quiet: it runs without clients. */
+export const stepsText = ({ steps }: Plan) =>
+  steps.map(each => `${each.index}${each.hasClients ? '' : 'q'}`).join(',')
+
+/** The inverse of `stepsText`. Returns null if the text is invalid. */
+export function withSteps(plan: Plan, text: string): Plan | null {
+  const steps = text.split(',').map(word => {
+    const step = /^\d+q?$/.test(word) ? plan.steps[Number.parseInt(word, 10)] : undefined
+    return step && { ...step, hasClients: !word.endsWith('q') }
+  })
+  return steps.every(each => each !== undefined) ? { ...plan, steps } : null
+}
+
+/** Returns a plan that still fails, and from which neither a step nor a step's clients can be removed. */
+export async function shrink(failing: Plan, stillFails: (plan: Plan) => Promise<boolean>): Promise<Plan> {
+  let plan = failing
+  const adopt = async (steps: readonly Step[]) => {
+    const isAdopted = steps.length > 0 && (await stillFails({ ...plan, steps }))
+    if (isAdopted) plan = { ...plan, steps }
+    return isAdopted
+  }
+  for (let size = Math.ceil(plan.steps.length / 2); size >= 1; ) {
+    const before = plan
+    // The last step is the one that fails.
+    for (let end = plan.steps.length - 1; end > 0; end -= size)
+      await adopt(plan.steps.filter((_, i) => i < end - size || i >= end))
+    if (size > 1 || plan === before) size = Math.floor(size / 2)
+  }
+  for (const [i, step] of plan.steps.entries())
+    if (step.hasClients) await adopt(plan.steps.with(i, { ...step, hasClients: false }))
+  return plan
+}

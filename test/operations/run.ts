@@ -1,0 +1,112 @@
+/**
+ * Runs a plan against an in-process cluster, and compares the cluster with the model after each step. The clusters use real
+ * sockets and timers, so a seed decides the operations and their arguments, but not how they interleave with the clients.
+ */
+
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Streams } from '../../src/node/streams/streams.ts'
+import { Dice } from './dice.ts'
+import { Fault } from './fault.ts'
+import { settled } from './operations/cluster.ts'
+import { operations, type Plan, shrink, stepsText } from './plan.ts'
+import { World } from './world.ts'
+
+export interface Run {
+  /** Ends with the step that failed. */
+  readonly plan: Plan
+  readonly fault: Fault | null
+  /** What the operator did. */
+  readonly lines: readonly string[]
+  /** How often each operation did something, and what became of the clients' writes. */
+  readonly counts: Readonly<Record<string, number>>
+}
+
+/** The runs in progress. They share the process, so an uncaught error fails them all. */
+export const worlds = new Set<World>()
+/** Retention and compaction run this often instead of every ten seconds. */
+const maintenanceMs = 200
+const { retainMs } = Streams
+
+/** `onLine` receives the operator's actions and the nodes' logs as they happen. */
+export async function runPlan(plan: Plan, onLine: (line: string) => void = () => {}): Promise<Run> {
+  const directory = await mkdtemp(join(tmpdir(), 'roundhouse-operations-'))
+  const lines: string[] = []
+  const counts: Record<string, number> = {}
+  const print = (line: string) => {
+    lines.push(line)
+    onLine(`${new Date().toISOString()} ${line}`)
+  }
+  const world = new World(
+    directory,
+    line => print(`    ${line}`),
+    line => onLine(line.trimEnd()),
+  )
+  worlds.add(world)
+  Object.assign(Streams, { retainMs: maintenanceMs })
+  let started = 0
+  let fault: Fault | null = null
+  try {
+    world.site = await world.startSite(plan.shape)
+    for (const { index, operation, seed, hasClients } of plan.steps) {
+      started++
+      print(`step ${index}: ${operation}${hasClients ? ', with clients' : ''}`)
+      const [dice, lineCount] = [new Dice(seed), lines.length]
+      world.dice = dice.fork()
+      world.clients.mayCreateTopic = true
+      if (hasClients) world.clients.start(world.dice)
+      await operations[operation]!.run(world, dice)
+      await world.clients.stop()
+      await world.check()
+      if (lines.length > lineCount) counts[operation] = (counts[operation] ?? 0) + 1
+    }
+    await settled(world.site)
+    if (world.site.members.length > 1) await world.run('verify')
+    await world.check()
+  } catch (error) {
+    fault =
+      error instanceof Fault
+        ? error
+        : new Fault('an unexpected error', (error as Error).stack ?? String(error))
+  }
+  await world.stop()
+  worlds.delete(world)
+  // Other tests may follow in this process.
+  if (worlds.size === 0) Object.assign(Streams, { retainMs })
+  await rm(directory, { recursive: true, force: true })
+  const { acknowledged, rejected, unknown } = world.clients.counts
+  Object.assign(counts, {
+    interruptions: world.interruptions,
+    'acknowledged writes': acknowledged,
+    'rejected writes': rejected,
+    'unknown outcomes': unknown,
+  })
+  return { plan: { ...plan, steps: plan.steps.slice(0, started) }, fault, lines, counts }
+}
+
+/** A fault that depends on timing may need several runs to show again. They overlap, since a run mostly waits. */
+const triesPerPlan = 2
+
+/** Returns the shortest run that breaks the same rule, of those that it finds within `budgetMs`. */
+export async function shortestRun(failed: Run, budgetMs: number): Promise<Run> {
+  const deadline = performance.now() + budgetMs
+  let shortest = failed
+  await shrink(failed.plan, async plan => {
+    if (performance.now() > deadline) return false
+    const runs = await Promise.all(Array.from({ length: triesPerPlan }, () => runPlan(plan)))
+    const same = runs.find(run => run.fault?.rule === failed.fault?.rule)
+    shortest = same ?? shortest
+    return same !== undefined
+  })
+  return shortest
+}
+
+export function failureText({ plan, fault, lines }: Run): string {
+  const command = `npm run operations -- --seed ${plan.seed} --steps ${stepsText(plan)}`
+  return [
+    `seed ${plan.seed}: ${fault?.message.trimEnd()}`,
+    ...lines.map(line => `  ${line}`),
+    `  to repeat it: ${command}`,
+  ].join('\n')
+}

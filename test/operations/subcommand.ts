@@ -1,0 +1,41 @@
+/** Runs the real subcommands in this process. */
+
+import { runCli } from '../../src/cli/core/cli.ts'
+import { Interrupted } from '../../src/cli/core/shell.ts'
+import { type Parts, subcommandsFor } from '../../src/cli/core/subcommands.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
+import { fakeShell } from '../cli/fake-cluster.ts'
+
+export interface Result {
+  readonly status: number
+  readonly stdout: string
+  /** Standard output and standard error. */
+  readonly text: string
+  /** The signal arrived before the subcommand had ended. */
+  readonly wasInterrupted: boolean
+}
+
+const unused = () => Promise.reject(new Error('no operation needs this part'))
+const parts: Parts = {
+  openCopies: async directory => new LmdbStateStore({ directory, isTemporary: true }),
+  startNode: unused,
+  openSurvivors: unused,
+  loadBench: unused,
+  loadVerify: unused,
+}
+const sigint = 2
+
+/** Presses Ctrl-C after `interruptMs`. */
+export async function runSubcommand(
+  args: readonly string[],
+  addresses: readonly string[],
+  interruptMs: number,
+): Promise<Result> {
+  const shell = fakeShell({ ROUNDHOUSE_NODE: addresses.join(',') })
+  const subcommands = await subcommandsFor(args[0], parts)
+  const timer = setTimeout(() => shell.controller.abort(new Interrupted(sigint)), interruptMs)
+  const status = await runCli(args, shell, subcommands)
+  clearTimeout(timer)
+  const stdout = shell.stdout.text()
+  return { status, stdout, text: stdout + shell.stderr.text(), wasInterrupted: shell.signal.aborted }
+}
