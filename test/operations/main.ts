@@ -2,7 +2,7 @@
 
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
+import { existsSync, mkdtempSync, rmSync, statfsSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { Fault } from './fault.ts'
@@ -22,6 +22,8 @@ Performs random sequences of operations on in-process clusters with running clie
   --overlap N        number of seeds that a process runs at a time (default: 4)
   --shrink SECONDS   time to spend on shortening each kind of failure (default: 120)
   --verbose          print the operations and the logs of the nodes`
+
+const memoryBytesMin = 2 * 1024 ** 3
 
 const text = { type: 'string' } as const
 const options = parseCommandLine(help, {
@@ -127,7 +129,13 @@ async function campaign(): Promise<boolean> {
 }
 
 // Syncing to a real disk would take most of the time, and no run loses power.
-if (existsSync('/dev/shm')) process.env.TMPDIR = '/dev/shm'
+const memory = existsSync('/dev/shm') ? statfsSync('/dev/shm') : null
+if (memory !== null && memory.bavail * memory.bsize >= memoryBytesMin) {
+  const directory = mkdtempSync('/dev/shm/roundhouse-')
+  process.env.TMPDIR = directory
+  process.on('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }))
+}
+for (const name of ['SIGTERM', 'SIGINT']) process.once(name, () => process.exit(1))
 process.on('uncaughtException', error => {
   if (worlds.size === 0) throw error
   for (const world of worlds)
