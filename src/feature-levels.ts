@@ -101,4 +101,6 @@ export const featureLevels = {
   canceledLeaves: 7,
   /** A new cluster can reject clients until a restore has finished, and a restore makes a backup due. */
   awaitedRestores: 7,
+  /** A committed offset has its leader epoch, and SyncGroup checks the protocol. */
+  kafkaFields: 7,
 } as const

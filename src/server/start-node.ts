@@ -399,6 +399,7 @@ async function bind(
       clientAddress: settings.advertiseClientAddr,
       internalNetworks: settings.internalNetworks,
     },
+    diskSpace: () => ({ totalBytes: diskBytes, usableBytes: space.freeBytes }),
     allowedHosts: settings.httpAllowedHost,
     loggerhead: {
       connectionsMax: settings.loggerheadConnectionsMax,

@@ -547,3 +547,14 @@ describe('a Kafka group', () => {
     }
   })
 })
+
+it('the leader epoch of a Kafka commit is stored from feature level 7 on, if it is valid', () => {
+  const stored = (level: number, leaderEpoch: unknown) => {
+    const shard = new Fixture()
+    shard.level = level
+    const offsets = [{ stream: orders, partition: 0, offset: 1, metadata: '', leaderEpoch }]
+    assert.equal(shard.send('COMMIT', { ...identityOf(''), generation: -1, offsets }).kind, 'done')
+    return shard.offset!.leaderEpoch
+  }
+  assert.deepEqual([stored(7, 0), stored(6, 3), stored(7, 'x'), stored(7, -1)], [0, undefined, undefined, undefined])
+})

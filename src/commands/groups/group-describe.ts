@@ -55,7 +55,7 @@ export const groupDescribe = read({
     const found = keyspace.groups.describe(group!)
     if (found === undefined) throw new RoundhouseError('NO_SUCH_GROUP', { group: quote(group!) })
     const { generation, strategy, emptySinceMs, members } = found
-    const offsets = found.offsets.map(({ metadata, ...offset }) => offset)
+    const offsets = found.offsets.map(({ metadata, leaderEpoch, ...offset }) => offset)
     const kafka = keyspace.groups.kafka.reads.overview(group!)
     if (kafka !== undefined) return json(describeKafka(kafka, offsets))
     const isMoving = members.some(member => member.generation !== generation || member.awaited.length > 0)

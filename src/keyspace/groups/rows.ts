@@ -18,7 +18,8 @@ import { type Strategy, strategies } from './assignment.ts'
  *                                    holds:   count, then each: stream, partition, from, to (0 = open)
  *                                    awaits:  count, then each: stream, partition
  *  'o' 'b' name 0 member             last heartbeat ms, timeout ms (separate: most heartbeats change nothing else)
- *  'f' life(12) stream(8) partition(8)   offset, generation, committed ms [, negative(1), metadata]  (since level 5)
+ *  'f' life(12) stream(8) partition(8)   offset, generation, committed ms [, negative(1), metadata  (since level 5)
+ *                                        [, leader epoch]]  (since level 7)
  *  'o' 'k' | 'n' | 'p' | 'a'         see kafka/rows.ts
  *  'e' filed(8) 'o' name             when the sweep checks the group
  * ```
@@ -99,6 +100,8 @@ export interface OffsetRow {
   readonly offset: number
   /** What a Kafka client has stored with the offset. Absent if empty. */
   readonly metadata?: string | undefined
+  /** The leader epoch that a Kafka client has stored with the offset, if any. */
+  readonly leaderEpoch?: number | undefined
   /** The group's generation at the time of the commit, or `startGeneration`. */
   readonly generation: number
   readonly committedMs: number
@@ -208,12 +211,13 @@ export function decodeBeat(bytes: Bytes): Beat {
   return beat
 }
 
-export function encodeOffset({ offset, generation, committedMs, metadata = '' }: OffsetRow): Bytes {
+export function encodeOffset({ offset, generation, committedMs, metadata = '', leaderEpoch }: OffsetRow): Bytes {
   const writer = new ByteWriter(24)
   for (const number of [Math.abs(offset), generation, committedMs]) writer.varint(number)
-  if (offset < 0 || metadata !== '') {
+  if (offset < 0 || metadata !== '' || leaderEpoch !== undefined) {
     writer.byte(Number(offset < 0))
     writer.sized(fromUtf8(metadata))
+    if (leaderEpoch !== undefined) writer.varint(leaderEpoch)
   }
   return writer.finish()
 }
@@ -224,8 +228,9 @@ export function decodeOffset(bytes: Bytes): OffsetRow {
   if (reader.isAtEnd) return row
   const offset = reader.byte() === 0 ? row.offset : -row.offset
   const metadata = toUtf8(reader.sized())
+  const epoch = reader.isAtEnd ? {} : { leaderEpoch: reader.varint() }
   reader.end()
-  return metadata === '' ? { ...row, offset } : { ...row, offset, metadata }
+  return { ...row, offset, ...(metadata === '' ? {} : { metadata }), ...epoch }
 }
 
 /** Returns the values of a map keyed by `partitionKey`, sorted by stream and partition. */

@@ -183,7 +183,7 @@ export class GroupStore {
 
   putOffset(
     row: GroupRow,
-    { offset, metadata, ...partition }: Partition & Pick<OffsetRow, 'offset' | 'metadata'>,
+    { offset, metadata, leaderEpoch, ...partition }: Partition & Pick<OffsetRow, 'offset' | 'metadata' | 'leaderEpoch'>,
     generation = row.generation,
   ): void {
     if (this.offsetOf(row, partition) === undefined) {
@@ -191,9 +191,10 @@ export class GroupStore {
       if (this.isLarge && row.offsets >= groupOffsetsMax) this.removeOffsetsOfDeleted(row)
       if (++row.offsets > groupOffsetsMax) throwFull('offsets of this group', groupOffsetsMax)
     }
+    const hasEpoch = this.keys.level >= featureLevels.kafkaFields && isEpoch(leaderEpoch)
     this.keys.rows.put(
       groupKeys.offsets(row.incarnation) + partitionKey(partition),
-      encodeOffset({ offset, metadata, generation, committedMs: this.nowMs }),
+      encodeOffset({ offset, metadata, leaderEpoch: hasEpoch ? leaderEpoch : undefined, generation, committedMs: this.nowMs }),
     )
   }
 
@@ -224,4 +225,8 @@ export class GroupStore {
     for (const _ of this.keys.rows.range(prefix, endOf(prefix))) return true
     return false
   }
+}
+
+function isEpoch(value: unknown): value is number {
+  return Number.isInteger(value) && (value as number) >= 0 && (value as number) < 2 ** 31
 }

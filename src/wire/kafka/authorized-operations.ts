@@ -13,6 +13,7 @@ const operations = {
   delete: 1 << 6,
   alter: 1 << 7,
   describe: 1 << 8,
+  clusterAction: 1 << 9,
   describeConfigs: 1 << 10,
   alterConfigs: 1 << 11,
   idempotentWrite: 1 << 12,
@@ -31,5 +32,7 @@ export function topicOperations(name: string, { principal }: RequestContext): nu
 }
 
 export function clusterOperations(context: RequestContext): number {
-  return describing | operations.idempotentWrite | (mayAdminister('*', context) ? operations.create : 0)
+  const { create, alter, alterConfigs, clusterAction, idempotentWrite } = operations
+  const administering = mayAdminister('*', context) ? create | alter | alterConfigs | clusterAction : 0
+  return describing | idempotentWrite | administering
 }

@@ -40,6 +40,8 @@ export class BrokerView {
   readonly self: Broker
   /** The brokers that are up, in the order of their IDs. */
   readonly live: readonly Broker[]
+  /** The members that are down. */
+  readonly fenced: readonly Broker[]
   private readonly ids: ReadonlyMap<string, number>
   /** The replicas that are not in sync, as `SHARD NODE`. */
   private readonly lagging: ReadonlySet<string>
@@ -63,6 +65,9 @@ export class BrokerView {
     this.self = brokerOf(selfName, status.nodes.find(node => node.nodeId === selfName) ?? null)
     this.liveByName.set(selfName, this.self)
     this.live = [...this.liveByName.values()].sort((a, b) => a.nodeId - b.nodeId)
+    this.fenced = status.nodes
+      .filter(({ nodeId, state }) => state !== 'left' && !this.liveByName.has(nodeId))
+      .map(node => brokerOf(node.nodeId, node))
   }
 
   /** The broker to which clients send administrative requests: the leader of the meta shard. */

@@ -79,6 +79,22 @@ export class KafkaError extends Error {
   }
 }
 
+export interface RecordError {
+  readonly batchIndex: number
+  readonly errorMessage: string
+}
+
+/** A batch that is rejected because of some of its records, which the client can then tell from the others (KIP-467). */
+export class InvalidRecords extends KafkaError {
+  readonly recordErrors: readonly RecordError[]
+
+  constructor(name: KafkaErrorName, recordErrors: readonly RecordError[]) {
+    const [first] = recordErrors
+    super(name, `record ${first!.batchIndex} of the batch is invalid: ${first!.errorMessage}`)
+    this.recordErrors = recordErrors
+  }
+}
+
 /** The error fields of a response, under the names that the schemas use. */
 export interface Failure {
   readonly errorCode: number

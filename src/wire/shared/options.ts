@@ -59,6 +59,8 @@ export interface ProtocolOptions {
   readonly allowedHosts?: readonly string[]
   /** The measurements that `/metrics` reports besides the node's counters. */
   readonly measured?: Measured
+  /** The size and the free space of the data directory's file system. */
+  readonly diskSpace?: () => { readonly totalBytes: number; readonly usableBytes: number }
   /** Defaults to `loggerheadLimits`. */
   readonly loggerhead?: LoggerheadLimits
   /** Defaults to `kafkaSettings`. */

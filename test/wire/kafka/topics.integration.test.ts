@@ -1,6 +1,7 @@
 /** Metadata and topic administration on three real nodes. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { gzipSync } from 'node:zlib'
 import { Prng } from '../../../src/lib/prng.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { apis } from '../../../src/wire/kafka/apis.ts'
@@ -150,6 +151,23 @@ describe('Kafka topic administration', () => {
       assert.equal(`${stream.retention_ms} ${stream.retention_bytes} ${stream.compact_after_ms}`, expected)
     }
     assert.equal((await configsOf('1', resourceTypes.broker))['num.partitions'], '1')
+  })
+
+  it('describes where the value of a config comes from, and what it accepts', async () => {
+    const described = async (resourceType: number, resourceName: string, key: string, isFull = true) => {
+      const resources = [{ resourceType, resourceName, configurationKeys: [key] }]
+      const request = { resources, includeSynonyms: isFull, includeDocumentation: isFull }
+      return (await client.call(describeConfigsSchema, request)).results[0]!.configs[0]!
+    }
+    const fallback = { name: 'log.segment.bytes', value: String(2 ** 30), source: 5 }
+    const set = await described(resourceTypes.topic, 'configured0', 'segment.bytes')
+    assert.deepEqual(set.synonyms, [{ name: 'segment.bytes', value: '1000', source: 1 }, fallback])
+    assert.match(set.documentation!, /an integer from 14.*no effect/)
+    const unset = await described(resourceTypes.topic, 'configured1', 'segment.bytes')
+    const broker = await described(resourceTypes.broker, '1', 'log.segment.bytes')
+    assert.deepEqual([unset.synonyms, broker.synonyms, broker.configType], [[fallback], [fallback], 3])
+    const short = await described(resourceTypes.topic, 'configured0', 'segment.bytes', false)
+    assert.deepEqual([short.synonyms, short.documentation], [[], null])
   })
 
   it('accepts every config at the value that it reports', async () => {
@@ -303,6 +321,25 @@ describe('the configs of a topic', () => {
     assert.equal((await offsetAt(client, 'stamped', 8)).offset, 1)
   })
 
+  it('name every record that lacks a key or is too old or too new, with the start of the partition', async () => {
+    await create('checked', configured({
+      'cleanup.policy': 'compact,delete',
+      'message.timestamp.difference.max.ms': '3600000',
+      'message.timestamp.after.max.ms': '600000',
+    }))
+    const at = (minutes: number, key: string | null = 'k') => ({ key, timestampMs: Date.now() + minutes * 60_000 })
+    const send = async (records: Parameters<typeof batchOf>[0], options = {}) => {
+      const found = await produce(client, 'checked', batchOf(records, options))
+      return [found.errorCode, found.logStartOffset, found.recordErrors.map(({ batchIndex }) => batchIndex)]
+    }
+    assert.deepEqual(await send([at(-50), at(5)]), [0, 0, []])
+    await client.call(deleteRecordsSchema, { topics: [{ name: 'checked', partitions: [{ partition: 0, offset: 1 }] }] })
+    for (const options of [{}, { attributes: 1, compress: gzipSync }])
+      assert.deepEqual(await send([at(0), at(0, null), at(0), at(0, null)], options), [errorCodes.INVALID_RECORD, 1, [1, 3]])
+    assert.deepEqual(await send([at(0, null), at(-70), at(0), at(20)]), [errorCodes.INVALID_TIMESTAMP, 1, [0, 1, 3]])
+    assert.equal((await produce(client, 'absent', batchOf(['a']))).logStartOffset, -1)
+  })
+
   it('protect the records of a topic that is only compacted', async () => {
     await create('table', configured({ 'cleanup.policy': 'compact' }))
     await produce(client, 'table', batchOf([{ key: 'k', value: 'v' }]))
@@ -332,6 +369,7 @@ describe('the cluster', () => {
       results[0]!.topics[0]!.partitions.map(({ bytes }) => bytes >= 5_000),
       [false, true],
     )
+    assert.ok(results[0]!.usableBytes > 0 && results[0]!.usableBytes <= results[0]!.totalBytes)
   })
 })
 

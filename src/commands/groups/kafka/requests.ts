@@ -33,6 +33,8 @@ const text =
     typeof value === 'string' && fromUtf8(value).length <= bytesMax
 const base64: Check = value =>
   typeof value === 'string' && value.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(value)
+/** For a field that earlier releases ignore. Their entries may have any value in it, so it is checked where it is used. */
+const later: Check = () => true
 const id = integer(0)
 const name = text(limits.groupNameBytesMax)
 const int32 = integer(-(2 ** 31), 2 ** 31 - 1)
@@ -78,6 +80,8 @@ export function areAssignmentsSmall(assignments: SyncRequest['assignments']): bo
 
 export const syncShape: Shape<SyncRequest> = {
   ...inGenerationShape,
+  protocolType: later,
+  protocol: later,
   assignments: value =>
     list(assignment, 2 * limits.kafkaMembersMax)(value) &&
     areAssignmentsSmall(value as SyncRequest['assignments']),
@@ -90,6 +94,7 @@ const offset = fits<KafkaOffset>({
   partition: id,
   offset: integer(Number.MIN_SAFE_INTEGER),
   metadata: text(limits.offsetMetadataBytesMax),
+  leaderEpoch: later,
 })
 
 export const commitShape: Shape<CommitRequest> = {

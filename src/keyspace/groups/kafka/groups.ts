@@ -113,6 +113,9 @@ export class KafkaGroups {
     const found = this.current(name, request)
     if ('error' in found) return found
     const { row } = found
+    const { protocolType = row.protocolType, protocol = row.protocol } = request
+    if (this.keys.level >= featureLevels.kafkaFields && (protocolType !== row.protocolType || protocol !== row.protocol))
+      return rejected('INCONSISTENT_GROUP_PROTOCOL')
     if (row.state === 'PreparingRebalance') return rejected('REBALANCE_IN_PROGRESS')
     const group = this.open(name, this.store.load(name)!, row)
     const member = group.members.get(request.member)!

@@ -79,11 +79,17 @@ export interface NeedsRights {
 
 export type JoinResult = Joined | Waiting | Rejected
 
-export interface SyncRequest extends InGeneration {
+/** A request has what the member takes them to be. Either is absent if an earlier client or release omits it. */
+export interface NamedProtocol {
+  readonly protocolType?: string | undefined
+  readonly protocol?: string | undefined
+}
+
+export interface SyncRequest extends InGeneration, NamedProtocol {
   readonly assignments: readonly (Assignment & { readonly member: string })[]
 }
 
-export type SyncResult = { readonly kind: 'assigned'; readonly bytes: string } | Waiting | Rejected
+export type SyncResult = ({ readonly kind: 'assigned'; readonly bytes: string } & NamedProtocol) | Waiting | Rejected
 
 export interface LeaveRequest {
   /** An empty member ID removes the static member with the instance ID. */
@@ -94,6 +100,8 @@ export interface KafkaOffset extends Partition {
   /** Clients also commit negative offsets, which mean "no position". */
   readonly offset: number
   readonly metadata: string
+  /** Absent if the client committed none. It is stored from `featureLevels.kafkaFields` on. */
+  readonly leaderEpoch?: number | undefined
 }
 
 export interface CommitRequest extends InGeneration {

@@ -38,19 +38,19 @@ export const describeClusterSchema = defineSchema({
 
 export const describeCluster = defineApi(describeClusterSchema, {
   resource: 'cluster',
-  handle({ endpointType, includeClusterAuthorizedOperations }, context) {
+  handle({ endpointType, includeClusterAuthorizedOperations, includeFencedBrokers }, context) {
     if (endpointType !== brokerEndpoints)
       throw new KafkaError(
         'UNSUPPORTED_ENDPOINT_TYPE',
         'there are no separate controllers: use bootstrap.servers',
       )
-    const { status, controller, live } = context.brokers()
+    const { status, controller, live, fenced } = context.brokers()
     if (status.shardCount === 0)
       throw new KafkaError('REQUEST_TIMED_OUT', 'this node has not joined a cluster yet')
     return {
       clusterId: status.clusterId,
       controllerId: controller.nodeId,
-      brokers: live,
+      brokers: [...live, ...(includeFencedBrokers ? fenced : []).map(each => ({ ...each, isFenced: true }))],
       clusterAuthorizedOperations: includeClusterAuthorizedOperations
         ? clusterOperations(context)
         : undefined,

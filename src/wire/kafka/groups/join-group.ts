@@ -12,6 +12,8 @@ import { joinGroupSchema } from './schemas.ts'
 
 /** Clients of this version or later expect MEMBER_ID_REQUIRED. */
 const reservingVersion = 4
+/** The first version whose protocol name can be null. */
+const nullProtocolVersion = 7
 /** Clients of this version or later can lead a generation without assigning its partitions. */
 const skippingVersion = 9
 /** The length of a client ID or instance ID within a member ID. */
@@ -27,7 +29,7 @@ export const joinGroup = defineApi(joinGroupSchema, {
     const identity = { member: join.member, instance: join.instance }
     const result = await send(calls, join)
     if (result.kind === 'rejected' && result.error === 'MEMBER_ID_REQUIRED')
-      return { errorCode: errorCodes.MEMBER_ID_REQUIRED, memberId: join.member }
+      return failed(errorCodes.MEMBER_ID_REQUIRED, join.member, context)
     if (result.kind === 'rejected' && result.error === 'GROUP_MAX_SIZE_REACHED')
       context.connection.report(
         'JoinGroup',
@@ -56,8 +58,12 @@ export const joinGroup = defineApi(joinGroupSchema, {
       throw error
     }
   },
-  reject: ({ memberId }, { errorCode }) => ({ errorCode, memberId }),
+  reject: ({ memberId }, { errorCode }, context) => failed(errorCode, memberId, context),
 })
+
+function failed(errorCode: number, memberId: string, { version }: RequestContext) {
+  return { errorCode, memberId, protocolName: version < nullProtocolVersion ? '' : null }
+}
 
 async function send(calls: GroupCalls, request: JoinRequest): Promise<JoinResult> {
   let allowed: readonly number[] = []

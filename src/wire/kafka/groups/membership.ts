@@ -47,12 +47,12 @@ export const syncGroup = defineApi(syncGroupSchema, {
   async handle(request, context) {
     const calls = new GroupCalls(context, request.groupId)
     const member = { ...identityOf(request), generation: request.generationId }
-    const sync: SyncRequest = { ...member, assignments: assignmentsOf(request, context) }
+    const named = { protocolType: request.protocolType ?? undefined, protocol: request.protocolName ?? undefined }
+    const sync: SyncRequest = { ...member, ...named, assignments: assignmentsOf(request, context) }
     accepted(await calls.write<SyncResult>('GROUP.KAFKA.SYNC', sync))
-    const { bytes } = await calls.waitFor<SyncResult>('GROUP.KAFKA.ASSIGNMENT', member)
-    // A generation has one protocol, and the member has learned it from JoinGroup.
-    const { protocolType, protocolName } = request
-    return { protocolType, protocolName, assignment: Buffer.from(bytes, 'base64') }
+    const assigned = await calls.waitFor<SyncResult>('GROUP.KAFKA.ASSIGNMENT', member)
+    const { protocolType, protocol, bytes } = { ...named, ...assigned }
+    return { protocolType, protocolName: protocol, assignment: Buffer.from(bytes, 'base64') }
   },
   reject: (_, { errorCode }) => ({ errorCode }),
 })

@@ -67,7 +67,7 @@ async function check(
   find: FindPartition,
 ): Promise<Committed[]> {
   const checked: Committed[] = []
-  for (const { partitionIndex, committedOffset, committedMetadata } of partitions) {
+  for (const { partitionIndex, committedOffset, committedMetadata, committedLeaderEpoch } of partitions) {
     const metadata = committedMetadata ?? ''
     const found = await find(partitionIndex)
     if ('errorCode' in found) checked.push({ partitionIndex, errorCode: found.errorCode })
@@ -76,7 +76,8 @@ async function check(
     else if (!Number.isSafeInteger(committedOffset))
       checked.push({ partitionIndex, errorCode: errorCodes.OFFSET_OUT_OF_RANGE })
     else {
-      const offset = { stream: found.id, partition: partitionIndex, offset: committedOffset, metadata }
+      const leaderEpoch = committedLeaderEpoch < 0 ? undefined : committedLeaderEpoch
+      const offset = { stream: found.id, partition: partitionIndex, offset: committedOffset, metadata, leaderEpoch }
       checked.push({ partitionIndex, errorCode: errorCodes.NONE, offset })
     }
   }
@@ -208,9 +209,9 @@ async function readAllOffsets(calls: GroupCalls, context: RequestContext): Promi
 /** The result has an entry for each of `streams`, even if it has no offsets. */
 function byStream(offsets: readonly KafkaOffset[], streams: readonly number[]): ByStream {
   const found: ByStream = new Map(streams.map(stream => [stream, new Map()]))
-  for (const { stream, partition, offset, metadata } of offsets) {
+  for (const { stream, partition, offset, metadata, leaderEpoch } of offsets) {
     if (!found.has(stream)) found.set(stream, new Map())
-    found.get(stream)!.set(partition, { partitionIndex: partition, committedOffset: offset, metadata })
+    found.get(stream)!.set(partition, { partitionIndex: partition, committedOffset: offset, committedLeaderEpoch: leaderEpoch, metadata })
   }
   return found
 }

@@ -77,7 +77,7 @@ export const joinGroupSchema = defineSchema({
     errorCode,
     generationId: int32.default(-1),
     protocolType: textSince(7),
-    protocolName: string.default(''),
+    protocolName: nullableString,
     leader: string.default(''),
     skipAssignment: boolean.since(9).default(false),
     memberId: string,

@@ -2,15 +2,15 @@
 import { setImmediate } from 'node:timers/promises'
 import { hasCode } from '../../../errors.ts'
 import { producerCreatedMs } from '../../../keyspace/streams/producers.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
-import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { usesAppendTime } from '../../../metadata/topic-configs.ts'
 import type { EncodedBatch, StreamService } from '../../../node/streams/ports.ts'
 import type { ClientConnection } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 import { compressionOf, decodeBatch } from './decode-batch.ts'
 import type { ResolvedTopic } from './partitions.ts'
-import { applyTopicRules } from './topic-rules.ts'
+import { applyTopicRules, type RuledTopic } from './topic-rules.ts'
 
 /** The partitions whose failed first batch is remembered. */
 const failedMax = 10_000
@@ -21,6 +21,7 @@ type Appended = Awaited<ReturnType<StreamService['produceEncoded']>>
 
 export class AppendLine {
   private readonly connection: Connection
+  private readonly clock: Clock
   /** Resolves when every earlier batch has started or failed. */
   private started: Promise<void> = Promise.resolve()
   /** The size of the converted batches in flight. */
@@ -29,7 +30,8 @@ export class AppendLine {
   /** The partitions where the batch with sequence 0 has failed, and none has succeeded since. */
   private readonly failed = new Set<string>()
 
-  constructor(connection: Connection) {
+  constructor(connection: Connection, clock: Clock) {
+    this.clock = clock
     this.connection = connection
   }
 
@@ -47,13 +49,13 @@ export class AppendLine {
         // The configs of a topic that another node has just created must apply to its first batch too. If the lookup
         // fails, so does the append.
         if (streams.known(stream) === undefined) await streams.find(stream, 0).catch(() => {})
-        const topic: Pick<StreamRecord, 'name' | 'configs'> = streams.known(stream) ?? { name: stream }
-        const recordBytesMax = applyTopicRules(batch, topic)
+        const topic: RuledTopic = streams.known(stream) ?? { name: stream }
+        const rules = applyTopicRules(batch, topic, this.clock.wall())
         // The client sends the batch again on another connection.
         if (target.signal?.aborted === true)
           throw new KafkaError('REQUEST_TIMED_OUT', 'the connection is closed')
         const decoded = decodeBatch(batch, {
-          recordBytesMax,
+          rules,
           keepsCompression: streams.keepsCompression(stream),
         })
         const trace = this.connection.newTrace()

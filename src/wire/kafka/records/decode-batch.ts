@@ -11,13 +11,32 @@ import { type Codec, codecOf, decompress, isPortable } from '../../../lib/compre
 import { varintBytes, writeVarint } from '../../../lib/varint.ts'
 import { kafkaLimits } from '../../../node/streams/batch.ts'
 import type { EncodedBatch } from '../../../node/streams/ports.ts'
-import { KafkaError } from '../errors.ts'
+import { InvalidRecords, KafkaError, type RecordError } from '../errors.ts'
 import { batchAt, batchAttributes, batchMagic } from './batch-format.ts'
 
 export type DecodedBatch = Pick<EncodedBatch, 'records' | 'hasKeys' | 'sequence'>
 
+/** What a topic requires of each record. */
+export interface RecordRules {
+  readonly recordBytesMax: number
+  readonly needsKeys: boolean
+  /** The range of a producer's timestamps. */
+  readonly earliestMs: number
+  readonly latestMs: number
+}
+
+const defaultRules: RecordRules = {
+  recordBytesMax: kafkaLimits.recordBytesMax,
+  needsKeys: false,
+  earliestMs: 0,
+  latestMs: producerTimestampMsMax,
+}
+
+/** The invalid records that one response names. A few compressed bytes can hold thousands. */
+export const recordErrorsMax = 10_000
+
 export interface DecodeOptions {
-  readonly recordBytesMax?: number
+  readonly rules?: RecordRules
   /** Whether the partition may store the batch compressed. */
   readonly keepsCompression?: boolean
 }
@@ -28,7 +47,7 @@ interface Contents {
   readonly count: number
   /** Null if the producer left the timestamps to the server. */
   readonly baseMs: number | null
-  readonly recordBytesMax: number
+  readonly rules: RecordRules
 }
 
 const invalid = (reason: string) => new KafkaError('INVALID_RECORD', reason)
@@ -43,7 +62,7 @@ export function compressionOf(batch: Buffer): number {
 
 /** Throws KafkaError. */
 export function decodeBatch(batch: Buffer, options: DecodeOptions = {}): DecodedBatch {
-  const { recordBytesMax = kafkaLimits.recordBytesMax, keepsCompression = false } = options
+  const { rules = defaultRules, keepsCompression = false } = options
   checkFrame(batch)
   const attributes = batch.readInt16BE(batchAt.attributes)
   if ((attributes & (batchAttributes.transactional | batchAttributes.control)) !== 0)
@@ -65,7 +84,7 @@ export function decodeBatch(batch: Buffer, options: DecodeOptions = {}): Decoded
   if (count * batchRecordBytesMin > input.length) throw invalid(`the batch is too short for ${count} records`)
   const hasTimes = (attributes & batchAttributes.appendTime) === 0
   const baseMs = hasTimes ? Number(batch.readBigInt64BE(batchAt.baseTimestamp)) : null
-  const contents = { input, count, baseMs, recordBytesMax }
+  const contents = { input, count, baseMs, rules }
   const isSmaller = codec !== null && compressed.length < input.length
   if (keepsCompression && isSmaller && isPortable(codec, compressed, input.length)) {
     const { hasKeys, isRegular, times } = walkAll(contents, null)
@@ -137,17 +156,27 @@ interface Summary extends Pick<CompressedBatch, 'times'> {
 }
 
 /** Validates every record, and packs them into `out` if there is one. */
-function walkAll({ input, count, baseMs, recordBytesMax }: Contents, out: Uint8Array | null): Summary {
+function walkAll({ input, count, baseMs, rules }: Contents, out: Uint8Array | null): Summary {
   const walk = new BatchWalk(input, baseMs, isText)
   let bytes = 0
   let timed = 0
   let highestMs = 0
   let hasKeys = true
   let isInOrder = true
+  const errors: RecordError[] = []
+  let hasInvalidTime = false
+  let i = 0
   try {
-    for (let i = 0; i < count; i++) {
+    for (; i < count && errors.length < recordErrorsMax; i++) {
       walk.next()
-      checkRecord(walk, baseMs, recordBytesMax)
+      if (walk.size > rules.recordBytesMax) throw tooLarge(`record at index ${i}`, walk.size, rules.recordBytesMax)
+      const fault = faultOf(walk, rules)
+      const timeFault = fault === null && baseMs !== null ? timeFaultOf(walk, baseMs, rules) : null
+      if (fault !== null || timeFault !== null) {
+        errors.push({ batchIndex: i, errorMessage: fault ?? timeFault! })
+        hasInvalidTime ||= fault === null
+        continue
+      }
       if (walk.timestampMs >= 0) timed++
       highestMs = Math.max(highestMs, walk.timestampMs)
       hasKeys &&= walk.keyBytes >= 0
@@ -156,27 +185,32 @@ function walkAll({ input, count, baseMs, recordBytesMax }: Contents, out: Uint8A
       bytes += varintBytes(walk.size) + walk.size
     }
   } catch (error) {
-    throw error instanceof Malformed ? invalid(error.message) : error
+    if (!(error instanceof Malformed)) throw error
+    errors.push({ batchIndex: i, errorMessage: error.message })
   }
+  // As in Kafka, one invalid timestamp decides the code.
+  if (errors.length > 0) throw new InvalidRecords(hasInvalidTime ? 'INVALID_TIMESTAMP' : 'INVALID_RECORD', errors)
   if (!walk.isAtEnd) throw invalid(`the batch has more than its ${count} records`)
   if (bytes > kafkaLimits.batchBytesMax) throw tooLarge('batch', bytes, kafkaLimits.batchBytesMax)
   const times = timed === count && baseMs! >= 0 ? { baseMs: baseMs!, highestMs } : null
   return { bytes, hasKeys, times, isRegular: isInOrder && !walk.isPadded && (timed === 0 || times !== null) }
 }
 
-function checkRecord(record: BatchWalk, baseMs: number | null, bytesMax: number): void {
-  const { timestampDelta, timestampMs, headerCount, size } = record
-  if (
-    baseMs !== null &&
-    Math.max(Math.abs(baseMs), Math.abs(timestampDelta), timestampMs) > producerTimestampMsMax
-  )
-    throw new KafkaError(
-      'INVALID_TIMESTAMP',
-      `a timestamp exceeds ${producerTimestampMsMax}: expected milliseconds since 1970`,
-    )
-  if (headerCount > kafkaLimits.headersMax)
-    throw invalid(`a record has ${headerCount} headers, but the limit is ${kafkaLimits.headersMax}`)
-  if (size > bytesMax) throw tooLarge('record', size, bytesMax)
+function faultOf({ keyBytes, headerCount }: BatchWalk, { needsKeys }: RecordRules): string | null {
+  if (needsKeys && keyBytes < 0) return 'it has no key, but the topic is compacted'
+  if (headerCount <= kafkaLimits.headersMax) return null
+  return `it has ${headerCount} headers, but the limit is ${kafkaLimits.headersMax}`
+}
+
+function timeFaultOf(
+  { timestampDelta, timestampMs }: BatchWalk,
+  baseMs: number,
+  { earliestMs, latestMs }: RecordRules,
+): string | null {
+  if (Math.max(Math.abs(baseMs), Math.abs(timestampDelta), timestampMs) > producerTimestampMsMax)
+    return `its timestamp exceeds ${producerTimestampMsMax}: expected milliseconds since 1970`
+  if (timestampMs < 0 || (timestampMs >= earliestMs && timestampMs <= latestMs)) return null
+  return `its timestamp is ${timestampMs}, but the topic accepts ${earliestMs} to ${latestMs}`
 }
 
 function isText(bytes: Bytes, from: number, to: number): boolean {

@@ -78,6 +78,7 @@ export const fetchSchema = defineSchema({
 
 /** The first version whose responses have the current message format. */
 const versionMin = 4
+const readCommitted = 1
 /** The epochs of a full request: it either starts a session or wants none. */
 const epochs = { initial: 0, final: -1 } as const
 
@@ -104,7 +105,7 @@ export const fetch = defineApi(fetchSchema, {
       if (!isFull) session.forget(request.forgottenTopics)
       await new Fetcher(session, request, context).run()
       const cursors = isFull ? listed : [...session.active].filter(hasNews).sort((a, b) => a.turn - b.turn)
-      return { sessionId: session.id, topics: topicsOf(cursors) }
+      return { sessionId: session.id, topics: topicsOf(cursors, request.isolationLevel === readCommitted) }
     } finally {
       session.responded()
     }
@@ -125,7 +126,7 @@ function hasNews({ errorCode, batches, watched, sentStart, sentEnd }: FetchCurso
 
 type PartitionResponse = ResponseOf<typeof fetchSchema>['topics'][number]['partitions'][number]
 
-function topicsOf(cursors: readonly FetchCursor[]) {
+function topicsOf(cursors: readonly FetchCursor[], isReadCommitted: boolean) {
   const topics = new Map<SessionTopic, PartitionResponse[]>()
   let topic: SessionTopic | null = null
   let partitions: PartitionResponse[] = []
@@ -135,14 +136,14 @@ function topicsOf(cursors: readonly FetchCursor[]) {
       partitions = topics.get(topic) ?? []
       topics.set(topic, partitions)
     }
-    partitions.push(responseOf(cursor))
+    partitions.push(responseOf(cursor, isReadCommitted))
   }
   return Array.from(topics, ([{ name, topicId }, partitions]) => ({ name, topicId, partitions }))
 }
 
-function responseOf({ partition, errorCode, watched, batches }: FetchCursor): PartitionResponse {
+function responseOf({ partition, errorCode, watched, batches }: FetchCursor, isReadCommitted: boolean): PartitionResponse {
   if (errorCode !== 0) return { partition, errorCode }
   const { start, end } = watched!
   const records = batches === null || batches.length === 1 ? batches?.[0] : Buffer.concat(batches)
-  return { partition, highWatermark: end, lastStableOffset: end, logStartOffset: start, records }
+  return { partition, highWatermark: end, lastStableOffset: end, logStartOffset: start, abortedTransactions: isReadCommitted ? [] : null, records }
 }

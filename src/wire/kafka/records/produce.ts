@@ -1,13 +1,16 @@
 /** Produce. A batch is acknowledged once it is durable on a majority, whatever `acks` asks for. */
+import { objectOf } from '../../../auth/rules/rights.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
 import { array, int16, int32, int64, nullableBytes, nullableString, struct } from '../codec/schema.ts'
-import { type Failure, KafkaError } from '../errors.ts'
+import { errorCodes, type Failure, InvalidRecords, KafkaError } from '../errors.ts'
 import { AppendLine } from './append-line.ts'
+import { recordErrorsMax } from './decode-batch.ts'
 import { noTransactions } from './init-producer-id.ts'
 import {
   type NamedTopic,
   partitionFailure,
+  type ResolvedTopic,
   topicFields,
   topicIdsVersion,
   topicResolver,
@@ -37,7 +40,7 @@ export const produceSchema = defineSchema({
             errorCode: int16.default(0),
             baseOffset: int64.default(-1),
             logAppendTimeMs: int64.since(2).default(-1),
-            logStartOffset: int64.since(5).default(0),
+            logStartOffset: int64.since(5).default(-1),
             recordErrors: array(struct({ batchIndex: int32, errorMessage: nullableString }))
               .since(8)
               .default([]),
@@ -61,6 +64,15 @@ const timeoutMsMin = 1_000
 const messageLengthMax = 200
 const noBatch = Buffer.alloc(0)
 
+/** As in Kafka, these errors come with the start of the partition, which tells a producer whether retention removed its state. */
+const codesWithStart: ReadonlySet<number> = new Set([
+  errorCodes.INVALID_RECORD,
+  errorCodes.INVALID_TIMESTAMP,
+  errorCodes.INVALID_PRODUCER_EPOCH,
+  errorCodes.OUT_OF_ORDER_SEQUENCE_NUMBER,
+  errorCodes.UNKNOWN_PRODUCER_ID,
+])
+
 const lines = new WeakMap<ClientConnection, AppendLine>()
 
 export const produce = defineApi(produceSchema, {
@@ -70,12 +82,15 @@ export const produce = defineApi(produceSchema, {
     check(request, context)
     const { connection, options } = context
     const { streams } = context.service
-    const line = lines.get(connection) ?? new AppendLine(connection)
+    const line = lines.get(connection) ?? new AppendLine(connection, options.clock)
     lines.set(connection, line)
     const timeoutMs = Math.min(Math.max(request.timeoutMs, timeoutMsMin), options.messageTimeoutMs)
     // A client that wants no response may close the connection as soon as it has sent its records.
     const limits = request.acks === 0 ? { timeoutMs } : { timeoutMs, signal: connection.closedSignal }
     let failure = null as Failure | null
+    let recordErrorsLeft = recordErrorsMax
+    let lookups = Promise.resolve(0)
+    const deadlineMs = options.clock.now() + timeoutMs
     const usesTopicIds = context.version >= topicIdsVersion
     const resolve = topicResolver(usesTopicIds, context)
     const append = async (
@@ -93,7 +108,14 @@ export const produce = defineApi(produceSchema, {
         return { partition, baseOffset: offset, logStartOffset: start, logAppendTimeMs: timestampMs }
       } catch (error) {
         failure = partitionFailure(error, usesTopicIds, context)
-        return failed(partition, failure)
+        const response = failed(partition, failure)
+        if (!codesWithStart.has(failure.errorCode) || request.acks === 0) return response
+        const recordErrors =
+          error instanceof InvalidRecords ? error.recordErrors.slice(0, Math.max(1, recordErrorsLeft)) : []
+        recordErrorsLeft -= recordErrors.length
+        // One lookup at a time, because a request can have thousands of invalid batches.
+        lookups = lookups.then(() => startOf(() => resolve(topic), partition, deadlineMs, context))
+        return { ...response, recordErrors, logStartOffset: await lookups }
       }
     }
     const topics = await Promise.all(
@@ -113,6 +135,27 @@ export const produce = defineApi(produceSchema, {
     return respond(request, { topics }, failure, context)
   },
 })
+
+/** Returns 0 if the start is unknown or the caller may not know it. With -1, the Java producer would retry without end. */
+async function startOf(
+  resolveTopic: () => ResolvedTopic | Promise<ResolvedTopic>,
+  partition: number,
+  deadlineMs: number,
+  context: RequestContext,
+): Promise<number> {
+  const { principal, service, options } = context
+  try {
+    const { stream, id } = await resolveTopic()
+    const timeoutMs = deadlineMs - options.clock.now()
+    if (timeoutMs <= 0 || !principal.allows('consume', objectOf('stream', stream))) return 0
+    const location = await service.streams.find(stream, partition, id)
+    return (await service.streams.rangeOf(location, timeoutMs)).start
+  } catch (error) {
+    // This logs an unexpected error.
+    context.failureOf(error)
+    return 0
+  }
+}
 
 function failed(partition: number, { errorCode, errorMessage }: Failure) {
   return { partition, errorCode, errorMessage: errorMessage.slice(0, messageLengthMax) }

@@ -1,16 +1,20 @@
 /** Applies the configs of a topic to a producer's batch, before it is decoded. */
 import { crc32c } from '@node-rs/crc32'
+import { producerTimestampMsMax } from '../../../keyspace/streams/record-positions.ts'
 import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { messageBytesMaxOf, usesAppendTime } from '../../../metadata/topic-configs.ts'
 import { kafkaLimits } from '../../../node/streams/batch.ts'
 import { KafkaError } from '../errors.ts'
 import { batchAt, batchAttributes } from './batch-format.ts'
+import type { RecordRules } from './decode-batch.ts'
+
+export type RuledTopic = Pick<StreamRecord, 'name' | 'configs' | 'compactAfterMs'>
 
 /**
  * Checks `max.message.bytes`, which in Kafka limits the batch as it was sent, and marks the batch for `LogAppendTime`.
- * Returns the size limit of a record. Throws KafkaError.
+ * Returns the rules for its records. Throws KafkaError.
  */
-export function applyTopicRules(batch: Buffer, topic: Pick<StreamRecord, 'name' | 'configs'>): number {
+export function applyTopicRules(batch: Buffer, topic: RuledTopic, nowMs: number): RecordRules {
   const bytesMax = messageBytesMaxOf(topic)
   if (bytesMax !== null && batch.length > bytesMax)
     throw new KafkaError(
@@ -18,7 +22,19 @@ export function applyTopicRules(batch: Buffer, topic: Pick<StreamRecord, 'name' 
       `the batch has ${batch.length} bytes, but max.message.bytes of ${topic.name} is ${bytesMax}`,
     )
   if (usesAppendTime(topic)) markAppendTime(batch)
-  return bytesMax === null ? kafkaLimits.recordBytesMax : kafkaLimits.batchBytesMax
+  const { configs } = topic
+  const eitherMs = configs?.['message.timestamp.difference.max.ms']
+  return {
+    recordBytesMax: bytesMax === null ? kafkaLimits.recordBytesMax : kafkaLimits.batchBytesMax,
+    needsKeys: topic.compactAfterMs !== undefined,
+    earliestMs: Math.max(0, nowMs - spanOf(configs?.['message.timestamp.before.max.ms'] ?? eitherMs)),
+    latestMs: Math.min(producerTimestampMsMax, nowMs + spanOf(configs?.['message.timestamp.after.max.ms'] ?? eitherMs)),
+  }
+}
+
+/** Backups and gRPC clients can store any text as a config. */
+function spanOf(config: string | undefined): number {
+  return config !== undefined && /^\+?\d+$/.test(config) ? Number(config) : Number.POSITIVE_INFINITY
 }
 
 /** The timestamps of such a batch are ignored. A corrupt batch stays as it is, so that decoding rejects it. */

@@ -79,6 +79,9 @@ const applied = {
     produceLimits.batchBytesMax,
     ', the limit of a batch',
   ),
+  'message.timestamp.after.max.ms': long(longMax, 0),
+  'message.timestamp.before.max.ms': long(longMax, 0),
+  'message.timestamp.difference.max.ms': long(longMax, 0),
   'message.timestamp.type': oneOf('CreateTime', 'LogAppendTime'),
   'min.compaction.lag.ms': long(defaultCompactAfterMs, 0),
   'retention.bytes': long(-1, -1),
@@ -106,9 +109,6 @@ const stored = {
     /^\d+(\.\d+)+(-IV\d+)?$/,
     'a version of Kafka',
   ),
-  'message.timestamp.after.max.ms': long(longMax, 0),
-  'message.timestamp.before.max.ms': long(longMax, 0),
-  'message.timestamp.difference.max.ms': long(longMax, 0),
   'min.cleanable.dirty.ratio': {
     type: configTypes.double,
     fallback: '0.5',
@@ -136,3 +136,34 @@ const stored = {
 export const configTable: ReadonlyMap<string, ConfigDefinition> = new Map(
   Object.entries({ ...applied, ...stored }).sort(([a], [b]) => (a < b ? -1 : 1)),
 )
+
+export function documentationOf(name: string): string {
+  const effect = name in applied ? '' : ' It is stored, but has no effect in Roundhouse.'
+  return `Accepts ${configTable.get(name)!.expected}.${effect}`
+}
+
+/** The irregular names of the broker configs that supply a topic's defaults. Null if Kafka has none. */
+const brokerNames: Readonly<Record<string, string | null>> = {
+  'delete.retention.ms': 'log.cleaner.delete.retention.ms',
+  'file.delete.delay.ms': 'log.segment.delete.delay.ms',
+  'flush.messages': 'log.flush.interval.messages',
+  'flush.ms': 'log.flush.interval.ms',
+  'follower.replication.throttled.replicas': null,
+  'leader.replication.throttled.replicas': null,
+  'max.compaction.lag.ms': 'log.cleaner.max.compaction.lag.ms',
+  'max.message.bytes': 'message.max.bytes',
+  'min.cleanable.dirty.ratio': 'log.cleaner.min.cleanable.ratio',
+  'min.compaction.lag.ms': 'log.cleaner.min.compaction.lag.ms',
+  'min.insync.replicas': 'min.insync.replicas',
+  'segment.index.bytes': 'log.index.size.max.bytes',
+  'segment.jitter.ms': 'log.roll.jitter.ms',
+  'segment.ms': 'log.roll.ms',
+  'unclean.leader.election.enable': 'unclean.leader.election.enable',
+}
+
+/** Returns the broker config that a topic config overrides, if there is one. */
+export function brokerNameOf(name: string): string | null {
+  if (name in brokerNames) return brokerNames[name]!
+  if (name.startsWith('remote.')) return null
+  return name.startsWith('compression.') ? name : `log.${name}`
+}

@@ -4,7 +4,7 @@ import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { streamLimits } from '../../../metadata/streams.ts'
 import { configsBytesMax, type TopicConfigs } from '../../../metadata/topic-configs.ts'
 import { KafkaError } from '../errors.ts'
-import { type ConfigDefinition, configTable, defaultCompactAfterMs, itemsOf } from './config-table.ts'
+import { brokerNameOf, type ConfigDefinition, configTable, defaultCompactAfterMs, documentationOf, itemsOf } from './config-table.ts'
 
 export type TopicSettings = Pick<
   StreamRecord,
@@ -17,6 +17,9 @@ export interface Config {
   readonly readOnly: boolean
   readonly configSource: number
   readonly configType: number
+  readonly documentation: string
+  /** Where its value can come from, in order of precedence. */
+  readonly synonyms: readonly { readonly name: string; readonly value: string; readonly source: number }[]
 }
 
 export const configSources = { topic: 1, staticBroker: 4, default: 5 } as const
@@ -97,11 +100,20 @@ export function setConfigsOf(stream: TopicSettings): TopicConfigs {
 export function configsOf(stream: TopicSettings, voters: number): Config[] {
   const configs = setConfigsOf(stream)
   const majority = String(Math.floor(voters / 2) + 1)
-  return Array.from(configTable, ([name, { type, fallback }]) => ({
-    name,
-    value: configs[name] ?? (name === 'min.insync.replicas' ? majority : fallback),
-    readOnly: false,
-    configSource: name in configs ? configSources.topic : configSources.default,
-    configType: type,
-  }))
+  return Array.from(configTable, ([name, definition]) => {
+    const fallback = name === 'min.insync.replicas' ? majority : definition.fallback
+    const [value, brokerName] = [configs[name], brokerNameOf(name)]
+    return {
+      name,
+      value: value ?? fallback,
+      readOnly: false,
+      configSource: value === undefined ? configSources.default : configSources.topic,
+      configType: definition.type,
+      documentation: documentationOf(name),
+      synonyms: [
+        ...(value === undefined ? [] : [{ name, value, source: configSources.topic }]),
+        ...(brokerName === null ? [] : [{ name: brokerName, value: fallback, source: configSources.default }]),
+      ],
+    }
+  })
 }

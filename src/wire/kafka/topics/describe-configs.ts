@@ -1,4 +1,3 @@
-import { produceLimits } from '../../../node/streams/batch.ts'
 import { kafkaSettings } from '../../shared/options.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { BrokerView } from '../brokers.ts'
@@ -16,7 +15,7 @@ import {
 } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
 import { administrationFailure } from './administration.ts'
-import { configTypes } from './config-table.ts'
+import { brokerConfigs } from './broker-configs.ts'
 import { type Config, configSources, configsOf } from './configs.ts'
 import { findTopic, mapTopics, unknownTopic } from './lookup.ts'
 
@@ -66,7 +65,7 @@ export const describeConfigsSchema = defineSchema({
 
 export const describeConfigs = defineApi(describeConfigsSchema, {
   resource: 'topic',
-  async handle({ resources, includeSynonyms }, context) {
+  async handle({ resources, includeSynonyms, includeDocumentation }, context) {
     await context.service.streams.catchUp()
     const brokers = context.brokers()
     const results = await mapTopics(resources, context, async ({ configurationKeys: keys, ...resource }) => {
@@ -78,7 +77,8 @@ export const describeConfigs = defineApi(describeConfigsSchema, {
           context,
         )
         const wanted = configs.filter(({ name }) => !keys?.length || keys.includes(name))
-        return { ...resource, configs: wanted.map(config => entryOf(config, includeSynonyms)) }
+        return { ...resource, configs: wanted.map(config => ({ ...config, isDefault: config.configSource === configSources.default,
+ synonyms: includeSynonyms ? config.synonyms : [], documentation: includeDocumentation ? config.documentation : null })) }
       } catch (error) {
         return { ...resource, ...administrationFailure(error, context) }
       }
@@ -87,13 +87,6 @@ export const describeConfigs = defineApi(describeConfigsSchema, {
   },
   reject: ({ resources }, failure) => ({ results: resources.map(resource => ({ ...resource, ...failure })) }),
 })
-
-/** A config has no other source that it overrides, so it is its only synonym. */
-function entryOf(config: Config, hasSynonyms: boolean) {
-  const { name, value, configSource: source } = config
-  const synonyms = hasSynonyms ? [{ name, value, source }] : []
-  return { ...config, isDefault: source === configSources.default, synonyms }
-}
 
 async function configsOfResource(
   type: number,
@@ -113,21 +106,5 @@ async function configsOfResource(
   const { nodeId } = brokers.self
   if (name !== String(nodeId))
     throw new KafkaError('INVALID_REQUEST', `this is broker ${nodeId}: send the request to broker ${name}`)
-  const { autoCreatesTopics, defaultPartitions } = context.options.kafka ?? kafkaSettings
-  return Object.entries({
-    'auto.create.topics.enable': autoCreatesTopics,
-    'broker.id': nodeId,
-    'default.replication.factor': brokers.voters,
-    'delete.topic.enable': true,
-    'log.retention.bytes': -1,
-    'log.retention.ms': -1,
-    'message.max.bytes': produceLimits.recordBytesMax,
-    'num.partitions': defaultPartitions,
-  }).map(([key, value]) => ({
-    name: key,
-    value: String(value),
-    readOnly: true,
-    configSource: configSources.staticBroker,
-    configType: typeof value === 'boolean' ? configTypes.boolean : configTypes.long,
-  }))
+  return brokerConfigs(brokers, context.options.kafka ?? kafkaSettings)
 }

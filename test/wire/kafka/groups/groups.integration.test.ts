@@ -14,6 +14,7 @@ import {
   offsetCommitSchema,
   offsetDeleteSchema,
   offsetFetchSchema,
+  syncGroupSchema,
 } from '../../../../src/wire/kafka/groups/schemas.ts'
 import { metadataSchema } from '../../../../src/wire/kafka/topics/metadata.ts'
 import { fakeShell } from '../../../cli/fake-cluster.ts'
@@ -128,6 +129,28 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.equal(await simple.commit(0, 2 ** 60), `OFFSET_OUT_OF_RANGE ${unknown}`)
     assert.equal(await simple.offsets(), 'orders/0=1 orders/1=-2')
     assert.equal(await simple.offsets([0]), 'orders/0=1 missing/0=-1 in valid/0=-1 /0=-1')
+  })
+
+  it('return the leader epoch of the latest commit', async () => {
+    const groupId = 'epochs'
+    const epochAfter = async (committedLeaderEpoch: number, version: number) => {
+      const partitions = [{ partitionIndex: 0, committedOffset: 1, committedLeaderEpoch }]
+      await admin.call(offsetCommitSchema, { groupId, topics: [{ name: 'orders', partitions }] }, version)
+      const { topics } = await admin.call(offsetFetchSchema, { groupId }, 7)
+      return topics[0]!.partitions[0]!.committedLeaderEpoch
+    }
+    for (const epoch of [7, 0, -1, 2 ** 31 - 1]) assert.equal(await epochAfter(epoch, 9), epoch)
+    assert.equal(await epochAfter(7, 5), -1)
+  })
+
+  it('name the protocol of the group in SyncGroup, and reject another', async () => {
+    const { groupId, memberId, generationId } = await stable(await memberOf('named'))
+    const sync = (named: object) =>
+      admin.call(syncGroupSchema, { groupId, memberId, generationId, assignments: [], ...named })
+    const { protocolType, protocolName } = await sync({})
+    assert.deepEqual([protocolType, protocolName], ['consumer', 'range'])
+    for (const named of [{ protocolType: 'connect' }, { protocolName: 'sticky' }])
+      assert.equal(errorName(await sync(named)), 'INCONSISTENT_GROUP_PROTOCOL')
   })
 
   it('commit in version 0, which has no members, and by topic ID', async () => {

@@ -16,6 +16,7 @@ import {
   sumAt,
 } from '../../../../src/keyspace/streams/record.ts'
 import { RecordPositions } from '../../../../src/keyspace/streams/record-positions.ts'
+import { systemClock } from '../../../../src/lib/clock.ts'
 import { deferred } from '../../../../src/lib/deferred.ts'
 import { type Packed, unpack } from '../../../../src/lib/packed.ts'
 import { Slices } from '../../../../src/lib/slices.ts'
@@ -251,7 +252,7 @@ describe('the batches of a connection', () => {
       get isOverBudget() {
         return held.bytes > 2_500_000
       },
-    })
+    }, systemClock)
     const streams = {
       produceEncoded,
       keepsCompression: () => false,

@@ -1,0 +1,44 @@
+/** A node's settings and limits under the names of Kafka's broker configs. They are all read-only. */
+import { limits } from '../../../keyspace/limits.ts'
+import type { KafkaSettings } from '../../shared/options.ts'
+import type { BrokerView } from '../brokers.ts'
+import { configTypes } from './config-table.ts'
+import { type Config, configSources, configsOf } from './configs.ts'
+
+type Entry = readonly [name: string, value: string | number | boolean | null, documentation: string]
+
+export function brokerConfigs({ self, voters }: BrokerView, settings: KafkaSettings): Config[] {
+  const own: readonly Entry[] = [
+    ['auto.create.topics.enable', settings.autoCreatesTopics, 'Set by --kafka-auto-create-topics.'],
+    ['broker.id', self.nodeId, 'Derived from the node ID.'],
+    ['broker.rack', self.rack, 'Set by --zone.'],
+    ['default.replication.factor', voters, 'The number of voters of every shard.'],
+    ['delete.topic.enable', true, 'Topics can always be deleted.'],
+    ['group.initial.rebalance.delay.ms', settings.groupDelayMs, 'How long an empty group waits for members.'],
+    ['group.max.session.timeout.ms', limits.groupTimeoutMsMax, 'The longest session timeout of a member.'],
+    ['group.min.session.timeout.ms', limits.groupTimeoutMsMin, 'The shortest session timeout of a member.'],
+    ['node.id', self.nodeId, 'The same as broker.id.'],
+    ['num.partitions', settings.defaultPartitions, 'Set by --kafka-default-partitions.'],
+    ['offset.metadata.max.bytes', limits.offsetMetadataBytesMax, 'The limit of the metadata of an offset.'],
+    ['offsets.retention.minutes', limits.groupEmptyMs / 60_000, 'How long an empty group keeps its offsets.'],
+  ]
+  const ofNode = own.flatMap(([name, value, documentation]) => {
+    if (value === null) return []
+    const { boolean, int, string } = configTypes
+    const configType = typeof value === 'boolean' ? boolean : typeof value === 'number' ? int : string
+    return { name, value: String(value), source: configSources.staticBroker, configType, documentation }
+  })
+  const ofTopics = configsOf({ retentionMs: null, retentionBytes: null }, voters).flatMap(
+    ({ synonyms, configType, documentation }) => synonyms.map(each => ({ ...each, configType, documentation })),
+  )
+  return [...ofNode, ...ofTopics]
+    .map(({ name, value, source, ...rest }) => ({
+      name,
+      value,
+      readOnly: true,
+      configSource: source,
+      synonyms: [{ name, value, source }],
+      ...rest,
+    }))
+    .sort((a, b) => (a.name < b.name ? -1 : 1))
+}
