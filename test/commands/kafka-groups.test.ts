@@ -556,5 +556,8 @@ it('the leader epoch of a Kafka commit is stored from feature level 7 on, if it 
     assert.equal(shard.send('COMMIT', { ...identityOf(''), generation: -1, offsets }).kind, 'done')
     return shard.offset!.leaderEpoch
   }
-  assert.deepEqual([stored(7, 0), stored(6, 3), stored(7, 'x'), stored(7, -1)], [0, undefined, undefined, undefined])
+  assert.deepEqual(
+    [stored(7, 0), stored(6, 3), stored(7, 'x'), stored(7, -1)],
+    [0, undefined, undefined, undefined],
+  )
 })

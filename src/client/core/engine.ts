@@ -15,6 +15,7 @@ import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { Fifo } from '../../lib/fifo.ts'
 import { Aborts } from './aborts.ts'
+import { ByteWindow } from './byte-window.ts'
 import {
   aborted,
   type Call,
@@ -62,6 +63,7 @@ export class Engine {
   private readonly queue = new Fifo<Call>()
   private isAdmitting = false
   private inFlight = 0
+  private readonly window = new ByteWindow()
   private bytes = 0
   /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly queues = new Map<number, CallQueue<Call>>()
@@ -214,7 +216,7 @@ export class Engine {
 
   /** Returns false if the call has to wait. */
   private admit(call: Call): boolean {
-    if (this.inFlight >= this.options.inFlightMax) return false
+    if (this.inFlight >= this.options.inFlightMax || !this.window.admits(call.bytes)) return false
     if (call.access === 'write') {
       call.sequence = this.nextSequence()
       if (call.sequence === null) return false
@@ -223,6 +225,7 @@ export class Engine {
     call.deadlineMs = call.startedMs + call.timeoutMs
     call.isInFlight = true
     this.inFlight++
+    this.window.started(call.bytes)
     this.locate(call)
     this.enqueueOrdered(call)
     this.attempt(call)
@@ -509,7 +512,10 @@ export class Engine {
     call.sequence?.settle()
     this.bytes -= call.bytes
     this.calls.delete(call)
-    if (call.isInFlight) this.inFlight--
+    if (call.isInFlight) {
+      this.inFlight--
+      this.window.ended(call, performance.now())
+    }
     this.dequeueOrdered(call, hasResponded)
     if (this.queue.length > 0) this.admitMore()
     this.settled()

@@ -211,7 +211,13 @@ export function decodeBeat(bytes: Bytes): Beat {
   return beat
 }
 
-export function encodeOffset({ offset, generation, committedMs, metadata = '', leaderEpoch }: OffsetRow): Bytes {
+export function encodeOffset({
+  offset,
+  generation,
+  committedMs,
+  metadata = '',
+  leaderEpoch,
+}: OffsetRow): Bytes {
   const writer = new ByteWriter(24)
   for (const number of [Math.abs(offset), generation, committedMs]) writer.varint(number)
   if (offset < 0 || metadata !== '' || leaderEpoch !== undefined) {

@@ -183,7 +183,12 @@ export class GroupStore {
 
   putOffset(
     row: GroupRow,
-    { offset, metadata, leaderEpoch, ...partition }: Partition & Pick<OffsetRow, 'offset' | 'metadata' | 'leaderEpoch'>,
+    {
+      offset,
+      metadata,
+      leaderEpoch,
+      ...partition
+    }: Partition & Pick<OffsetRow, 'offset' | 'metadata' | 'leaderEpoch'>,
     generation = row.generation,
   ): void {
     if (this.offsetOf(row, partition) === undefined) {
@@ -194,7 +199,13 @@ export class GroupStore {
     const hasEpoch = this.keys.level >= featureLevels.kafkaFields && isEpoch(leaderEpoch)
     this.keys.rows.put(
       groupKeys.offsets(row.incarnation) + partitionKey(partition),
-      encodeOffset({ offset, metadata, leaderEpoch: hasEpoch ? leaderEpoch : undefined, generation, committedMs: this.nowMs }),
+      encodeOffset({
+        offset,
+        metadata,
+        leaderEpoch: hasEpoch ? leaderEpoch : undefined,
+        generation,
+        committedMs: this.nowMs,
+      }),
     )
   }
 

@@ -48,6 +48,8 @@ interface Proposed {
 
 /** The most plain writes that join a batch in front of its first script. That saves the script a round trip. */
 const leadingWritesMax = 32
+/** An entry that takes this long from its proposal to its execution shows a backlog. */
+const slowEntryMs = 500
 
 /**
  * The writes of one replica. A write moves from queued → proposed (its entry has an index) → applied, in order of
@@ -334,6 +336,9 @@ export class Writes {
     if (waiting === undefined) return
     this.proposed.delete(entry.index)
     this.explain(waiting)
+    // The entries behind a slow one have been waiting in line, and the line is moving.
+    if (this.proposed.size > 0 && this.options.clock.now() - waiting.times.proposedMs >= slowEntryMs)
+      this.replica.noteBusy()
     const { writes, computed } = waiting
     // Another term at this index means that the proposal was overwritten. It cannot commit at any other index.
     if (waiting.term !== entry.term || results.length < writes.length)

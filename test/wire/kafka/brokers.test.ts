@@ -52,7 +52,10 @@ describe('the brokers of a cluster', () => {
         view.live.map(({ nodeId }) => nodeId),
         [1, 3],
       )
-      assert.deepEqual(view.fenced.map(({ nodeId }) => nodeId), [2])
+      assert.deepEqual(
+        view.fenced.map(({ nodeId }) => nodeId),
+        [2],
+      )
       assert.equal(view.leaderOf(0).nodeId, 3)
       assert.deepEqual(view.replicasOf(0), { all: [2, 3], live: [3], inSync: [3] })
     }

@@ -322,21 +322,37 @@ describe('the configs of a topic', () => {
   })
 
   it('name every record that lacks a key or is too old or too new, with the start of the partition', async () => {
-    await create('checked', configured({
-      'cleanup.policy': 'compact,delete',
-      'message.timestamp.difference.max.ms': '3600000',
-      'message.timestamp.after.max.ms': '600000',
-    }))
-    const at = (minutes: number, key: string | null = 'k') => ({ key, timestampMs: Date.now() + minutes * 60_000 })
+    await create(
+      'checked',
+      configured({
+        'cleanup.policy': 'compact,delete',
+        'message.timestamp.difference.max.ms': '3600000',
+        'message.timestamp.after.max.ms': '600000',
+      }),
+    )
+    const at = (minutes: number, key: string | null = 'k') => ({
+      key,
+      timestampMs: Date.now() + minutes * 60_000,
+    })
     const send = async (records: Parameters<typeof batchOf>[0], options = {}) => {
       const found = await produce(client, 'checked', batchOf(records, options))
       return [found.errorCode, found.logStartOffset, found.recordErrors.map(({ batchIndex }) => batchIndex)]
     }
     assert.deepEqual(await send([at(-50), at(5)]), [0, 0, []])
-    await client.call(deleteRecordsSchema, { topics: [{ name: 'checked', partitions: [{ partition: 0, offset: 1 }] }] })
+    await client.call(deleteRecordsSchema, {
+      topics: [{ name: 'checked', partitions: [{ partition: 0, offset: 1 }] }],
+    })
     for (const options of [{}, { attributes: 1, compress: gzipSync }])
-      assert.deepEqual(await send([at(0), at(0, null), at(0), at(0, null)], options), [errorCodes.INVALID_RECORD, 1, [1, 3]])
-    assert.deepEqual(await send([at(0, null), at(-70), at(0), at(20)]), [errorCodes.INVALID_TIMESTAMP, 1, [0, 1, 3]])
+      assert.deepEqual(await send([at(0), at(0, null), at(0), at(0, null)], options), [
+        errorCodes.INVALID_RECORD,
+        1,
+        [1, 3],
+      ])
+    assert.deepEqual(await send([at(0, null), at(-70), at(0), at(20)]), [
+      errorCodes.INVALID_TIMESTAMP,
+      1,
+      [0, 1, 3],
+    ])
     assert.equal((await produce(client, 'absent', batchOf(['a']))).logStartOffset, -1)
   })
 

@@ -114,7 +114,10 @@ export class KafkaGroups {
     if ('error' in found) return found
     const { row } = found
     const { protocolType = row.protocolType, protocol = row.protocol } = request
-    if (this.keys.level >= featureLevels.kafkaFields && (protocolType !== row.protocolType || protocol !== row.protocol))
+    if (
+      this.keys.level >= featureLevels.kafkaFields &&
+      (protocolType !== row.protocolType || protocol !== row.protocol)
+    )
       return rejected('INCONSISTENT_GROUP_PROTOCOL')
     if (row.state === 'PreparingRebalance') return rejected('REBALANCE_IN_PROGRESS')
     const group = this.open(name, this.store.load(name)!, row)

@@ -89,7 +89,10 @@ export interface SyncRequest extends InGeneration, NamedProtocol {
   readonly assignments: readonly (Assignment & { readonly member: string })[]
 }
 
-export type SyncResult = ({ readonly kind: 'assigned'; readonly bytes: string } & NamedProtocol) | Waiting | Rejected
+export type SyncResult =
+  | ({ readonly kind: 'assigned'; readonly bytes: string } & NamedProtocol)
+  | Waiting
+  | Rejected
 
 export interface LeaveRequest {
   /** An empty member ID removes the static member with the instance ID. */

@@ -63,7 +63,12 @@ export class KafkaGroupReads {
     const { generation, isAssigned, state, protocolType, protocol } = rows.group.get()!
     if (generation !== request.generation) return rejected('REBALANCE_IN_PROGRESS')
     if (isAssigned)
-      return { kind: 'assigned', bytes: (rows.assignments.get(member.id) ?? noAssignment).bytes, protocolType, protocol }
+      return {
+        kind: 'assigned',
+        bytes: (rows.assignments.get(member.id) ?? noAssignment).bytes,
+        protocolType,
+        protocol,
+      }
     return state === 'CompletingRebalance' ? this.waiting(group) : rejected('REBALANCE_IN_PROGRESS')
   }
 
@@ -80,7 +85,13 @@ export class KafkaGroupReads {
     if (shared === undefined) return []
     return (streams === null ? [null] : [...new Set(streams)])
       .flatMap(stream => this.store.offsets(shared, stream))
-      .map(({ stream, partition, offset, metadata = '', leaderEpoch }) => ({ stream, partition, offset, metadata, ...(leaderEpoch === undefined ? {} : { leaderEpoch }) }))
+      .map(({ stream, partition, offset, metadata = '', leaderEpoch }) => ({
+        stream,
+        partition,
+        offset,
+        metadata,
+        ...(leaderEpoch === undefined ? {} : { leaderEpoch }),
+      }))
   }
 
   /** Like Kafka, it shows the protocol, metadata and assignments only of a stable group. */

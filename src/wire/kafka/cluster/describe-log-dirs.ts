@@ -55,7 +55,14 @@ export const describeLogDirs = defineApi(describeLogDirsSchema, {
         ({ partition }) => wanted.get(name)?.has(partition) ?? true,
       ),
     }))
-    return { results: [{ ...context.options.diskSpace?.(), topics: described.filter(({ partitions }) => partitions.length > 0) }] }
+    return {
+      results: [
+        {
+          ...context.options.diskSpace?.(),
+          topics: described.filter(({ partitions }) => partitions.length > 0),
+        },
+      ],
+    }
   },
   reject: (_, { errorCode }) => ({ errorCode, results: [] }),
 })

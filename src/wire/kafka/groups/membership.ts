@@ -47,7 +47,10 @@ export const syncGroup = defineApi(syncGroupSchema, {
   async handle(request, context) {
     const calls = new GroupCalls(context, request.groupId)
     const member = { ...identityOf(request), generation: request.generationId }
-    const named = { protocolType: request.protocolType ?? undefined, protocol: request.protocolName ?? undefined }
+    const named = {
+      protocolType: request.protocolType ?? undefined,
+      protocol: request.protocolName ?? undefined,
+    }
     const sync: SyncRequest = { ...member, ...named, assignments: assignmentsOf(request, context) }
     accepted(await calls.write<SyncResult>('GROUP.KAFKA.SYNC', sync))
     const assigned = await calls.waitFor<SyncResult>('GROUP.KAFKA.ASSIGNMENT', member)

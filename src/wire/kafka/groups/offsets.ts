@@ -77,7 +77,13 @@ async function check(
       checked.push({ partitionIndex, errorCode: errorCodes.OFFSET_OUT_OF_RANGE })
     else {
       const leaderEpoch = committedLeaderEpoch < 0 ? undefined : committedLeaderEpoch
-      const offset = { stream: found.id, partition: partitionIndex, offset: committedOffset, metadata, leaderEpoch }
+      const offset = {
+        stream: found.id,
+        partition: partitionIndex,
+        offset: committedOffset,
+        metadata,
+        leaderEpoch,
+      }
       checked.push({ partitionIndex, errorCode: errorCodes.NONE, offset })
     }
   }
@@ -211,7 +217,14 @@ function byStream(offsets: readonly KafkaOffset[], streams: readonly number[]): 
   const found: ByStream = new Map(streams.map(stream => [stream, new Map()]))
   for (const { stream, partition, offset, metadata, leaderEpoch } of offsets) {
     if (!found.has(stream)) found.set(stream, new Map())
-    found.get(stream)!.set(partition, { partitionIndex: partition, committedOffset: offset, committedLeaderEpoch: leaderEpoch, metadata })
+    found
+      .get(stream)!
+      .set(partition, {
+        partitionIndex: partition,
+        committedOffset: offset,
+        committedLeaderEpoch: leaderEpoch,
+        metadata,
+      })
   }
   return found
 }

@@ -169,7 +169,8 @@ function walkAll({ input, count, baseMs, rules }: Contents, out: Uint8Array | nu
   try {
     for (; i < count && errors.length < recordErrorsMax; i++) {
       walk.next()
-      if (walk.size > rules.recordBytesMax) throw tooLarge(`record at index ${i}`, walk.size, rules.recordBytesMax)
+      if (walk.size > rules.recordBytesMax)
+        throw tooLarge(`record at index ${i}`, walk.size, rules.recordBytesMax)
       const fault = faultOf(walk, rules)
       const timeFault = fault === null && baseMs !== null ? timeFaultOf(walk, baseMs, rules) : null
       if (fault !== null || timeFault !== null) {
@@ -189,7 +190,8 @@ function walkAll({ input, count, baseMs, rules }: Contents, out: Uint8Array | nu
     errors.push({ batchIndex: i, errorMessage: error.message })
   }
   // As in Kafka, one invalid timestamp decides the code.
-  if (errors.length > 0) throw new InvalidRecords(hasInvalidTime ? 'INVALID_TIMESTAMP' : 'INVALID_RECORD', errors)
+  if (errors.length > 0)
+    throw new InvalidRecords(hasInvalidTime ? 'INVALID_TIMESTAMP' : 'INVALID_RECORD', errors)
   if (!walk.isAtEnd) throw invalid(`the batch has more than its ${count} records`)
   if (bytes > kafkaLimits.batchBytesMax) throw tooLarge('batch', bytes, kafkaLimits.batchBytesMax)
   const times = timed === count && baseMs! >= 0 ? { baseMs: baseMs!, highestMs } : null

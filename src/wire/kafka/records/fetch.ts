@@ -141,9 +141,19 @@ function topicsOf(cursors: readonly FetchCursor[], isReadCommitted: boolean) {
   return Array.from(topics, ([{ name, topicId }, partitions]) => ({ name, topicId, partitions }))
 }
 
-function responseOf({ partition, errorCode, watched, batches }: FetchCursor, isReadCommitted: boolean): PartitionResponse {
+function responseOf(
+  { partition, errorCode, watched, batches }: FetchCursor,
+  isReadCommitted: boolean,
+): PartitionResponse {
   if (errorCode !== 0) return { partition, errorCode }
   const { start, end } = watched!
   const records = batches === null || batches.length === 1 ? batches?.[0] : Buffer.concat(batches)
-  return { partition, highWatermark: end, lastStableOffset: end, logStartOffset: start, abortedTransactions: isReadCommitted ? [] : null, records }
+  return {
+    partition,
+    highWatermark: end,
+    lastStableOffset: end,
+    logStartOffset: start,
+    abortedTransactions: isReadCommitted ? [] : null,
+    records,
+  }
 }

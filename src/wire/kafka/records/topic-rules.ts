@@ -28,7 +28,10 @@ export function applyTopicRules(batch: Buffer, topic: RuledTopic, nowMs: number)
     recordBytesMax: bytesMax === null ? kafkaLimits.recordBytesMax : kafkaLimits.batchBytesMax,
     needsKeys: topic.compactAfterMs !== undefined,
     earliestMs: Math.max(0, nowMs - spanOf(configs?.['message.timestamp.before.max.ms'] ?? eitherMs)),
-    latestMs: Math.min(producerTimestampMsMax, nowMs + spanOf(configs?.['message.timestamp.after.max.ms'] ?? eitherMs)),
+    latestMs: Math.min(
+      producerTimestampMsMax,
+      nowMs + spanOf(configs?.['message.timestamp.after.max.ms'] ?? eitherMs),
+    ),
   }
 }
 

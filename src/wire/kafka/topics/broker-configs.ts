@@ -29,7 +29,8 @@ export function brokerConfigs({ self, voters }: BrokerView, settings: KafkaSetti
     return { name, value: String(value), source: configSources.staticBroker, configType, documentation }
   })
   const ofTopics = configsOf({ retentionMs: null, retentionBytes: null }, voters).flatMap(
-    ({ synonyms, configType, documentation }) => synonyms.map(each => ({ ...each, configType, documentation })),
+    ({ synonyms, configType, documentation }) =>
+      synonyms.map(each => ({ ...each, configType, documentation })),
   )
   return [...ofNode, ...ofTopics]
     .map(({ name, value, source, ...rest }) => ({

@@ -4,7 +4,14 @@ import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { streamLimits } from '../../../metadata/streams.ts'
 import { configsBytesMax, type TopicConfigs } from '../../../metadata/topic-configs.ts'
 import { KafkaError } from '../errors.ts'
-import { brokerNameOf, type ConfigDefinition, configTable, defaultCompactAfterMs, documentationOf, itemsOf } from './config-table.ts'
+import {
+  brokerNameOf,
+  type ConfigDefinition,
+  configTable,
+  defaultCompactAfterMs,
+  documentationOf,
+  itemsOf,
+} from './config-table.ts'
 
 export type TopicSettings = Pick<
   StreamRecord,
@@ -112,7 +119,9 @@ export function configsOf(stream: TopicSettings, voters: number): Config[] {
       documentation: documentationOf(name),
       synonyms: [
         ...(value === undefined ? [] : [{ name, value, source: configSources.topic }]),
-        ...(brokerName === null ? [] : [{ name: brokerName, value: fallback, source: configSources.default }]),
+        ...(brokerName === null
+          ? []
+          : [{ name: brokerName, value: fallback, source: configSources.default }]),
       ],
     }
   })

@@ -77,8 +77,15 @@ export const describeConfigs = defineApi(describeConfigsSchema, {
           context,
         )
         const wanted = configs.filter(({ name }) => !keys?.length || keys.includes(name))
-        return { ...resource, configs: wanted.map(config => ({ ...config, isDefault: config.configSource === configSources.default,
- synonyms: includeSynonyms ? config.synonyms : [], documentation: includeDocumentation ? config.documentation : null })) }
+        return {
+          ...resource,
+          configs: wanted.map(config => ({
+            ...config,
+            isDefault: config.configSource === configSources.default,
+            synonyms: includeSynonyms ? config.synonyms : [],
+            documentation: includeDocumentation ? config.documentation : null,
+          })),
+        }
       } catch (error) {
         return { ...resource, ...administrationFailure(error, context) }
       }

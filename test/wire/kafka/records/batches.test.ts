@@ -245,14 +245,17 @@ describe('the batches of a connection', () => {
     const charge = (bytes: number) => {
       held.bytes += bytes
     }
-    const line = new AppendLine({
-      order: new CallOrder(),
-      newTrace: () => new Trace(),
-      charge,
-      get isOverBudget() {
-        return held.bytes > 2_500_000
+    const line = new AppendLine(
+      {
+        order: new CallOrder(),
+        newTrace: () => new Trace(),
+        charge,
+        get isOverBudget() {
+          return held.bytes > 2_500_000
+        },
       },
-    }, systemClock)
+      systemClock,
+    )
     const streams = {
       produceEncoded,
       keepsCompression: () => false,
