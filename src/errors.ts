@@ -77,6 +77,12 @@ const definitions = {
     'precondition',
     f => `ERR resulting score is not a number (NaN): the score of ${f.what}`,
   ),
+  /** Not `data_loss`, which tells a client to try another replica: they all have the same rows. */
+  DAMAGED_KEY: define<{ key: string; why: string }>(
+    'precondition',
+    f =>
+      `DAMAGED_KEY key ${f.key} is damaged: ${f.why}; run roundhouse verify, then delete or replace the key`,
+  ),
   NO_SUCH_KEY: define<{ key: string }>('precondition', f => `ERR no such key: ${f.key}`),
   /** `words` is Redis's text in these two. */
   STREAM_KEY_STATE: define<{ words: string }>('precondition', f => `ERR ${f.words}`),

@@ -103,4 +103,6 @@ export const featureLevels = {
   awaitedRestores: 7,
   /** A committed offset has its leader epoch, and SyncGroup checks the protocol. */
   kafkaFields: 7,
+  /** DAMAGED_KEY, also for damage that an earlier release passes over. */
+  damagedKeys: 7,
 } as const

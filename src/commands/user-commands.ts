@@ -16,6 +16,7 @@ const buildingBlocks = new Set([
     'KEY.RAISE',
     'KEY.TAIL',
     'FENCE.SET',
+    'SHARD.CHECK',
   ],
 ])
 /** Users reach streams by name through the Log and Streams services, and Kafka groups through the Kafka protocol. */

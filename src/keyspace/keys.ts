@@ -1,22 +1,28 @@
 import { LimitError, RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { Arena } from '../lib/arena.ts'
-import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { Absences } from './absences.ts'
+import { countText, damagedKey, undecodableText } from './damage.ts'
 import { Flushes } from './flushes.ts'
 import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
 import { getReplaced, type RowStore } from './rows/row-store.ts'
 import {
+  decodeField,
   decodeHeader,
   dueKey,
   emptyRow,
   encodeHeader,
   endOf,
+  type FieldRow,
   generationOf,
   type HashHeader,
   type Header,
+  isField,
+  isUndecodable,
   numberKey,
+  parseDueKey,
   prefixes,
   readCount,
   revisionOfHeader,
@@ -175,10 +181,39 @@ export class Keys {
     return this.rows.get(this.rowOf(name), true) !== undefined
   }
 
-  /** Returns the key's header, or undefined if the key is missing or expired. */
+  /** Returns the key's header, or undefined if the key is missing or expired. Throws DAMAGED_KEY. */
   find(name: string): Header | undefined {
     const header = this.load(name)
-    return header !== undefined && this.isLive(header) ? header : undefined
+    if (header === undefined || !this.isLive(header)) return undefined
+    if (isUndecodable(header)) throw this.damaged(name, undecodableText)
+    return header
+  }
+
+  /** Returns the error for a command that cannot continue with the key's rows (damage.ts). */
+  damaged(name: string, why: string): RoundhouseError {
+    return damagedKey(name, why, this.level)
+  }
+
+  /** For damage that a command could pass over, as it must in an entry of an earlier feature level. Throws DAMAGED_KEY. */
+  rejectDamage(name: string, why: string): void {
+    if (this.level >= featureLevels.damagedKeys) throw this.damaged(name, why)
+  }
+
+  /** For a command that has read all rows of a kind. Throws DAMAGED_KEY. */
+  checkCount(name: string, found: number, expected: number, what: string): void {
+    if (found !== expected) this.rejectDamage(name, countText(found, expected, what))
+  }
+
+  /** Decodes a field of the hash `name`. Throws DAMAGED_KEY. */
+  fieldOf(name: string, bytes: Bytes): FieldRow {
+    if (isField(bytes)) return decodeField(bytes)
+    const why = 'one of its fields cannot be decoded'
+    this.rejectDamage(name, why)
+    try {
+      return decodeField(bytes)
+    } catch {
+      throw this.damaged(name, why)
+    }
   }
 
   /** Throws WRONG_TYPE. */
@@ -343,6 +378,19 @@ export class Keys {
     if (header.expiresAtMs !== null) this.rows.delete(dueKey(header.expiresAtMs, 'key', name))
     if (header.type === 'hash' && header.fieldsDueMs !== 0)
       this.rows.delete(dueKey(header.fieldsDueMs, 'fields', name))
+    if (isUndecodable(header)) this.dropReferences(name)
+  }
+
+  /** Searches for the rows that name a key, because its header no longer says where they are. */
+  private dropReferences(name: string): void {
+    const found: string[] = []
+    for (const [row] of this.rows.range(prefixes.due, endOf(prefixes.due))) {
+      const due = parseDueKey(row)
+      if (due.name === name && (due.kind === 'key' || due.kind === 'fields')) found.push(row)
+    }
+    for (const [row, value] of this.rows.range(prefixes.garbage, endOf(prefixes.garbage)))
+      if (toLatin1(value) === name) found.push(row)
+    for (const row of found) this.rows.delete(row)
   }
 
   private noteRemoval(name: string, { expiresAtMs }: Header): void {

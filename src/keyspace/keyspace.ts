@@ -10,7 +10,7 @@ import type { ApplyLimits } from './limits.ts'
 import { copyStream } from './redis-streams/items.ts'
 import { DatabaseRows, databasePrefix, usedDatabases } from './rows/database-rows.ts'
 import type { RowStore } from './rows/row-store.ts'
-import { decodeHeader, endOf, type Header, prefixes, type StringHeader } from './rows/rows.ts'
+import { decodeHeader, endOf, type Header, isUndecodable, prefixes, type StringHeader } from './rows/rows.ts'
 import { SessionTable } from './sessions.ts'
 import { Partitions } from './streams/partitions.ts'
 import { Producers } from './streams/producers.ts'
@@ -286,24 +286,28 @@ export class Keyspace {
     const header = keys.find(toLatin1(from))
     if (header === undefined || (!mayReplace && keys.find(name) !== undefined)) return false
     keys.clear(name)
-    keys.store(name, keys.create({ ...this.copyOf(header, name), expiresAtMs: null }), header.expiresAtMs)
+    keys.store(
+      name,
+      keys.create({ ...this.copyOf(toLatin1(from), header, name), expiresAtMs: null }),
+      header.expiresAtMs,
+    )
     return true
   }
 
-  private copyOf(header: Header, name: string): Header {
+  private copyOf(from: string, header: Header, name: string): Header {
     switch (header.type) {
       case 'string':
         return { ...header }
       case 'hash':
-        return this.hashes.copy(header, name)
+        return this.hashes.copy(from, header, name)
       case 'list':
-        return this.lists.copy(header)
+        return this.lists.copy(from, header)
       case 'set':
-        return this.sets.copy(header)
+        return this.sets.copy(from, header)
       case 'zset':
         return this.sortedSets.copy(header)
       case 'stream':
-        return copyStream(this.keys, header, name)
+        return copyStream(this.keys, from, header, name)
     }
   }
 
@@ -329,7 +333,7 @@ export class Keyspace {
     const { keys } = this
     const name = toLatin1(key)
     let old = keys.load(name, false, true)
-    if (old !== undefined && (old.type !== 'string' || !keys.isLive(old))) {
+    if (old !== undefined && (old.type !== 'string' || !keys.isLive(old) || isUndecodable(old))) {
       const retained = keys.isLive(old) ? old.expiresAtMs : null
       keys.remove(name, old)
       old = undefined

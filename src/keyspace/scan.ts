@@ -1,17 +1,9 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
-import type { Keys } from './keys.ts'
+import { type Keys, sizeOf } from './keys.ts'
 import { limits } from './limits.ts'
-import { isLongName } from './rows/element-names.ts'
-import {
-  decodeField,
-  decodeHeader,
-  decodeScore,
-  endOf,
-  type Header,
-  parseDueKey,
-  prefixes,
-} from './rows/rows.ts'
+import { isLongName, isMember } from './rows/element-names.ts'
+import { decodeHeader, decodeScore, endOf, type Header, parseDueKey, prefixes } from './rows/rows.ts'
 import { randomPosition } from './types/choice.ts'
 
 /**
@@ -76,7 +68,8 @@ export function scanElements(
   wanted: (name: string) => boolean,
 ): Page<Element> {
   const items: Element[] = []
-  const header = keys.findTyped(toLatin1(key), type)
+  const owner = toLatin1(key)
+  const header = keys.findTyped(owner, type)
   if (header === undefined) return { items, after: null }
   const prefix = prefixes.field + header.generation
   const budget = new PageBudget(page)
@@ -85,7 +78,9 @@ export function scanElements(
     if (budget.isSpent()) return { items, after: budget.last }
     const rowName = row.slice(prefix.length)
     budget.visit(rowName, bytes)
-    const field = type === 'hash' ? decodeField(bytes) : null
+    const field = type === 'hash' ? keys.fieldOf(owner, bytes) : null
+    if (field === null && !isMember(rowName, bytes, type === 'set' ? 0 : 8))
+      keys.rejectDamage(owner, 'one of its members cannot be decoded')
     // A long name is stored in the row's value (rows/element-names.ts), but the cursor uses the row key.
     const name = !isLongName(rowName)
       ? budget.last!
@@ -94,13 +89,14 @@ export function scanElements(
     if (field !== null && keys.isExpired(field.expiresAtMs)) continue
     items.push({ name, value: field?.value ?? (type === 'zset' ? decodeScore(bytes) : undefined) })
   }
+  if (after === null) keys.checkCount(owner, budget.visited, sizeOf(header), 'elements')
   return { items, after: null }
 }
 
 class PageBudget {
   last: Bytes | null = null
+  visited = 0
   private readonly limits: PageLimits
-  private visited = 0
   private bytes = 0
 
   constructor(limits: PageLimits) {

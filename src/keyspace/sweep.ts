@@ -11,6 +11,7 @@ import {
   elementPrefixes,
   endOf,
   type Header,
+  isUndecodable,
   numberKey,
   parseDueKey,
   prefixes,
@@ -98,6 +99,11 @@ export class Sweeper {
         swept++
       } else if (kind === 'absence') {
         keys.absences.drop(name)
+        swept++
+      } else if (header !== undefined && isUndecodable(header)) {
+        // Only the key's own expiry may remove it.
+        if (kind === 'key') keys.remove(name, header)
+        else keys.rows.delete(row)
         swept++
       } else if (kind === 'fields') {
         assert(header?.type === 'hash', 'a field expiry refers to a key that is not a hash')
@@ -204,7 +210,7 @@ export class Sweeper {
   ): (readonly [from: string, to: string])[] {
     const all = (prefix: string) => [prefix + generation, endOf(prefix + generation)] as const
     if (!isTrim) return elementPrefixes.map(all)
-    if (header?.type === 'stream') return []
+    if (header !== undefined && (header.type === 'stream' || isUndecodable(header))) return []
     assert(
       header?.type === 'list' && header.generation === generation,
       'a trim marker refers to a missing list',

@@ -4,7 +4,7 @@
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { dump } from '../backup/dump/dump.ts'
+import { dump, everything } from '../backup/dump/dump.ts'
 import { sharingThread } from '../backup/dump/pace.ts'
 import { writeLines } from '../backup/format/shard-file.ts'
 import type { RowStore } from '../keyspace/rows/row-store.ts'
@@ -37,7 +37,9 @@ export class QuarantineDirectory implements QuarantineStore {
   ): Promise<string> {
     const shard = group === metaGroup ? 'meta' : `shard-${String(group).padStart(4, '0')}`
     const file = `${shard}-replica-${replica}${extension}`
-    const lines = dump(rows, new StreamNames(streams), { keys: 0, places: 0, records: 0, groups: 0 })
+    // A damaged key must not prevent saving the others. `verify` names it on the replicas that remain.
+    const choice = { ...everything, onDamaged: () => {} }
+    const lines = dump(rows, new StreamNames(streams), { keys: 0, places: 0, records: 0, groups: 0 }, choice)
     this.disk.makeDirectory(directoryName)
     await writeLines(this.path, file, lines, this.closing.signal, this.pace)
     this.disk.syncDirectory(directoryName)

@@ -14,6 +14,8 @@ const descriptions: Record<ErrorCode, string> = {
   CONFLICT: 'Between nodes only: a transaction met another one, and its coordinator repeats it.',
   CORRUPT: 'Stored or received data failed validation.',
   CROSS_SHARD: 'The keys must be in the same slot. Give them the same hash tag.',
+  DAMAGED_KEY:
+    'Rows of the key are missing or cannot be decoded. Other keys are not affected, and DEL removes it.',
   DATA_DIR: 'The data directory cannot be used.',
   DEADLINE: 'The deadline passed before the call completed.',
   DENIED: 'The caller does not have the required permission.',

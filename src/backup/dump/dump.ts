@@ -1,5 +1,7 @@
 import { jsonOf } from '../../api/json/bytes.ts'
 import { readHeaders, recordJson } from '../../api/json/record.ts'
+import { damageOf } from '../../keyspace/check.ts'
+import { damagedKey } from '../../keyspace/damage.ts'
 import { shapeWords } from '../../keyspace/geo/fences.ts'
 import { Keys } from '../../keyspace/keys.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
@@ -67,6 +69,8 @@ export function isDumped({ revision, expiresAtMs }: Header, nowMs: number, flush
 export interface DumpChoice {
   readonly hasKey: (name: Bytes, database: number) => boolean
   readonly hasOthers: boolean
+  /** Receives the error of each damaged key, which is then skipped. Without it, the dump throws DAMAGED_KEY. */
+  readonly onDamaged?: (error: Error) => void
   /** Omits the strings, or all keys, because the caller has read them in another way. */
   readonly skips?: 'strings' | 'keys'
 }
@@ -97,6 +101,13 @@ export function* dump(
       const header = decodeHeader(bytes)
       const name = fromLatin1(row.slice(prefixes.header.length))
       if (!isDumped(header, nowMs, flushedBefore) || !choice.hasKey(name, database)) continue
+      const damage = damageOf(own, header)
+      if (damage !== null) {
+        const error = damagedKey(row.slice(prefixes.header.length), damage)
+        if (choice.onDamaged === undefined) throw error
+        choice.onDamaged(error)
+        continue
+      }
       counts.keys++
       if (database !== 0 || header.type === 'stream') counts.format ??= 3
       yield* keyLines(own, database, name, header, nowMs)

@@ -59,10 +59,9 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
       return await withNodes(input, shell, async nodes =>
         exportFrom(await clusterSource(nodes, openState), input, shell),
       )
-    return await withBackup(String(from), shell, async directory => {
-      await exportFrom(await backupSource(directory, shell.signal), input, shell)
-      return exitCodes.done
-    })
+    return await withBackup(String(from), shell, async directory =>
+      exportFrom(await backupSource(directory, shell.signal), input, shell),
+    )
   },
 })
 
@@ -119,8 +118,9 @@ async function backupSource(directory: string, signal: AbortSignal): Promise<Exp
   }
 }
 
-async function exportFrom(source: ExportSource, input: Input, shell: Shell): Promise<void> {
+async function exportFrom(source: ExportSource, input: Input, shell: Shell): Promise<number> {
   let file: ExportFile | null = null
+  let exitCode: number = exitCodes.done
   try {
     const list = (name: string) => [input.options[name] ?? []].flat().map(String)
     const [prefixes, names] = [list('prefix').map(each => Buffer.from(each)), list('stream')]
@@ -133,6 +133,10 @@ async function exportFrom(source: ExportSource, input: Input, shell: Shell): Pro
           ? isAll || hasPrefix(key)
           : databases.includes(database) && (prefixes.length === 0 || hasPrefix(key)),
       hasOthers: isAll,
+      onDamaged: ({ message }) => {
+        shell.stderr.write(`skipped: ${message}\n`)
+        exitCode = exitCodes.failed
+      },
     }
     const subject = JSON.stringify([source.id, list('prefix'), names, ...databases])
     if (input.options.file !== undefined) file = await ExportFile.open(String(input.options.file), subject)
@@ -150,6 +154,7 @@ async function exportFrom(source: ExportSource, input: Input, shell: Shell): Pro
       await file?.reached({ shard: shard + 1, streams: [...reported] })
     }
     await file?.finish()
+    return exitCode
   } finally {
     await file?.close()
     await source.close()

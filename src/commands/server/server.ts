@@ -12,6 +12,7 @@ import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { count, done, nil, valueOrNil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { atomic } from './atomic.ts'
+import { checkShard } from './check-shard.ts'
 import { databaseCheck, databaseSizes } from './databases.ts'
 import { exec } from './exec.ts'
 import { guard, match, revision, watch } from './guard.ts'
@@ -174,6 +175,7 @@ export const serverCommands = [
   dbsize,
   databaseCheck,
   databaseSizes,
+  checkShard,
   expiring,
   scan,
   randomkey,

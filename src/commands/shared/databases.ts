@@ -2,7 +2,7 @@ import { databaseCount, isDatabase, isOutsideDatabases } from '../../api/databas
 import { RoundhouseError } from '../../errors.ts'
 import type { Command } from '../command.ts'
 
-const coverEveryDatabase: readonly string[] = ['FLUSHALL', 'DATABASE.SIZES', 'SCRIPT']
+const coverEveryDatabase: readonly string[] = ['FLUSHALL', 'DATABASE.SIZES', 'SCRIPT', 'SHARD.CHECK']
 
 /** Whether the command works on the keys of one database. Any other command ignores the database of its call. */
 export function usesDatabase({ name, keys }: Command): boolean {

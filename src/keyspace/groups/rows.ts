@@ -118,6 +118,11 @@ export function partitionKey({ stream, partition }: Partition): string {
   return numberKey(stream) + numberKey(partition)
 }
 
+/** Whether a row of the group's generation is an offset, and not an element of a key that shares it (../damage.ts). */
+export function isOffsetKey(key: string): boolean {
+  return key.length === 16 && key[0] === '\0' && key.startsWith('\0\0\0\0', 8)
+}
+
 export function readPartitionKey(key: string, position: number): Partition {
   return { stream: readNumberKey(key, position), partition: readNumberKey(key, position + 8) }
 }

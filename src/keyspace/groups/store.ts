@@ -28,6 +28,7 @@ import {
   encodeOffset,
   type GroupRow,
   groupKeys,
+  isOffsetKey,
   type MemberRow,
   type Members,
   type OffsetRow,
@@ -225,10 +226,18 @@ export class GroupStore {
   offsets(row: GroupRow, stream: number | null): (Partition & OffsetRow)[] {
     const incarnation = groupKeys.offsets(row.incarnation)
     const prefix = stream === null ? incarnation : incarnation + numberKey(stream)
-    return Array.from(this.keys.rows.range(prefix, endOf(prefix)), ([key, bytes]) => ({
-      ...readPartitionKey(key, incarnation.length),
-      ...decodeOffset(bytes),
-    }))
+    const found: (Partition & OffsetRow)[] = []
+    for (const [key, bytes] of this.keys.rows.range(prefix, endOf(prefix))) {
+      const isOwn = isOffsetKey(key.slice(incarnation.length))
+      // An entry of an earlier feature level takes a damaged key's row for an offset if it can be read as one.
+      if (!isOwn && this.keys.level >= featureLevels.damagedKeys) continue
+      try {
+        found.push({ ...readPartitionKey(key, incarnation.length), ...decodeOffset(bytes) })
+      } catch (error) {
+        if (isOwn) throw error
+      }
+    }
+    return found
   }
 
   hasOffsets(row: GroupRow, stream: number): boolean {

@@ -77,13 +77,15 @@ export class StreamGroup {
   }
 
   private static decode(stream: Stream, name: string, bytes: Bytes): StreamGroup {
-    const reader = new ByteReader(bytes)
-    const group = new StreamGroup(stream, name, reader.varint())
-    group.lastId = toLatin1(reader.sized())
-    group.entriesRead = readNullable(reader)
-    group.consumerCount = reader.varint()
-    group.pendingCount = reader.varint()
-    return group
+    return stream.decode(bytes, () => {
+      const reader = new ByteReader(bytes)
+      const group = new StreamGroup(stream, name, reader.varint())
+      group.lastId = toLatin1(reader.sized())
+      group.entriesRead = readNullable(reader)
+      group.consumerCount = reader.varint()
+      group.pendingCount = reader.varint()
+      return group
+    })
   }
 
   flush(): void {
@@ -122,7 +124,7 @@ export class StreamGroup {
   consumer(name: string): Consumer | undefined {
     if (!this.loaded.has(name)) {
       const bytes = this.rows.get(`${this.prefix}c${name}`)
-      if (bytes !== undefined) this.loaded.set(name, decodeConsumer(name, bytes))
+      if (bytes !== undefined) this.loaded.set(name, decodeConsumer(this.stream, name, bytes))
     }
     return this.loaded.get(name)
   }
@@ -153,14 +155,14 @@ export class StreamGroup {
   *consumers(): Generator<Consumer> {
     const prefix = `${this.prefix}c`
     for (const [row, bytes] of this.rows.range(prefix, endOf(prefix)))
-      yield decodeConsumer(row.slice(prefix.length), bytes)
+      yield decodeConsumer(this.stream, row.slice(prefix.length), bytes)
   }
 
   // --- Pending entries ------------------------------------------------------------------------------------------------
 
   pending(id: EntryId): PendingEntry | undefined {
     const bytes = this.rows.get(`${this.prefix}p${id}`)
-    return bytes && decodePending(id, bytes)
+    return bytes && decodePending(this.stream, id, bytes)
   }
 
   /** Lazily yields the pending entries from `from` through `to`, of the group or of one consumer. */
@@ -169,7 +171,9 @@ export class StreamGroup {
     const prefix = consumer === undefined ? `${this.prefix}p` : this.indexOf(consumer)
     for (const [row, bytes] of this.rows.range(prefix + from, `${prefix}${to}\0`)) {
       const id = row.slice(-idBytes)
-      yield consumer === undefined ? decodePending(id, bytes) : this.pending(id)!
+      yield consumer === undefined
+        ? decodePending(this.stream, id, bytes)
+        : this.stream.required(this.pending(id), 'a pending entry')
     }
   }
 
@@ -211,7 +215,7 @@ export class StreamGroup {
     if (old === undefined) return false
     this.rows.delete(`${this.prefix}p${id}`)
     this.rows.delete(this.indexOf(old.consumer) + id)
-    this.consumer(old.consumer)!.pending--
+    this.stream.required(this.consumer(old.consumer), 'a consumer').pending--
     this.pendingCount--
     return true
   }
@@ -225,14 +229,23 @@ function listOf(stream: Stream): string {
   return prefixes.streamGroup + stream.partOf(0)
 }
 
-function decodeConsumer(name: string, bytes: Bytes): Consumer {
-  const reader = new ByteReader(bytes)
-  return { name, seenMs: reader.varint(), activeMs: readNullable(reader), pending: reader.varint() }
+function decodeConsumer(stream: Stream, name: string, bytes: Bytes): Consumer {
+  return stream.decode(bytes, () => {
+    const reader = new ByteReader(bytes)
+    return { name, seenMs: reader.varint(), activeMs: readNullable(reader), pending: reader.varint() }
+  })
 }
 
-function decodePending(id: EntryId, bytes: Bytes): PendingEntry {
-  const reader = new ByteReader(bytes)
-  return { id, consumer: toLatin1(reader.sized()), deliveredMs: reader.varint(), deliveries: reader.varint() }
+function decodePending(stream: Stream, id: EntryId, bytes: Bytes): PendingEntry {
+  return stream.decode(bytes, () => {
+    const reader = new ByteReader(bytes)
+    return {
+      id,
+      consumer: toLatin1(reader.sized()),
+      deliveredMs: reader.varint(),
+      deliveries: reader.varint(),
+    }
+  })
 }
 
 function writeNullable(writer: ByteWriter, value: number | null): void {

@@ -167,10 +167,10 @@ function rejectOrder(accepted: string): never {
 }
 
 /** Copies a stream with its groups. Throws INVALID_ARGUMENT if it is more than one command may move. */
-export function copyStream(keys: Keys, from: StreamHeader, to: string): StreamHeader {
+export function copyStream(keys: Keys, name: string, from: StreamHeader, to: string): StreamHeader {
   const items: StreamItem[] = []
   let bytes = 0
-  for (const item of itemsOf(new Stream(keys, '', from))) {
+  for (const item of itemsOf(new Stream(keys, name, from))) {
     for (const { length } of item) bytes += length
     keys.checkCopySize(items.push(item), bytes)
   }

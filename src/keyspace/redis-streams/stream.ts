@@ -1,9 +1,11 @@
 import { assert } from '../../lib/assert.ts'
+import { Malformed } from '../../lib/byte-reader.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { pack, unpack } from '../../lib/packed.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
 import { limits } from '../limits.ts'
-import { CountedTree } from '../rows/counted-tree.ts'
+import { CountedTree, type Entry } from '../rows/counted-tree.ts'
+import { Overlay } from '../rows/overlay.ts'
 import { emptyRow, numberKey, prefixes, type StreamHeader } from '../rows/rows.ts'
 import { type EntryId, maxId, minId } from './ids.ts'
 
@@ -62,7 +64,24 @@ export class Stream {
   }
 
   private openTree(): CountedTree {
-    return new CountedTree(this.keys.rows, this.header.entries)
+    return new CountedTree(this.keys.rows, this.header.entries, why => this.keys.damaged(this.name, why))
+  }
+
+  /** Returns something that the stream's other rows refer to. Throws DAMAGED_KEY. */
+  required<Found>(found: Found | undefined, what: string): Found {
+    if (found === undefined) throw this.keys.damaged(this.name, `${what} is missing`)
+    return found
+  }
+
+  /** Decodes one of the stream's rows. Throws DAMAGED_KEY. */
+  decode<Decoded>(bytes: Bytes, decode: (bytes: Bytes) => Decoded): Decoded {
+    try {
+      return decode(bytes)
+    } catch (error) {
+      throw error instanceof Malformed
+        ? this.keys.damaged(this.name, 'one of its rows cannot be decoded')
+        : error
+    }
   }
 
   /** Every change must be saved, so that the key's revision covers its groups too. `events` are its notifications. */
@@ -99,7 +118,7 @@ export class Stream {
 
   private idAt(index: number): EntryId {
     const rank = this.header.trimmed + index
-    return this.tree.slice(rank, rank + 1)[0]!.member
+    return this.required(this.tree.slice(rank, rank + 1)[0], 'an entry').member
   }
 
   /** Counts the entries with a lower ID. */
@@ -118,7 +137,7 @@ export class Stream {
 
   find(id: EntryId): StreamEntry | undefined {
     const bytes = this.isHidden(id) ? undefined : this.keys.rows.get(this.rowOf(id))
-    return bytes && { id, fields: unpack(bytes) }
+    return bytes && { id, fields: this.decode(bytes, unpack) }
   }
 
   has(id: EntryId): boolean {
@@ -137,7 +156,10 @@ export class Stream {
       const rank = trimmed + (isReversed ? to - done - size : from + done)
       const page = this.tree.slice(rank, rank + size)
       for (const { member: id } of isReversed ? page.reverse() : page)
-        yield { id, fields: unpack(this.keys.rows.get(this.rowOf(id))!) }
+        yield {
+          id,
+          fields: this.decode(this.required(this.keys.rows.get(this.rowOf(id)), 'an entry'), unpack),
+        }
     }
   }
 
@@ -202,13 +224,32 @@ export class Stream {
   /** Removes up to `rowsMax` hidden entries and returns how many. Readers see no change, so the revision stays. */
   sweep(rowsMax: number): number {
     const { header } = this
-    const hidden = this.tree.slice(0, Math.min(rowsMax, header.trimmed))
+    const hidden = this.takeHidden(Math.min(rowsMax, header.trimmed))
     if (hidden.length === 0) return 0
-    for (const { member } of hidden) this.erase(member)
     header.trimmed -= hidden.length
-    this.flush()
     this.keys.store(this.name, header, header.expiresAtMs, header.revision)
     return hidden.length
+  }
+
+  /** A damaged stream keeps its hidden entries, because a sweep that failed would be repeated forever. */
+  private takeHidden(count: number): readonly Entry[] {
+    // The tree's deletions are held back until it has proved intact.
+    const rows = new Overlay(this.keys.rows)
+    const damage = new Error('the tree is damaged')
+    const tree = new CountedTree(rows, this.header.entries, () => damage)
+    try {
+      const hidden = tree.slice(0, count)
+      for (const entry of hidden) {
+        rows.delete(this.rowOf(entry.member))
+        tree.remove(entry)
+      }
+      tree.flush()
+      rows.commit()
+      return hidden
+    } catch (error) {
+      if (error !== damage) throw error
+      return []
+    }
   }
 }
 

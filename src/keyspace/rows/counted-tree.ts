@@ -1,4 +1,4 @@
-import { assert } from '../../lib/assert.ts'
+import { BrokenInvariant } from '../../lib/assert.ts'
 import { latin1Of, writeLatin1 } from '../../lib/bytes.ts'
 import type { RowStore } from './row-store.ts'
 import { decodeScore, numberKey, prefixes, readNumber, writeNumber, writeScore } from './rows.ts'
@@ -84,9 +84,12 @@ export class CountedTree {
   private readonly rows: RowStore
   private readonly header: TreeRoot
   private readonly prefix: string
+  private readonly damaged: (why: string) => Error
   private readonly nodes = new Map<number, Node>()
 
-  constructor(rows: RowStore, header: TreeRoot) {
+  /** `damaged` creates the error for rows that are not a tree. */
+  constructor(rows: RowStore, header: TreeRoot, damaged = (why: string): Error => new BrokenInvariant(why)) {
+    this.damaged = damaged
     this.rows = rows
     this.header = header
     this.prefix = prefixes.node + header.generation
@@ -157,8 +160,10 @@ export class CountedTree {
     let at = headBytes
     if (isLeaf(node)) {
       for (let i = 0; i < count && i < to; i++) {
+        const end = keyEnd(node, at)
+        if (end > node.bytes.length) throw this.damaged('a node of its index cannot be decoded')
         if (i >= from) found.push(entryAt(node, at))
-        at = keyEnd(node, at)
+        at = end
       }
       return
     }
@@ -221,7 +226,8 @@ export class CountedTree {
     const node = this.node(number)
     if (isLeaf(node)) {
       const { at, index } = entryFor(node, entry)
-      assert(index < countOf(node) && compareAt(node, at, entry) === 0, 'a member is missing from its tree')
+      if (index === countOf(node) || compareAt(node, at, entry) !== 0)
+        throw this.damaged('its index lacks an entry')
       splice(node, at, keyEnd(node, at) - at, nothing, -1)
       return
     }
@@ -279,7 +285,8 @@ export class CountedTree {
     let node = this.nodes.get(number)
     if (node === undefined) {
       const bytes = this.rows.get(this.prefix + numberKey(number))
-      assert(bytes !== undefined, () => `tree node ${number} is missing`)
+      if (bytes === undefined) throw this.damaged('a node of its index is missing')
+      if (!mayBeNode(bytes)) throw this.damaged('a node of its index cannot be decoded')
       node = { bytes, isChanged: false }
       this.nodes.set(number, node)
     }
@@ -300,6 +307,26 @@ const isLeaf = (node: Node) => node.bytes[0] === 0
 const countOf = (node: Node) => readUint16(node.bytes, 1)
 /** Returns the end offset of the key (score, length, member) at `at`. */
 const keyEnd = (node: Node, at: number) => at + keyHeadBytes + readUint16(node.bytes, at + 8)
+
+/** Checks only what takes constant time. */
+function mayBeNode(bytes: Uint8Array): boolean {
+  if (bytes.length < headBytes || bytes[0]! > 1) return false
+  const count = readUint16(bytes, 1)
+  return count > 0 && bytes.length >= headBytes + count * (keyHeadBytes + bytes[0]! * childHeadBytes)
+}
+
+/** Returns the entries of a leaf or the children of an inner node, or null if the bytes are not a node. */
+export function nodeSizeOf(
+  bytes: Uint8Array,
+): { readonly entries: number; readonly children: number } | null {
+  if (!mayBeNode(bytes)) return null
+  const node = { bytes, isChanged: false }
+  const count = countOf(node)
+  let at = headBytes
+  for (let i = 0; i < count; i++) at = keyEnd(node, at + (isLeaf(node) ? 0 : childHeadBytes))
+  if (at !== bytes.length) return null
+  return isLeaf(node) ? { entries: count, children: 0 } : { entries: 0, children: count }
+}
 
 /** Compares the key at `at` with a bound. The result is negative if the key sorts first. */
 function compareAt({ bytes }: Node, at: number, bound: Bound): number {

@@ -30,3 +30,8 @@ export function isLongName(rowName: string): boolean {
 export function nameOf(rowName: string, retained: Bytes): Bytes {
   return isLongName(rowName) ? retained : fromLatin1(rowName)
 }
+
+/** Whether a row can be that of a set's member, or with a `scoreBytes` of 8, of a sorted set's. */
+export function isMember(rowName: string, value: Bytes, scoreBytes: 0 | 8): boolean {
+  return isLongName(rowName) ? value.length > scoreBytes + shortNameBytesMax : value.length === scoreBytes
+}

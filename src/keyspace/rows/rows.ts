@@ -365,9 +365,17 @@ function decodeStream(
   }
 }
 
+const undecodableValue: Bytes = new Uint8Array(0)
+const valueAt = (bytes: Bytes, start: number) =>
+  bytes.length < start ? undecodableValue : tailOf(bytes, start)
+
+export function isUndecodable(header: Header): boolean {
+  return header.type === 'string' && header.value === undecodableValue
+}
+
 /**
  * Without `hasValue`, a string's value is left empty. Creating the view is the main cost for a caller that overwrites
- * it.
+ * it. A header that cannot be decoded becomes a string that `isUndecodable`, so that its key can be listed and removed.
  */
 export function decodeHeader(bytes: Bytes, hasValue = true): Header {
   const expires = (bytes[1]! & flagExpires) !== 0
@@ -376,10 +384,10 @@ export function decodeHeader(bytes: Bytes, hasValue = true): Header {
   const expiresAtMs = expires ? readNumber(bytes, fixedBytes) : null
   const type = bytes[0]
   if (type === typeBytes.string)
-    return { type: 'string', revision, expiresAtMs, value: hasValue ? tailOf(bytes, start) : emptyRow }
+    return { type: 'string', revision, expiresAtMs, value: hasValue ? valueAt(bytes, start) : emptyRow }
   const at = start + generationBytes
-  const generation = latin1Of(bytes, start, at)
   const length = bytes.length - at
+  const generation = length < 0 ? '' : latin1Of(bytes, start, at)
   // The common fields are repeated, because spreading them would cost more than all the rest.
   if (type === typeBytes.hash && length === bodyBytes.hash)
     return {
@@ -400,7 +408,12 @@ export function decodeHeader(bytes: Bytes, hasValue = true): Header {
   if (type === typeBytes.stream && length === bodyBytes.stream)
     return decodeStream({ revision, expiresAtMs, generation }, bytes, at)
   if (type !== typeBytes.zset || length !== bodyBytes.zset)
-    throw new BrokenInvariant(`header of type ${type} with ${bytes.length} bytes`)
+    return {
+      type: 'string',
+      revision,
+      expiresAtMs: Number.isSafeInteger(expiresAtMs) ? expiresAtMs : null,
+      value: undecodableValue,
+    }
   return {
     type: 'zset',
     revision,
@@ -417,7 +430,7 @@ export function decodeHeader(bytes: Bytes, hasValue = true): Header {
 const types = Object.fromEntries(Object.entries(typeBytes).map(([type, byte]) => [byte, type]))
 
 export function typeOfHeader(bytes: Bytes): Header['type'] {
-  return types[bytes[0]!] as Header['type']
+  return (types[bytes[0]!] ?? 'string') as Header['type']
 }
 
 /** Whether the header is that of a string without an expiry, which no other row refers to. */
@@ -498,6 +511,17 @@ export function encodeField(value: Bytes, expiresAtMs: number | null, name?: Byt
   return bytes
 }
 
+/** Whether `encodeField` can have produced these bytes. */
+export function isField(bytes: Bytes): boolean {
+  const flags = bytes[0]
+  if (flags === 0) return true
+  if (flags === undefined || flags > (flagExpires | flagNamed)) return false
+  const at = (flags & flagExpires) === 0 ? 1 : 9
+  if (at > 1 && !Number.isSafeInteger(readNumber(bytes, 1))) return false
+  return bytes.length >= ((flags & flagNamed) === 0 ? at : at + 4 + readUint32(bytes, at))
+}
+
+/** Throws RangeError for some bytes that are not a field. */
 export function decodeField(bytes: Bytes): FieldRow {
   const expires = (bytes[0]! & flagExpires) !== 0
   const at = expires ? 9 : 1

@@ -3,7 +3,6 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
 import { isLongName, rowNameOfBytes } from '../rows/element-names.ts'
 import {
-  decodeField,
   dueKey,
   emptyRow,
   encodeField,
@@ -37,9 +36,10 @@ export class Hashes {
 
   /** Like `get`, but with each field's expiry. */
   rows(key: Bytes, fields: readonly Bytes[]): (FieldRow | undefined)[] {
-    const header = this.keys.findTyped(toLatin1(key), 'hash')
+    const name = toLatin1(key)
+    const header = this.keys.findTyped(name, 'hash')
     return fields.map(field => {
-      const row = header && this.load(header, rowNameOfBytes(field))
+      const row = header && this.load(name, header, rowNameOfBytes(field))
       return row === undefined || this.keys.isExpired(row.expiresAtMs) ? undefined : row
     })
   }
@@ -60,7 +60,7 @@ export class Hashes {
     let created = 0
     for (const [field, value] of pairs) {
       const fieldName = rowNameOfBytes(field)
-      const old = this.load(header, fieldName)
+      const old = this.load(name, header, fieldName)
       const existed = old !== undefined && !keys.isExpired(old.expiresAtMs)
       if (!existed) created++
       const retained = existed ? old.expiresAtMs : null
@@ -83,9 +83,10 @@ export class Hashes {
     let deleted = 0
     for (const field of fields) {
       const fieldName = rowNameOfBytes(field)
-      const row = this.load(header, fieldName)
+      const row = this.load(name, header, fieldName)
       // An expired field counts as missing and is left to the sweep.
       if (row === undefined || this.keys.isExpired(row.expiresAtMs)) continue
+      this.checkExpiry(name, row.expiresAtMs)
       this.drop(header, fieldName, row.expiresAtMs)
       deleted++
     }
@@ -104,7 +105,8 @@ export class Hashes {
 
   /** Yields the live fields in byte order, or nothing if the key is missing. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
   *all(key: Bytes): Generator<readonly [field: Bytes, value: Bytes]> {
-    const header = this.keys.findTyped(toLatin1(key), 'hash')
+    const hash = toLatin1(key)
+    const header = this.keys.findTyped(hash, 'hash')
     if (header === undefined) return
     const prefix = prefixes.field + header.generation
     let visited = 0
@@ -114,20 +116,22 @@ export class Hashes {
         'the hash',
         'ask for the ones you need with HMGET, or for pages with HSCAN',
       )
-      const { name, value, expiresAtMs } = decodeField(bytes)
+      const { name, value, expiresAtMs } = this.keys.fieldOf(hash, bytes)
       if (!this.keys.isExpired(expiresAtMs)) yield [name ?? fromLatin1(row.slice(prefix.length)), value]
     }
+    this.keys.checkCount(hash, visited, header.fields, 'fields')
   }
 
   /** Random live fields. Throws WRONG_TYPE. */
   choose(key: Bytes, choice: Choice): (readonly [field: Bytes, value: Bytes])[] {
     const { keys } = this
-    const header = keys.findTyped(toLatin1(key), 'hash')
+    const hash = toLatin1(key)
+    const header = keys.findTyped(hash, 'hash')
     if (header === undefined) return []
     const prefix = prefixes.field + header.generation
-    const isLive = (row: Bytes) => !keys.isExpired(decodeField(row).expiresAtMs)
+    const isLive = (row: Bytes) => !keys.isExpired(keys.fieldOf(hash, row).expiresAtMs)
     return chooseRows(keys.rows, prefix, header.fields, choice, isLive, keys.random).map(([row, bytes]) => {
-      const { name, value } = decodeField(bytes)
+      const { name, value } = keys.fieldOf(hash, bytes)
       return [name ?? fromLatin1(row.slice(prefix.length)), value]
     })
   }
@@ -171,22 +175,25 @@ export class Hashes {
     return due.length + 1
   }
 
-  /** Copies the live fields of `from`, with their expiries, into a new hash named `to`. */
-  copy(from: HashHeader, to: string): HashHeader {
+  /** Copies the live fields of the hash `name`, with their expiries, into a new hash named `to`. */
+  copy(name: string, from: HashHeader, to: string): HashHeader {
     const prefix = prefixes.field + from.generation
     const fields: [field: string, row: FieldRow][] = []
-    for (const [row, bytes] of this.keys.collect(prefix, endOf(prefix))) {
-      const field = decodeField(bytes)
+    const rows = this.keys.collect(prefix, endOf(prefix))
+    this.keys.checkCount(name, rows.length, from.fields, 'fields')
+    for (const [row, bytes] of rows) {
+      const field = this.keys.fieldOf(name, bytes)
       if (!this.keys.isExpired(field.expiresAtMs)) fields.push([row.slice(prefix.length), field])
     }
     const copy = newHash(this.keys.birth())
+    for (const [, row] of fields) this.checkExpiry(name, row.expiresAtMs)
     for (const [field, row] of fields) this.write(to, copy, field, row, undefined)
     return copy
   }
 
-  private load(header: HashHeader, field: string): FieldRow | undefined {
+  private load(name: string, header: HashHeader, field: string): FieldRow | undefined {
     const bytes = this.keys.rows.get(prefixes.field + header.generation + field)
-    return bytes && decodeField(bytes)
+    return bytes && this.keys.fieldOf(name, bytes)
   }
 
   private write(
@@ -196,10 +203,17 @@ export class Hashes {
     { name: longName, value, expiresAtMs }: FieldRow,
     old: FieldRow | undefined,
   ): void {
+    this.checkExpiry(name, old?.expiresAtMs ?? null)
     if (old === undefined) header.fields++
     else if (old.expiresAtMs !== null) this.unfile(header, field, old.expiresAtMs)
     this.keys.rows.put(prefixes.field + header.generation + field, encodeField(value, expiresAtMs, longName))
     if (expiresAtMs !== null) this.file(name, header, field, expiresAtMs)
+  }
+
+  /** Only an entry of an earlier feature level gets this far with a damaged field. */
+  private checkExpiry(name: string, expiresAtMs: number | null): void {
+    if (expiresAtMs !== null && !Number.isSafeInteger(expiresAtMs))
+      throw this.keys.damaged(name, 'one of its fields cannot be decoded')
   }
 
   private drop(header: HashHeader, field: string, expiresAtMs: number | null): void {

@@ -20,6 +20,8 @@ import { type ListHeader, numberKey, prefixes } from '../rows/rows.ts'
  */
 const origin = 2 ** 52
 
+const missingText = 'one of its elements is missing'
+
 export type End = 'head' | 'tail'
 
 /** The most rows that a trim deletes itself. A larger trim leaves them to the sweep. */
@@ -65,7 +67,7 @@ export class Lists {
     let bytes = 0
     for (let i = 0; i < taken; i++) {
       const row = rowOf(header, end === 'head' ? header.head++ : --header.tail)
-      const value = this.keys.rows.get(row)!
+      const value = this.element(name, row)
       bytes += value.length
       if (bytes > limits.replyBytesMax)
         throw new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint: 'pop fewer at once' })
@@ -84,9 +86,19 @@ export class Lists {
 
   /** A negative `index` counts from the tail, starting at -1. Throws WRONG_TYPE. */
   at(key: Bytes, index: number): Bytes | undefined {
-    const header = this.keys.findTyped(toLatin1(key), 'list')
+    const name = toLatin1(key)
+    const header = this.keys.findTyped(name, 'list')
     const position = header && positionOf(header, index)
-    return position === undefined ? undefined : this.keys.rows.get(rowOf(header!, position))
+    if (position === undefined) return undefined
+    const value = this.keys.rows.get(rowOf(header!, position))
+    if (value === undefined) this.keys.rejectDamage(name, missingText)
+    return value
+  }
+
+  private element(name: string, row: string): Bytes {
+    const value = this.keys.rows.get(row)
+    if (value === undefined) throw this.keys.damaged(name, missingText)
+    return value
   }
 
   /** Throws WRONG_TYPE. */
@@ -106,12 +118,18 @@ export class Lists {
    * REPLY_TOO_LARGE.
    */
   *range(key: Bytes, start: number, stop: number): Generator<Bytes> {
-    const header = this.keys.findTyped(toLatin1(key), 'list')
+    const name = toLatin1(key)
+    const header = this.keys.findTyped(name, 'list')
     if (header === undefined) return
     const { from, to } = windowOf(header, start, stop)
     if (from >= to) return
     this.keys.checkReplySize(to - from, 'the range', 'ask for a shorter one')
-    for (const [, value] of this.keys.rows.range(rowOf(header, from), rowOf(header, to))) yield value
+    let missing = to - from
+    for (const [, value] of this.keys.rows.range(rowOf(header, from), rowOf(header, to))) {
+      missing--
+      yield value
+    }
+    if (missing > 0) this.keys.rejectDamage(name, missingText)
   }
 
   /**
@@ -160,7 +178,7 @@ export class Lists {
     let removed = 0
     let moved = 0
     for (; visited < tail - head && removed < wanted; visited++) {
-      const element = rows.get(rowOf(header, first + step * visited))!
+      const element = this.element(name, rowOf(header, first + step * visited))
       bytes += element.length
       if (visited >= this.keys.limits.rowsVisitedMax || bytes > this.keys.limits.movedBytesMax)
         throw new LimitError('INVALID_ARGUMENT', {
@@ -196,7 +214,7 @@ export class Lists {
     if (header === undefined) return 0
     checkGrowth(header, 1)
     const { rows } = this.keys
-    const found = this.find(header, pivot, { step: 1, skip: 0, countMax: 1, visitedMax: 0 })[0]
+    const found = this.find(name, header, pivot, { step: 1, skip: 0, countMax: 1, visitedMax: 0 })[0]
     if (found === undefined) return -1
     const end = header.head + found + (side === 'after' ? 1 : 0)
     for (let position = header.head; position < end; position++)
@@ -212,12 +230,18 @@ export class Lists {
    * INVALID_ARGUMENT.
    */
   positions(key: Bytes, value: Bytes, search: ListSearch): number[] {
-    const header = this.keys.findTyped(toLatin1(key), 'list')
-    return header === undefined ? [] : this.find(header, value, search)
+    const name = toLatin1(key)
+    const header = this.keys.findTyped(name, 'list')
+    return header === undefined ? [] : this.find(name, header, value, search)
   }
 
-  private find(header: ListHeader, value: Bytes, { step, skip, countMax, visitedMax }: ListSearch): number[] {
-    const { limits, rows } = this.keys
+  private find(
+    name: string,
+    header: ListHeader,
+    value: Bytes,
+    { step, skip, countMax, visitedMax }: ListSearch,
+  ): number[] {
+    const { limits } = this.keys
     const length = header.tail - header.head
     const found: number[] = []
     let skipped = 0
@@ -229,7 +253,8 @@ export class Lists {
           accepted: `what is found within ${limits.rowsVisitedMax} elements of its end`,
         })
       const index = step === 1 ? visited : length - 1 - visited
-      if (!equalBytes(rows.get(rowOf(header, header.head + index))!, value) || skipped++ < skip) continue
+      if (!equalBytes(this.element(name, rowOf(header, header.head + index)), value) || skipped++ < skip)
+        continue
       found.push(index)
       if (found.length === countMax) break
     }
@@ -245,10 +270,11 @@ export class Lists {
     if (old !== undefined) this.keys.store(name, this.keys.load(name)!, old.expiresAtMs)
   }
 
-  /** Copies the elements of `from` into a new list. */
-  copy(from: ListHeader): ListHeader {
+  /** Copies the elements of the list `name` into a new list. */
+  copy(name: string, from: ListHeader): ListHeader {
     const { rows } = this.keys
     const elements = this.keys.collect(rowOf(from, from.head), rowOf(from, from.tail))
+    this.keys.checkCount(name, elements.length, from.tail - from.head, 'elements')
     const copy = newList(this.keys.birth())
     for (const [, value] of elements) rows.put(rowOf(copy, copy.tail++), value)
     return copy

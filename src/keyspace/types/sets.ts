@@ -1,6 +1,6 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
-import { isLongName, nameOf, rowNameOfBytes } from '../rows/element-names.ts'
+import { isLongName, isMember, nameOf, rowNameOfBytes } from '../rows/element-names.ts'
 import { emptyRow, endOf, prefixes, type SetHeader } from '../rows/rows.ts'
 import { type Choice, chooseRows } from './choice.ts'
 
@@ -59,23 +59,34 @@ export class Sets {
 
   /** Yields all members in byte order. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
   *all(key: Bytes): Generator<Bytes> {
-    const header = this.keys.findTyped(toLatin1(key), 'set')
+    const name = toLatin1(key)
+    const header = this.keys.findTyped(name, 'set')
     if (header === undefined) return
     this.keys.checkReplySize(header.members, 'the set', 'ask for pages with SSCAN')
     const prefix = prefixes.field + header.generation
-    for (const [row, retained] of this.keys.rows.range(prefix, endOf(prefix)))
-      yield nameOf(row.slice(prefix.length), retained)
+    let found = 0
+    for (const [row, retained] of this.keys.rows.range(prefix, endOf(prefix))) {
+      found++
+      yield this.memberOf(name, row.slice(prefix.length), retained)
+    }
+    this.keys.checkCount(name, found, header.members, 'members')
+  }
+
+  private memberOf(name: string, rowName: string, retained: Bytes): Bytes {
+    if (!isMember(rowName, retained, 0)) this.keys.rejectDamage(name, 'one of its members cannot be decoded')
+    return nameOf(rowName, retained)
   }
 
   /** Random members. Throws WRONG_TYPE. */
   choose(key: Bytes, choice: Choice): Bytes[] {
     const { keys } = this
-    const header = keys.findTyped(toLatin1(key), 'set')
+    const name = toLatin1(key)
+    const header = keys.findTyped(name, 'set')
     if (header === undefined) return []
     const prefix = prefixes.field + header.generation
-    return chooseRows(keys.rows, prefix, header.members, choice, () => true, keys.random).map(
-      ([row, retained]) => nameOf(row.slice(prefix.length), retained),
-    )
+    const chosen = chooseRows(keys.rows, prefix, header.members, choice, () => true, keys.random)
+    if (chosen.length === 0 && choice.count > 0) keys.checkCount(name, 0, header.members, 'members')
+    return chosen.map(([row, retained]) => this.memberOf(name, row.slice(prefix.length), retained))
   }
 
   /** Overwrites the key, whatever its type, with these members, or deletes it if there are none. Returns the size. */
@@ -85,11 +96,12 @@ export class Sets {
     return all.length === 0 ? 0 : this.add(key, all)
   }
 
-  /** Copies the members of `from` into a new set. */
-  copy(from: SetHeader): SetHeader {
+  /** Copies the members of the set `name` into a new set. */
+  copy(name: string, from: SetHeader): SetHeader {
     const { rows } = this.keys
     const prefix = prefixes.field + from.generation
     const members = this.keys.collect(prefix, endOf(prefix))
+    this.keys.checkCount(name, members.length, from.members, 'members')
     const copy: SetHeader = { ...newSet(this.keys.birth()), members: from.members }
     for (const [row, retained] of members)
       rows.put(prefixes.field + copy.generation + row.slice(prefix.length), retained)

@@ -2,7 +2,7 @@ import { BrokenInvariant } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
 import { type Bound, CountedTree, type Entry } from '../rows/counted-tree.ts'
-import { isLongName, rowNameOfBytes } from '../rows/element-names.ts'
+import { isLongName, isMember, rowNameOfBytes } from '../rows/element-names.ts'
 import { decodeScore, encodeScore, endOf, prefixes, type SortedSetHeader } from '../rows/rows.ts'
 
 /**
@@ -52,11 +52,11 @@ export class SortedSets {
       return Array.from(pairs, ([score]) => ({ outcome: 'rejected', score }))
     const header = this.keys.findOrCreate(name, 'zset', newSortedSet)
     checkGrowth(header, pairs.length)
-    const tree = new CountedTree(this.keys.rows, header)
+    const tree = this.treeOf(key, header)
     const results: Added[] = []
     for (const [given, memberBytes] of pairs) {
       const member = rowNameOfBytes(memberBytes)
-      const old = this.load(header, member)
+      const old = this.load(key, header, member)
       if (old === undefined) {
         // Adding 0 normalizes -0 to 0, so that equal scores have one encoding.
         const score = 0 + given
@@ -94,11 +94,11 @@ export class SortedSets {
     const name = toLatin1(key)
     const header = this.keys.findTyped(name, 'zset')
     if (header === undefined) return 0
-    const tree = new CountedTree(this.keys.rows, header)
+    const tree = this.treeOf(key, header)
     const before = header.members
     for (const bytes of members) {
       const member = rowNameOfBytes(bytes)
-      const score = this.load(header, member)
+      const score = this.load(key, header, member)
       if (score === undefined) continue
       tree.remove({ score, member })
       this.keys.rows.delete(prefixes.field + header.generation + member)
@@ -113,7 +113,7 @@ export class SortedSets {
   /** Returns undefined if the key or member is missing. Throws WRONG_TYPE. */
   score(key: Bytes, member: Bytes): number | undefined {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
-    return header && this.load(header, rowNameOfBytes(member))
+    return header && this.load(key, header, rowNameOfBytes(member))
   }
 
   /** Returns 0 if the key is missing. Throws WRONG_TYPE. */
@@ -125,16 +125,16 @@ export class SortedSets {
   rank(key: Bytes, memberBytes: Bytes): number | undefined {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
     const member = rowNameOfBytes(memberBytes)
-    const score = header && this.load(header, member)
+    const score = header && this.load(key, header, member)
     if (score === undefined) return undefined
-    return new CountedTree(this.keys.rows, header!).countBefore({ score, member })
+    return this.treeOf(key, header!).countBefore({ score, member })
   }
 
   /** Returns the number of entries before each bound. Throws WRONG_TYPE. */
   countBefore(key: Bytes, ...bounds: readonly Bound[]): number[] {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
     if (header === undefined) return bounds.map(() => 0)
-    const tree = new CountedTree(this.keys.rows, header)
+    const tree = this.treeOf(key, header)
     return bounds.map(bound => tree.countBefore(bound))
   }
 
@@ -144,12 +144,13 @@ export class SortedSets {
     if (header === undefined || from >= to) return []
     const end = Math.min(to, header.members)
     this.keys.checkReplySize(end - from, 'the range', 'ask for a shorter one')
-    const entries = new CountedTree(this.keys.rows, header).slice(from, end)
-    return entries.map(entry => (isLongName(entry.member) ? this.whole(header, entry) : entry))
+    const entries = this.treeOf(key, header).slice(from, end)
+    return entries.map(entry => (isLongName(entry.member) ? this.whole(key, header, entry) : entry))
   }
 
-  private whole(header: SortedSetHeader, { score, member }: Entry): Entry {
-    const row = this.keys.rows.get(prefixes.field + header.generation + member)!
+  private whole(key: Bytes, header: SortedSetHeader, { score, member }: Entry): Entry {
+    const row = this.keys.rows.get(prefixes.field + header.generation + member)
+    if (row === undefined) throw this.keys.damaged(toLatin1(key), 'one of its members is missing')
     return { score, member: toLatin1(row.subarray(8)) }
   }
 
@@ -180,9 +181,16 @@ export class SortedSets {
     return copy
   }
 
-  private load(header: SortedSetHeader, member: string): number | undefined {
+  private treeOf(key: Bytes, header: SortedSetHeader): CountedTree {
+    return new CountedTree(this.keys.rows, header, why => this.keys.damaged(toLatin1(key), why))
+  }
+
+  private load(key: Bytes, header: SortedSetHeader, member: string): number | undefined {
     const bytes = this.keys.rows.get(prefixes.field + header.generation + member)
-    return bytes && decodeScore(bytes)
+    if (bytes === undefined) return undefined
+    if (!isMember(member, bytes, 8))
+      this.keys.rejectDamage(toLatin1(key), 'one of its members cannot be decoded')
+    return decodeScore(bytes)
   }
 
   private write(header: SortedSetHeader, tree: CountedTree, entry: Entry, name: Bytes): void {
