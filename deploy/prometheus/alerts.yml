@@ -70,6 +70,15 @@ groups:
             This ends when the node is in sync. If it happens again, check the node's disk and network, or raise
             journal_budget.
 
+      - alert: RoundhouseStreamMaintenanceFails
+        expr: roundhouse_stream_maintenance_failing > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Retention or compaction keeps failing on {{ $labels.instance }}'
+          action: >-
+            The streams keep growing. roundhouse events names the partitions and the cause.
+
       - alert: RoundhouseDiskNearlyFull
         expr: roundhouse_disk_nearly_full == 1
         labels: { severity: critical }

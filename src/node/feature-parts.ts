@@ -80,7 +80,12 @@ export abstract class FeatureParts extends ClusterParts {
     })
     this.copies = new ShardCopies(context, this.router.transactions.coordinator.admission)
     this.images = new ImageInstalls(context)
-    this.streams = new Streams({ ...context, router: this.router, slowLog })
+    this.streams = new Streams({
+      ...context,
+      router: this.router,
+      slowLog,
+      onEvent: event => this.eventLog.note(event),
+    })
     this.fences = new Fences({
       ...context,
       execute: call => this.router.execute(call),
@@ -217,6 +222,7 @@ export abstract class FeatureParts extends ClusterParts {
       ...this.tracking.stats(),
       blocked_pops: this.pops.size,
       stream_waiting: this.streams.waiting,
+      stream_maintenance_failing: this.streams.failing,
       watches: this.watches.size + this.movements.size,
       snapshots_sent: this.host.snapshotter.counters.sent,
       snapshots_received: this.host.snapshotReceiver.counters.received,

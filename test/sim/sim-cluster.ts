@@ -1,5 +1,7 @@
 import xxhash from 'xxhash-wasm'
 import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
+import { checkPage } from '../../src/keyspace/check.ts'
+import { Keyspace } from '../../src/keyspace/keyspace.ts'
 import { systemRows } from '../../src/keyspace/rows/rows.ts'
 import { assert } from '../../src/lib/assert.ts'
 import { sleep } from '../../src/lib/clock.ts'
@@ -785,8 +787,15 @@ export class SimCluster {
         const rows = machine.inspect(() => [...replica.state.range('', '\u00ff'.repeat(8))])
         const text = rows.map(([key, value]) => `${key}=${Buffer.from(value).toString('latin1')}`).join('\n')
         const other = seen.get(location)
-        if (other === undefined) seen.set(location, { text, by: nodeId })
-        else if (other.text !== text)
+        if (other === undefined) {
+          seen.set(location, { text, by: nodeId })
+          const keyspace = new Keyspace(replica.state)
+          const { owners } = machine.inspect(() =>
+            checkPage(keyspace, { section: 0, name: '' }, Number.POSITIVE_INFINITY),
+          )
+          for (const { kind, name, damage } of owners)
+            if (damage !== null) this.violations.push(`${location}: ${kind} ${name} is damaged: ${damage}`)
+        } else if (other.text !== text)
           this.violations.push(`${location}: ${nodeId} and ${other.by} hold different rows`)
       }
     }

@@ -74,7 +74,7 @@ import { StreamTails } from './tails.ts'
 export interface StreamsOptions extends NodeContext {
   readonly router: Pick<Router, 'execute'>
   readonly slowLog: Pick<SlowLog, 'onStream'>
-  readonly onEvent?: (event: NewEvent) => void
+  readonly onEvent: (event: NewEvent) => void
 }
 
 /** The number of partitions of one stream that are queried concurrently. */
@@ -106,7 +106,7 @@ export class Streams implements StreamService {
     this.maintenance = new StreamMaintenance({
       nodeId: options.nodeId,
       names: this.names,
-      onEvent: event => options.onEvent?.(event),
+      onEvent: options.onEvent,
       timeMs: options.timeMs,
       log: options.log,
       metadata: options.metadata,

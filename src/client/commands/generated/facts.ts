@@ -6,6 +6,7 @@ export const commandFacts = {
   'DBSIZE': { access: 'read', keys: 'every-shard' },
   'DATABASE.CHECK': { access: 'read', keys: 'none' },
   'DATABASE.SIZES': { access: 'read', keys: 'shard-by-shard' },
+  'SHARD.CHECK': { access: 'read', keys: 'shard-by-shard' },
   'KEY.EXPIRING': { access: 'read', keys: 'every-shard' },
   'SCAN': { access: 'read', keys: 'shard-by-shard' },
   'RANDOMKEY': { access: 'read', keys: 'shard-by-shard' },

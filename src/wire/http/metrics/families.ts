@@ -363,6 +363,11 @@ export const families: readonly Family[] = [
   counter('stream_records_total', 'Records appended to streams.', 'stream_records'),
   counter('stream_reads_total', 'Stream reads.', 'stream_reads'),
   gauge('stream_followers', 'Consumers waiting at the end of a partition.', 'stream_waiting'),
+  gauge(
+    'stream_maintenance_failing',
+    'Tasks of retention, compaction or stream removal that keep failing.',
+    'stream_maintenance_failing',
+  ),
   gauge('blocked_pops', 'Blocking pops waiting for an element.', 'blocked_pops'),
   gauge('watches', 'Open watches.', 'watches'),
 
