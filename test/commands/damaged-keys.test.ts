@@ -114,24 +114,32 @@ function check(shard: Shard, rowsMax: number, beforePage = () => {}) {
   })
 }
 
-const data = (shard: Shard) => Object.entries(shard.dump()).filter(([row]) => row !== 'cclock')
+function copyOf(original: Shard): Shard {
+  const shard = Object.assign(new Shard(), { level: original.level, entries: [...original.entries] })
+  for (const [row, value] of original.rows.range('', '\xff')) shard.rows.put(row, value)
+  shard.machine.reload()
+  return shard
+}
+
+const data = ({ rows }: Shard) => [...rows.range('', '\xff')].filter(([row]) => row !== 'cclock')
 
 for (const [description, damage] of Object.entries(damages))
   describe(`a key that ${description}`, () => {
     it('lets each command succeed, or fail without changing anything', () => {
       for (const level of [6, 7])
-        for (const [type, [, calls]] of Object.entries(types))
+        for (const [type, [, calls]] of Object.entries(types)) {
+          const original = damaged(type, damage, level)
           for (const line of `${calls}; ${forAllTypes}`.split(';')) {
-            const shard = damaged(type, damage, level)
-            const before = data(shard)
+            const shard = copyOf(original)
             try {
               run(shard, line)
             } catch (error) {
               assert.ok(isError(error), `${line} at level ${level}: ${(error as Error).stack}`)
               assert.match((error as Error).message, /"\{t\}k"|^NOGROUP|not an integer/, line)
-              assert.deepEqual(data(shard), before, line)
+              assert.deepEqual(data(shard), data(original), line)
             }
           }
+        }
     })
 
     it('is removed by DEL, SET, expiry and a flush', async () => {

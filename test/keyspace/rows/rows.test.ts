@@ -10,6 +10,7 @@ import {
   encodeScore,
   endOf,
   generationOf,
+  isUndecodable,
   numberKey,
   parseDueKey,
   readNumber,
@@ -97,7 +98,7 @@ describe('headers and fields', () => {
       }),
     ))
 
-  it('are rejected with an unknown type or a wrong length', () => {
+  it('are undecodable with an unknown type or a wrong length', () => {
     const bytes = encodeHeader({
       type: 'set',
       revision: 1,
@@ -105,8 +106,8 @@ describe('headers and fields', () => {
       generation: generationOf(1, 0),
       members: 1,
     })
-    assert.throws(() => decodeHeader(Uint8Array.from([...bytes, 0])), { name: 'BrokenInvariant' })
-    assert.throws(() => decodeHeader(Uint8Array.from([9, ...bytes.subarray(1)])), { name: 'BrokenInvariant' })
+    for (const wrong of [[...bytes, 0], [9, ...bytes.subarray(1)], [...bytes.subarray(0, 12)], [1, 1, 0], []])
+      assert.ok(isUndecodable(decodeHeader(Uint8Array.from(wrong))))
   })
 
   it('of fields round-trip', () =>
