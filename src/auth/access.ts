@@ -1,20 +1,20 @@
 /** The users and rules of a node: checks passwords and the proofs of peers, and decides the rights of an identity. */
-import { createHmac, timingSafeEqual } from 'node:crypto'
+import { createHmac, randomBytes } from 'node:crypto'
 import { RoundhouseError } from '../errors.ts'
 import type { Caller } from './caller.ts'
 import type { Rules } from './casbin.ts'
 import type { OnAccess } from './events.ts'
 import type { Guard } from './guard.ts'
 import { Passwords } from './passwords.ts'
-import { peerProofByCertificate } from './peer-proof.ts'
 import { anonymous } from './principal.ts'
 import { allRights, clientRights, noRights, type Rights } from './rules/rights.ts'
-import type { PasswordHash } from './rules/users.ts'
+import type { Users } from './rules/users.ts'
+import { renewSecrets, type Secret } from './secret.ts'
 
 /** The contents of the users file and the policy. */
 export interface AccessFiles {
   /** Null if there is no users file. */
-  readonly users: ReadonlyMap<string, PasswordHash> | null
+  readonly users: Users | null
   /** Null if there is no policy. Authenticated users may then do everything. */
   readonly rules: Rules | null
 }
@@ -39,48 +39,84 @@ function identityOf(by: Identity['by'], user: string, isAdmin = false): Identity
   return { by, user, isAdmin, key: `${by} ${isAdmin} ${user}` }
 }
 
+const digestKey = randomBytes(32)
 const anonymousIdentity = identityOf('nothing', 'anonymous')
+
+/** A successful login. */
+export interface Login {
+  readonly identity: Identity
+  readonly password: Secret
+}
 
 export class AccessControl {
   /** Replaced as a whole when a file changes. */
   files: AccessFiles
   private readonly passwords: Passwords
-  private readonly peerProof: Buffer | null
+  /** By user and hash. */
+  private passwordSecrets = new Map<string, Secret>()
+  /** By the digest of their proofs. The digest has a random key, so the time of a lookup reveals nothing. */
+  private peerSecrets = new Map<string, Secret>()
+  private readonly changeListeners: (() => void)[] = []
   private readonly onEvent: OnAccess
   /** The stream that only nodes may write to, if there is one. */
   private readonly auditStream: string | null
   private change = new AbortController()
 
-  /** `peerProof` is derived from the shared secret. It is null if nodes identify themselves by certificates. */
+  /** `peerProofs` are derived from the shared secrets. There are none if nodes identify themselves by certificates. */
   constructor(
     files: AccessFiles,
-    peerProof: string | null,
+    peerProofs: readonly string[],
     onEvent: OnAccess,
     auditStream: string | null = null,
   ) {
     this.files = files
-    this.passwords = new Passwords(files.users ?? new Map())
-    this.peerProof = peerProof === null ? null : digestOf(peerProof)
+    this.passwords = new Passwords(new Map())
     this.onEvent = onEvent
     this.auditStream = auditStream
+    this.replace(files)
+    this.replacePeerProofs(peerProofs)
   }
 
-  /** Connections stay open. Streaming calls that are no longer allowed end. */
+  /** Streaming calls that are no longer allowed end. */
   replace(files: AccessFiles): void {
+    const users: Users = files.users ?? new Map()
     this.files = files
-    this.passwords.change(files.users ?? new Map())
+    this.passwords.change(users)
+    const names = [...users].flatMap(([user, hashes]) =>
+      hashes.map(({ hash }) => [`${user} ${hash}`, `the password of ${user}`] as const),
+    )
+    this.passwordSecrets = renewSecrets(this.passwordSecrets, names)
     const { change } = this
     this.change = new AbortController()
     change.abort()
+    for (const listener of this.changeListeners) listener()
+  }
+
+  replacePeerProofs(proofs: readonly string[]): void {
+    const names = proofs.map(proof => [digestOf(proof), 'its peer secret'] as const)
+    this.peerSecrets = renewSecrets(this.peerSecrets, names)
+    for (const listener of this.changeListeners) listener()
+  }
+
+  /** `listener` runs whenever a password or a peer secret may have been removed. */
+  onChange(listener: () => void): void {
+    this.changeListeners.push(listener)
+  }
+
+  /** The passwords of each user, oldest first. */
+  passwordsByUser(): [user: string, passwords: Secret[]][] {
+    return [...(this.files.users ?? [])].map(([user, hashes]) => [
+      user,
+      hashes.map(({ hash }) => this.passwordSecrets.get(`${user} ${hash}`)!),
+    ])
   }
 
   close(): void {
     this.passwords.close()
   }
 
-  isPeer(certificate: Caller | null, proof: string): boolean {
-    if (proof === peerProofByCertificate) return certificate?.node != null
-    return this.peerProof !== null && timingSafeEqual(digestOf(proof), this.peerProof)
+  peerSecretOf(proof: string): Secret | undefined {
+    return this.peerSecrets.get(digestOf(proof))
   }
 
   /** The identity of a caller that gives no password. */
@@ -91,11 +127,13 @@ export class AccessControl {
   }
 
   /** Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
-  login({ from, address }: Origin, user: string, password: string): Identity | Promise<Identity> {
-    const settle = (isGood: boolean): Identity => {
-      if (isGood) {
-        this.onEvent({ event: 'login', who: user, what: 'password', from })
-        return identityOf('password', user)
+  login({ from, address }: Origin, user: string, password: string): Login | Promise<Login> {
+    const settle = (hash: string | null): Login => {
+      const secret = hash === null ? undefined : this.passwordSecrets.get(`${user} ${hash}`)
+      if (secret !== undefined) {
+        const isOld = this.files.users!.get(user)!.at(-1)!.hash !== hash
+        this.onEvent({ event: 'login', who: user, what: isOld ? 'old password' : 'password', from })
+        return { identity: identityOf('password', user), password: secret }
       }
       // An unknown name is not logged, because it may be a password typed into the wrong field.
       const who = this.passwords.has(user) ? user : 'an unknown user'
@@ -103,8 +141,8 @@ export class AccessControl {
       this.onEvent({ event: 'refusal', who, what: why, from })
       throw new RoundhouseError('UNAUTHENTICATED', { why })
     }
-    const isGood = this.passwords.check(user, password, address)
-    return isGood instanceof Promise ? isGood.then(settle) : settle(isGood)
+    const hash = this.passwords.check(user, password, address)
+    return hash instanceof Promise ? hash.then(settle) : settle(hash)
   }
 
   guardOf(identity: Identity): Guard {
@@ -152,7 +190,6 @@ export class AccessControl {
   }
 }
 
-/** Gives both sides the same length, as a constant-time comparison requires. */
-function digestOf(text: string): Buffer {
-  return createHmac('sha256', 'roundhouse').update(text).digest()
+function digestOf(text: string): string {
+  return createHmac('sha256', digestKey).update(text).digest('base64')
 }

@@ -12,10 +12,11 @@ import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { NodeService } from '../node/node-service.ts'
-import type { AccessControl, AccessFiles, Identity, Origin } from './access.ts'
+import type { AccessControl, Identity, Login, Origin } from './access.ts'
 import { attributedService } from './attributed-service.ts'
 import type { Caller } from './caller.ts'
 import { checkCertificate } from './certificate.ts'
+import { peerProofByCertificate } from './peer-proof.ts'
 import {
   guardedPrincipal,
   type NodePorts,
@@ -23,6 +24,7 @@ import {
   rejectedPrincipal,
   trustedPrincipal,
 } from './principal.ts'
+import type { Secret } from './secret.ts'
 
 /** What one connection has proved. */
 export interface Credentials {
@@ -38,9 +40,12 @@ export interface Credentials {
   ofRequest(authorization: string | undefined, peerProof?: string): Principal | Promise<Principal>
   /** Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
   login(user: string, password: string): Principal | Promise<Principal>
+  /** Names a password or peer secret that the connection relies on and that has been removed; null if there is none. */
+  lapse(): string | null
 }
 
-export type Authenticate = (socket: Socket, from: string) => Credentials
+/** `hasOtherCalls` says whether the connection has open calls besides the one that is being authenticated. */
+export type Authenticate = (socket: Socket, from: string, hasOtherCalls: () => boolean) => Credentials
 
 export interface AuthenticatorOptions extends NodePorts {
   readonly clock: Clock
@@ -54,7 +59,7 @@ const principalsMax = 1_000
 
 export function authenticator(options: AuthenticatorOptions): Authenticate {
   const { clock, checksCertificates, access } = options
-  // A certificate is checked once: a connection outlives the expiry or replacement of its certificate.
+  // The listener closes a connection whose certificate is no longer valid (wire/shared/revocations.ts).
   const certificateOf = (socket: Socket) => checkCertificate(socket, clock.wall())
   const services = new LRUCache<string, NodeService>({ max: principalsMax })
   /** Returns the node for a caller whom the event log names as `actor`. */
@@ -83,10 +88,12 @@ export function authenticator(options: AuthenticatorOptions): Authenticate {
     }
     return principal
   }
-  return (socket, from) => {
+  return (socket, from, hasOtherCalls) => {
     const certificate = checksCertificates ? certificateOf(socket).caller : null
     const origin = { from, address: socket.remoteAddress ?? '' }
-    return new UserCredentials(options, access, principalOf, origin, certificate)
+    const credentials = new UserCredentials(options, access, principalOf, origin, certificate, hasOtherCalls)
+    socket.once('close', () => credentials.close())
+    return credentials
   }
 }
 
@@ -100,6 +107,7 @@ export function fixedCredentials(
     hasUsers: false,
     connected: () => principal,
     ofRequest: () => principal,
+    lapse: () => null,
     login: () => {
       throw new RoundhouseError('UNAUTHENTICATED', { why: 'this node has no users' })
     },
@@ -111,28 +119,33 @@ const basic = /^Basic +([A-Za-z0-9+/]+={0,2}) *$/i
 class UserCredentials implements Credentials {
   readonly rejection = null
   readonly hasUsers = true
-  private readonly node: NodePorts
+  private readonly node: AuthenticatorOptions
   private readonly access: AccessControl
   private readonly principalOf: (identity: Identity) => Principal
   private readonly origin: Origin
   private readonly certificate: Caller | null
+  private readonly hasOtherCalls: () => boolean
+  /** The secrets that open calls may rely on. Null once the connection is closed. */
+  private secrets: Set<Secret> | null = new Set()
   private byConnection: Principal | null = null
   private asPeer: Principal | null = null
   /** The last password that was accepted. Clients send the same header with each request. */
-  private accepted: { header: string; files: AccessFiles; principal: Principal } | null = null
+  private accepted: { header: string; password: Secret; principal: Principal } | null = null
 
   constructor(
-    node: NodePorts,
+    node: AuthenticatorOptions,
     access: AccessControl,
     principalOf: (identity: Identity) => Principal,
     origin: Origin,
     certificate: Caller | null,
+    hasOtherCalls: () => boolean,
   ) {
     this.node = node
     this.access = access
     this.principalOf = principalOf
     this.origin = origin
     this.certificate = certificate
+    this.hasOtherCalls = hasOtherCalls
   }
 
   userNames(): readonly string[] {
@@ -146,31 +159,69 @@ class UserCredentials implements Credentials {
   }
 
   ofRequest(header: string | undefined, peerProof?: string): Principal | Promise<Principal> {
-    const { access, certificate, accepted } = this
-    if (peerProof !== undefined && access.isPeer(certificate, peerProof)) {
+    const { certificate, accepted } = this
+    if (peerProof !== undefined && this.isPeer(peerProof)) {
       this.asPeer ??= trustedPrincipal(this.node, certificate?.node == null ? null : certificate)
       return this.asPeer
     }
     if (header === undefined) return this.connected()
-    // Read before the password is checked: if the files change meanwhile, the next request is checked again.
-    const { files } = access
-    if (accepted?.header === header && accepted.files === files) return accepted.principal
+    if (accepted?.header === header && !accepted.password.isRemoved) {
+      this.use(accepted.password)
+      return accepted.principal
+    }
     const text = Buffer.from(basic.exec(header)?.[1] ?? '', 'base64').toString()
     const colon = text.indexOf(':')
     if (colon < 0)
       throw new RoundhouseError('UNAUTHENTICATED', {
         why: 'the authorization header must use the Basic scheme',
       })
-    const remember = (principal: Principal) => {
-      this.accepted = { header, files, principal }
-      return principal
-    }
-    const principal = this.login(text.slice(0, colon), text.slice(colon + 1))
-    return principal instanceof Promise ? principal.then(remember) : remember(principal)
+    return this.logIn(text.slice(0, colon), text.slice(colon + 1), header)
   }
 
   login(user: string, password: string): Principal | Promise<Principal> {
-    const identity = this.access.login(this.origin, user, password)
-    return identity instanceof Promise ? identity.then(this.principalOf) : this.principalOf(identity)
+    return this.logIn(user, password, null)
+  }
+
+  lapse(): string | null {
+    for (const { name, isRemoved } of this.secrets ?? []) if (isRemoved) return `${name} was removed`
+    return null
+  }
+
+  close(): void {
+    this.release()
+    this.secrets = null
+  }
+
+  private logIn(user: string, text: string, header: string | null): Principal | Promise<Principal> {
+    const settle = ({ identity, password }: Login) => {
+      const principal = this.principalOf(identity)
+      this.use(password)
+      if (header !== null) this.accepted = { header, password, principal }
+      return principal
+    }
+    const login = this.access.login(this.origin, user, text)
+    return login instanceof Promise ? login.then(settle) : settle(login)
+  }
+
+  private isPeer(proof: string): boolean {
+    if (proof === peerProofByCertificate) return this.certificate?.node != null
+    const secret = this.access.peerSecretOf(proof)
+    if (secret !== undefined) this.use(secret)
+    return secret !== undefined
+  }
+
+  private use(secret: Secret): void {
+    secret.usedMs = this.node.clock.wall()
+    const { secrets } = this
+    if (secrets === null || (secrets.size === 1 && secrets.has(secret))) return
+    // A client that has switched to a new password keeps its connection when the old one is removed.
+    if (!this.hasOtherCalls()) this.release()
+    if (!secrets.has(secret)) secret.connections++
+    secrets.add(secret)
+  }
+
+  private release(): void {
+    for (const secret of this.secrets ?? []) secret.connections--
+    this.secrets?.clear()
   }
 }

@@ -1,12 +1,10 @@
 /**
- * Loads the users, model and policy files, and reloads them when they change. They are polled every second, because mounted
- * secrets change through nested symbolic links, which file events miss.
+ * Loads the users, model, policy and peer secret files, and reloads them when they change.
  *
  * A reload with an error grants nothing new. Revocations in a file that is itself valid still apply, so that a typo in the
  * policy cannot keep a removed user logged in.
  */
 import { createHash } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
@@ -18,13 +16,10 @@ import { AccessControl, type AccessFiles } from './access.ts'
 import { AuditTrail } from './audit.ts'
 import { intersectRules, loadRules } from './casbin.ts'
 import { accessEvents } from './events.ts'
-import { peerProofByCertificate, proofOf } from './peer-proof.ts'
+import { noPeerProof, peerProofByCertificate, proofOf } from './peer-proof.ts'
+import { type PeerSecrets, readPeerSecrets, secretLengthMin } from './rules/peer-secrets.ts'
 import { readUsers } from './rules/users.ts'
-
-const pollMs = 1_000
-/** Interval at which the log repeats that the files have errors. */
-const remindMs = 60_000
-const secretBytesMin = 16
+import { type Contents, contentsOf, versionOf, watchFiles } from './watched-files.ts'
 
 /** File paths and the name of the audit stream. An empty string means not set. */
 export interface AccessPaths {
@@ -38,8 +33,8 @@ export interface AccessPaths {
 export interface Access {
   /** Null if there are no users or rules: every caller that TLS admits may do everything. */
   readonly control: AccessControl | null
-  /** The proof that this node sends with each call to a peer, if any. */
-  readonly peerProof: string | null
+  /** The proofs that this node may send with a call to a peer, the preferred one first. */
+  peerProofs(): readonly string[]
   /** Identifies the rules in force, for comparison between nodes. Empty if there are none. */
   digest(): string
   /** Starts writing the audit stream. Called once the node is running. */
@@ -65,7 +60,8 @@ export async function checkAccess(paths: AccessPaths, haveCertificates: boolean)
 async function loadAll(paths: AccessPaths, haveCertificates: boolean) {
   const { usersFile, aclModelFile, aclPolicyFile, peerSecretFile, auditStream } = paths
   const problems: string[] = []
-  const secret = peerSecretFile === '' ? null : await secretIn(peerSecretFile, problems)
+  const secretContents = await contentsOf([peerSecretFile])
+  const secrets = secretsIn(peerSecretFile, secretContents, problems)
   const hasRules = usersFile !== '' || aclPolicyFile !== ''
   if (aclModelFile !== '' && aclPolicyFile === '') problems.push('acl_model_file requires acl_policy_file')
   if (hasRules && peerSecretFile === '' && !haveCertificates)
@@ -74,27 +70,41 @@ async function loadAll(paths: AccessPaths, haveCertificates: boolean) {
     )
   if (auditStream !== '' && !hasRules)
     problems.push('audit_stream requires users_file or acl_policy_file, which identify the callers')
-  const first = hasRules ? await load(paths, await contentsOf(paths)) : null
-  return { secret, first, problems: problems.concat(first?.problems ?? []) }
+  const contents = await contentsOf(pathsOf(paths))
+  const first = hasRules ? await load(paths, contents) : null
+  return { secrets, secretContents, first, contents, problems: problems.concat(first?.problems ?? []) }
 }
+
+const noProofs = [noPeerProof]
+const certificateProofs = [peerProofByCertificate]
 
 /** Rejects with CONFIG, listing every error. */
 export async function openAccess(options: Options): Promise<Access> {
   const { paths, haveCertificates, clock, log } = options
   const { auditStream } = paths
-  const { secret, first, problems } = await loadAll(paths, haveCertificates)
+  const { secrets, secretContents, first, contents, problems } = await loadAll(paths, haveCertificates)
   if (problems.length > 0) throw new RoundhouseError('CONFIG', { mistakes: problems })
   if (first === null)
-    return { control: null, peerProof: null, digest: () => '', open: () => {}, close: () => {} }
+    return { control: null, peerProofs: () => noProofs, digest: () => '', open: () => {}, close: () => {} }
 
-  const peerProof = secret === null ? peerProofByCertificate : proofOf(secret)
+  const proofsOf = ({ secrets, shortLines }: PeerSecrets) => {
+    const text = `lines of the peer secret file with fewer than ${secretLengthMin} characters are not secrets`
+    if (shortLines.length > 0) log.warn(text, { lines: shortLines.join() })
+    return secrets.map(proofOf)
+  }
+  let proofs = secrets === null ? null : proofsOf(secrets)
   const audit = auditStream === '' ? null : new AuditTrail({ ...options, stream: auditStream })
   const onEvent = accessEvents(clock, log, audit)
-  const proof = secret === null ? null : proofOf(secret)
-  const control = new AccessControl(first.files, proof, onEvent, auditStream === '' ? null : auditStream)
+  const control = new AccessControl(
+    first.files,
+    proofs ?? [],
+    onEvent,
+    auditStream === '' ? null : auditStream,
+  )
   let digest = digestOf(first.text)
   let inForce = first.files
-  const stop = watch(paths, first.text, options, ({ files, text, problems }) => {
+  const reloadRules = async (changed: Contents) => {
+    const { files, text, problems } = await load(paths, changed)
     const isValid = problems.length === 0
     inForce = isValid ? files : narrow(inForce, files)
     // After an error, the rules in force depend on the previous ones, so the digest does too.
@@ -102,13 +112,29 @@ export async function openAccess(options: Options): Promise<Access> {
     control.replace(inForce)
     const what = isValid ? `reloaded the files, ${digest}` : 'rejected the changed files'
     onEvent({ event: 'rules', who: options.nodeId, what, ...(isValid ? {} : { error: problems[0]! }) })
-  })
+    return problems
+  }
+  const reloadSecrets = (changed: Contents) => {
+    const problems: string[] = []
+    const read = secretsIn(paths.peerSecretFile, changed, problems)
+    if (read === null) return problems
+    proofs = proofsOf(read)
+    control.replacePeerProofs(proofs)
+    onEvent({ event: 'rules', who: options.nodeId, what: 'reloaded the peer secrets' })
+    return problems
+  }
+  const watched = [
+    { name: 'users and rules', paths: pathsOf(paths), contents, reload: reloadRules },
+    { name: 'peer secrets', paths: [paths.peerSecretFile], contents: secretContents, reload: reloadSecrets },
+  ]
+  const stop = watchFiles(watched, clock, log)
   const close = () => {
     stop()
     audit?.close()
     control.close()
   }
-  return { control, peerProof, digest: () => digest, open: streams => audit?.open(streams), close }
+  const peerProofs = () => proofs ?? certificateProofs
+  return { control, peerProofs, digest: () => digest, open: streams => audit?.open(streams), close }
 }
 
 /** Applies the revocations in `next`, in which an invalid file is null, and none of its grants. */
@@ -125,14 +151,18 @@ function digestOf(text: string): string {
   return createHash('sha256').update(text).digest('hex').slice(0, 12)
 }
 
-async function secretIn(path: string, problems: string[]): Promise<string | null> {
-  const text = await readFile(path, 'utf8').catch((error: Error) => error)
-  if (typeof text !== 'string') problems.push(`peer_secret_file: ${text.message}`)
-  else if (text.trim().length >= secretBytesMin) return text.trim()
-  else
-    problems.push(
-      `peer_secret_file: ${path} has fewer than ${secretBytesMin} characters; \`openssl rand -base64 32\` generates one`,
-    )
+/** Returns null if the file is not configured or not valid. */
+function secretsIn(path: string, [found = null]: Contents, problems: string[]): PeerSecrets | null {
+  if (found === null) return null
+  if (found instanceof Error) {
+    problems.push(`peer_secret_file: ${found.message}`)
+    return null
+  }
+  const read = readPeerSecrets(found.toString())
+  if (read.secrets.length > 0) return read
+  problems.push(
+    `peer_secret_file: ${path} has fewer than ${secretLengthMin} characters; \`openssl rand -base64 32\` generates one`,
+  )
   return null
 }
 
@@ -144,17 +174,7 @@ interface Loaded {
   readonly text: string
 }
 
-/** The users, model and policy files. A file that is not configured is null. */
-type Contents = readonly (Buffer | Error | null)[]
-
 const pathsOf = (paths: AccessPaths) => [paths.usersFile, paths.aclModelFile, paths.aclPolicyFile]
-const versionOf = (contents: Contents) => JSON.stringify(contents.map(String))
-
-function contentsOf(paths: AccessPaths): Promise<Contents> {
-  return Promise.all(
-    pathsOf(paths).map(path => (path === '' ? null : readFile(path).catch((error: Error) => error))),
-  )
-}
 
 async function load(paths: AccessPaths, contents: Contents): Promise<Loaded> {
   const problems: string[] = []
@@ -181,47 +201,5 @@ function decode(bytes: Buffer): string {
   } catch {
     // Invalid UTF-8 is harmless in a comment. The parsers reject it anywhere else, with the line number.
     return bytes.toString()
-  }
-}
-
-/** Reloads once two polls in a row read the same contents, because files are written in chunks and one after the other. */
-function watch(
-  paths: AccessPaths,
-  text: string,
-  { clock, log }: Pick<Options, 'clock' | 'log'>,
-  onChange: (loaded: Loaded) => void,
-): () => void {
-  let read = text
-  let seen = text
-  let errors: readonly string[] = []
-  let loggedMs = 0
-  let isClosed = false
-  const poll = async () => {
-    const contents = await contentsOf(paths)
-    const now = versionOf(contents)
-    const isChanged = now !== read && now === seen
-    seen = now
-    if (isChanged) {
-      const loaded = await load(paths, contents)
-      if (isClosed) return
-      read = now
-      errors = loaded.problems
-      onChange(loaded)
-      if (errors.length === 0) log.info('users and rules reloaded')
-    }
-    if (errors.length === 0 || (!isChanged && clock.now() - loggedMs < remindMs)) return
-    loggedMs = clock.now()
-    log.error('cannot reload users and rules: the previous version of each invalid file stays in force', {
-      why: errors,
-    })
-  }
-  const again = () => {
-    if (!isClosed) cancel = clock.after(pollMs, () => void poll().finally(again))
-  }
-  let cancel = () => {}
-  again()
-  return () => {
-    isClosed = true
-    cancel()
   }
 }

@@ -10,7 +10,7 @@ import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { Worker } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../errors.ts'
-import { newHash, type PasswordHash } from './rules/users.ts'
+import { newHash, type PasswordHash, type Users } from './rules/users.ts'
 
 export const passwordLimits = {
   /** Different passwords that may wait for one user name at one address. */
@@ -43,17 +43,18 @@ interface Guess {
 const dummyHash: PasswordHash = { ...newHash, salt: 'AAAAAAAAAAAAAAAAAAAAAA', hash: 'A'.repeat(43) }
 
 export class Passwords {
-  private users: ReadonlyMap<string, PasswordHash>
+  private users: Users
   private readonly key = randomBytes(32)
-  private readonly remembered = new LRUCache<string, true>({ max: passwordLimits.rememberedMax })
-  /** Checks that are waiting or running, by the same key as `remembered`. */
-  private readonly pending = new Map<string, Promise<boolean>>()
+  /** The stored hash that each verified login matched. */
+  private readonly remembered = new LRUCache<string, string>({ max: passwordLimits.rememberedMax })
+  /** Checks that are waiting or running, by login and stored hashes. */
+  private readonly pending = new Map<string, Promise<string | null>>()
   /** By address, then by user name. Both maps are in turn order. */
   private readonly waiting = new Map<string, Map<string, Guess[]>>()
   private worker: Worker | null = null
   private current: Guess | null = null
 
-  constructor(users: ReadonlyMap<string, PasswordHash>) {
+  constructor(users: Users) {
     this.users = users
   }
 
@@ -61,35 +62,45 @@ export class Passwords {
     return this.users.has(user)
   }
 
-  change(users: ReadonlyMap<string, PasswordHash>): void {
+  change(users: Users): void {
     this.users = users
   }
 
-  /** Returns a promise if a hash must be computed. It rejects with OVERLOADED if too many logins are waiting. */
-  check(user: string, password: string, address: string): boolean | Promise<boolean> {
-    if (Buffer.byteLength(password) > passwordLimits.passwordBytesMax) return false
-    const known = this.users.get(user)
-    const stored = known ?? dummyHash
-    // The key covers the stored hash, so a result never applies after a password change.
-    const login = JSON.stringify([user, password, stored])
-    const mark = createHmac('sha256', this.key).update(login).digest('base64')
-    if (this.remembered.get(mark) === true) return true
-    const shared = this.pending.get(mark)
+  /**
+   * Returns the `hash` of the user's password that matches, or null. Returns a promise if a hash must be computed, which
+   * rejects with OVERLOADED if too many logins are waiting.
+   */
+  check(user: string, password: string, address: string): string | null | Promise<string | null> {
+    if (Buffer.byteLength(password) > passwordLimits.passwordBytesMax) return null
+    const mark = createHmac('sha256', this.key)
+      .update(JSON.stringify([user, password]))
+      .digest('base64')
+    const remembered = this.ifCurrent(user, this.remembered.get(mark))
+    if (remembered !== null) return remembered
+    const stored = this.users.get(user) ?? [dummyHash]
+    const key = [mark, ...stored.map(({ hash }) => hash)].join()
+    const shared = this.pending.get(key)
     if (shared !== undefined) return shared
     // A name of any length may arrive here; valid ones are shorter than this.
     const name = user.slice(0, 65)
     const error = this.overloadOf(address, name)
     if (error !== null) return Promise.reject(error)
-    const result = this.enqueue(address, name, password, stored)
-      .then(isGood => {
-        if (!isGood || known === undefined) return false
-        this.remembered.set(mark, true)
+    const compute = async () => {
+      for (const each of stored.toReversed()) {
+        if (!(await this.enqueue(address, name, password, each))) continue
+        this.remembered.set(mark, each.hash)
         // The users file may have been reloaded in the meantime.
-        return this.users.get(user)?.hash === known.hash
-      })
-      .finally(() => this.pending.delete(mark))
-    this.pending.set(mark, result)
+        return this.ifCurrent(user, each.hash)
+      }
+      return null
+    }
+    const result = compute().finally(() => this.pending.delete(key))
+    this.pending.set(key, result)
     return result
+  }
+
+  private ifCurrent(user: string, hash: string | undefined): string | null {
+    return this.users.get(user)?.find(each => each.hash === hash)?.hash ?? null
   }
 
   close(): void {

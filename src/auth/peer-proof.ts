@@ -1,6 +1,6 @@
 /**
  * How nodes identify themselves to each other in a cluster with rules. Each call has a header that either carries a
- * value derived from the shared secret or refers to the connection's certificate.
+ * value derived from a shared secret or refers to the connection's certificate.
  */
 import { createHmac } from 'node:crypto'
 

@@ -6,11 +6,17 @@
  * while the call was open. grpc-js tracks this for each call but does not expose it, and its error texts are not a
  * stable interface.
  */
-import { type ChannelCredentials, Client, connectivityState, type ServiceError, status } from '@grpc/grpc-js'
+import {
+  type ChannelCredentials,
+  Client,
+  connectivityState,
+  Metadata,
+  type ServiceError,
+  status,
+} from '@grpc/grpc-js'
 import { peerHeader } from '../auth/peer-proof.ts'
 import { packedBytesMax } from '../commands/machine/packed-calls.ts'
 import { type RemoteError, RoundhouseError } from '../errors.ts'
-import { headerInterceptor } from '../net/grpc/call-header.ts'
 import { remoteErrorOf } from '../net/grpc/status.ts'
 
 export const channelOptions = {
@@ -60,15 +66,12 @@ export class Channel {
   private waitingSinceMs: number | null = null
   private isSilent = false
 
-  constructor(address: string, credentials: ChannelCredentials, now: () => number, proof: string | null) {
+  constructor(address: string, credentials: ChannelCredentials, now: () => number) {
     this.address = address
     this.now = now
     this.idleSinceMs = now()
     this.createdAtMs = now()
-    this.client = new Client(address, credentials, {
-      ...channelOptions,
-      ...(proof === null ? {} : { interceptors: [headerInterceptor(peerHeader, proof)] }),
-    })
+    this.client = new Client(address, credentials, channelOptions)
     this.watch()
   }
 
@@ -124,17 +127,27 @@ export class Channel {
   /**
    * Makes a unary call. Rejects with RemoteError, UNREACHABLE (definitely not executed), DEADLINE or OUTCOME_UNKNOWN.
    */
-  unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer> {
+  unary(path: string, request: Buffer, timeoutMs: number, proof: string | null): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       const { neverSent, end } = this.startCall()
       const deadline = Date.now() + timeoutMs
-      this.client.makeUnaryRequest(path, identity, identity, request, { deadline }, (error, response) => {
-        if (error === null || remoteErrorOf(error) !== null) this.recordResponse()
-        else if (error.code === status.DEADLINE_EXCEEDED) this.recordTimeout()
-        end()
-        if (error === null) resolve(response!)
-        else reject(this.failure(error, neverSent(), path, timeoutMs))
-      })
+      const headers = new Metadata()
+      if (proof !== null) headers.set(peerHeader, proof)
+      this.client.makeUnaryRequest(
+        path,
+        identity,
+        identity,
+        request,
+        headers,
+        { deadline },
+        (error, response) => {
+          if (error === null || remoteErrorOf(error) !== null) this.recordResponse()
+          else if (error.code === status.DEADLINE_EXCEEDED) this.recordTimeout()
+          end()
+          if (error === null) resolve(response!)
+          else reject(this.failure(error, neverSent(), path, timeoutMs))
+        },
+      )
     })
   }
 
@@ -184,12 +197,9 @@ export class Channel {
 export class Channels {
   private readonly credentials: ChannelCredentials
   private readonly now: () => number
-  private readonly proof: string | null
   private readonly byAddress = new Map<string, Channel>()
 
-  /** `proof` is sent with each call to authenticate it as a node's. If it is null, no header is added. */
-  constructor(credentials: ChannelCredentials, now: () => number, proof: string | null = null) {
-    this.proof = proof
+  constructor(credentials: ChannelCredentials, now: () => number) {
     this.credentials = credentials
     this.now = now
   }
@@ -202,7 +212,7 @@ export class Channels {
     let channel = this.byAddress.get(address)
     if (channel?.isLost) channel = this.drop(channel)
     if (channel === undefined) {
-      channel = new Channel(address, this.credentials, this.now, this.proof)
+      channel = new Channel(address, this.credentials, this.now)
       this.byAddress.set(address, channel)
     }
     return channel

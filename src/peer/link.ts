@@ -59,7 +59,7 @@ export interface LinkCounters {
 export interface LinkOptions {
   readonly address: string
   readonly credentials: ChannelCredentials
-  readonly proof: string | null
+  readonly proof: () => string | null
   /** Overrides `linkLimits.queuedBytesMax`. */
   readonly queuedBytesMax?: number | undefined
   /**
@@ -95,6 +95,8 @@ interface Open {
   readonly streams: Readonly<Record<TrafficClass, Stream>>
   /** Whether the peer has accepted this node's handshake. */
   isAdmitted: boolean
+  /** The proof that the streams were opened with. */
+  readonly proof: string | null
 }
 
 export class Link {
@@ -143,6 +145,7 @@ export class Link {
   async call(path: string, request: Buffer, timeoutMs: number): Promise<Buffer | null> {
     const { open } = this
     if (open?.isAdmitted !== true || this.queuedBytes > linkLimits.callBehindBytesMax) return null
+    if (open.proof !== this.options.proof()) return null
     return callOn(open.connection, this.options.clock, { headers: this.headersOf(path), request, timeoutMs })
   }
 
@@ -202,8 +205,9 @@ export class Link {
   }
 
   private opened(socket: Socket): void {
-    const { clock, channels, identity } = this.options
+    const { clock, channels, identity, proof } = this.options
     channels.renew(this.address)
+    this.headersByPath.clear()
     const connection = new ClientConnection(socket, {
       receiveWindowBytes: linkLimits.receiveWindowBytes,
       onSettings: () => {},
@@ -215,11 +219,14 @@ export class Link {
       connection,
       streams: { appends: this.openStream(connection), control: this.openStream(connection) },
       isAdmitted: false,
+      proof: proof(),
     }
     this.open = open
     const alive = () => {
       this.cancel = clock.after(linkLimits.aliveMs, () => {
-        connection.tick()
+        // A peer that knows only a secret that was removed here must not keep receiving entries.
+        if (open.proof !== proof()) this.lose('the peer secret has changed')
+        else connection.tick()
         if (this.open === open) alive()
       })
     }
@@ -257,7 +264,8 @@ export class Link {
   }
 
   private headersOf(path: string): Buffer {
-    const { credentials, proof } = this.options
+    const { credentials } = this.options
+    const proof = this.options.proof()
     const more = proof === null ? [] : [peerHeader, proof]
     const headers =
       this.headersByPath.get(path) ?? requestBlock(path, this.address, credentials._isSecure(), more)

@@ -1,16 +1,18 @@
 /**
  * Turns a node's certificates into gRPC credentials for its listener and for dialing peers. Reloaded certificates apply
- * to new connections and do not affect open ones. The minimum version is TLS 1.2, the Node.js default; two nodes
- * negotiate TLS 1.3.
+ * to new connections, and an open one is closed once its peer's certificate is no longer trusted. The minimum version is
+ * TLS 1.2, the Node.js default; two nodes negotiate TLS 1.3.
  *
  * The listener requests a client certificate but completes the handshake without a valid one. The client's first call
  * is then rejected with a clear error, whereas a failed handshake would look like a lost connection (see caller.ts).
  */
+import type { TLSSocket } from 'node:tls'
 import type { ChannelCredentials } from '@grpc/grpc-js'
 import type { CertificateWatch } from '../net/tls/certificate-watch.ts'
 import type { Certificates } from '../net/tls/certificates.ts'
 import { TlsChannelCredentials } from '../net/tls/channel.ts'
 import type { NodeCertificates } from '../net/tls/node-certificates.ts'
+import { Trust } from '../net/tls/trust.ts'
 
 export interface NodeCredentials {
   /** The listener's certificates. */
@@ -27,9 +29,22 @@ export function nodeCredentials(
   watch: CertificateWatch<NodeCertificates>,
   nameOf: (host: string) => string | null = () => null,
 ): NodeCredentials {
+  // The dialing side sends the log entries, so it cannot leave it to an untrusted peer to close the connection.
+  const dialed = new Map<TLSSocket, Trust | null>()
+  const onSecured = (socket: TLSSocket, { authorities }: Certificates) => {
+    if (socket.destroyed) return
+    dialed.set(socket, Trust.of(socket, authorities))
+    socket.once('close', () => dialed.delete(socket))
+  }
+  watch.onPoll(() => {
+    for (const [socket, trust] of dialed) {
+      const lapse = trust?.lapse(watch.current.peer.authorities, Date.now()) ?? null
+      if (lapse !== null) socket.destroy(new Error(lapse))
+    }
+  })
   return {
     server: watch,
-    channel: new TlsChannelCredentials(() => watch.current.peer, nameOf),
+    channel: new TlsChannelCredentials(() => watch.current.peer, nameOf, onSecured),
     certificates: () => watch.current.peer,
     areCallersChecked: watch.current.server.caPem !== null,
   }

@@ -4,7 +4,7 @@
  */
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
 import { isLargeWrite } from '../commands/machine/large-writes.ts'
-import { isError, RemoteError, RoundhouseError } from '../errors.ts'
+import { hasCode, isError, RemoteError, RoundhouseError } from '../errors.ts'
 import {
   CommandRequest,
   CommandResponse,
@@ -18,6 +18,7 @@ import type { Random } from '../lib/prng.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../net/grpc/proto-io.ts'
 import type { Call, CallResult, Heartbeat, Identity, Peers, Transfer } from '../node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
+import type { Verdict } from './admission.ts'
 import { BulkStream } from './bulk.ts'
 import { readResponse, writeRequest } from './call-codec.ts'
 import { CallStream } from './call-stream.ts'
@@ -35,12 +36,12 @@ export interface GrpcPeersOptions {
   readonly random: Random
   /** Defaults to insecure credentials. */
   readonly credentials?: ChannelCredentials
-  /** Authenticates this node to peers that have access rules (auth/peer-proof.ts). */
-  readonly proof?: string | null
+  /** What authenticates this node to peers that have access rules (auth/peer-proof.ts), the preferred proof first. */
+  readonly proofs?: () => readonly string[]
   /** The bytes that may be queued for one node. */
   readonly queuedBytesMax?: number
   /** Called after each heartbeat with whether the other node accepts this one as a peer. */
-  readonly onRecognized?: (address: string, isRecognized: boolean) => void
+  readonly onVerdict?: (address: string, verdict: Verdict, error: unknown) => void
   /** Explains why an address is unreachable, or returns null if there is nothing to add to gRPC's error. */
   readonly explain?: (address: string) => Promise<string | null>
   /** Called once per reason when a link breaks or fails to connect. The link keeps redialing. */
@@ -50,6 +51,8 @@ export interface GrpcPeersOptions {
 /** Channels and bulk streams that are idle for this long are closed. */
 export const idleMs = 120_000
 const sweepMs = 30_000
+/** The errors of a peer that does not accept this node's credentials. */
+const rejectionCodes = ['UNAUTHENTICATED', 'DENIED', 'NOT_A_PEER', 'WRONG_IDENTITY']
 const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
 
 export class GrpcPeers implements Peers {
@@ -61,6 +64,8 @@ export class GrpcPeers implements Peers {
   /** The newest stream for each address. An older one may still be waiting for responses. */
   private readonly callStreams = new Map<string, CallStream>()
   private readonly unclosedCallStreams = new Set<CallStream>()
+  /** The proof of each peer that has rejected the preferred one. A reload returns to the preferred one. */
+  private readonly fallbacks = new WeakMap<readonly string[], Map<string, string>>()
   private readonly refusedListeners: ((node: string) => void)[] = []
   private readonly counters: LinkCounters = { framesSent: 0, bytesSent: 0, messagesDropped: 0, connects: 0 }
   private cancelSweep: () => void = () => {}
@@ -70,9 +75,8 @@ export class GrpcPeers implements Peers {
     this.options = options
     const credentials = options.credentials ?? grpcCredentials.createInsecure()
     this.credentials = credentials
-    const { proof = null } = options
     const now = () => options.clock.now()
-    this.channels = new Channels(credentials, now, proof)
+    this.channels = new Channels(credentials, now)
     this.scheduleSweep()
   }
 
@@ -97,7 +101,7 @@ export class GrpcPeers implements Peers {
       body,
     })
     try {
-      const response = await this.channels.to(address).unary('/roundhouse.v1.Peer/Ask', request, timeoutMs)
+      const response = await this.callAsNode(address, '/roundhouse.v1.Peer/Ask', request, timeoutMs)
       return decodeResponse(address, () => decodeMessage(AskResponse, response).body)
     } catch (error) {
       const why = isError(error, 'UNREACHABLE') ? await this.options.explain?.(address) : null
@@ -112,17 +116,16 @@ export class GrpcPeers implements Peers {
     const request = encodeMessage(HeartbeatRequest, { self, peers, clusterId, ...clocks })
     // A link is the cheaper way. A channel also reaches a node that has no link, and tells why a call has failed.
     const link = [...this.links.values()].find(each => each.address === address)
-    const bytes =
-      (link && (await link.call(heartbeatPath, request, timeoutMs))) ??
-      (await this.channels
-        .to(address)
-        .unary(heartbeatPath, request, timeoutMs)
-        .catch((error: unknown) => {
-          if (error instanceof RemoteError && error.code === 'NOT_A_PEER')
-            this.options.onRecognized?.(address, false)
-          throw error
-        }))
-    this.options.onRecognized?.(address, true)
+    let bytes: Buffer
+    try {
+      bytes =
+        (link && (await link.call(heartbeatPath, request, timeoutMs))) ??
+        (await this.callAsNode(address, heartbeatPath, request, timeoutMs))
+    } catch (error) {
+      void this.verdictOf(address, error).then(verdict => this.options.onVerdict?.(address, verdict, error))
+      throw error
+    }
+    this.options.onVerdict?.(address, 'accepted', null)
     return decodeResponse(address, () => {
       const response = decodeMessage(HeartbeatResponse, bytes)
       return {
@@ -134,6 +137,43 @@ export class GrpcPeers implements Peers {
     })
   }
 
+  private async verdictOf(address: string, error: unknown): Promise<Verdict> {
+    if (error instanceof RemoteError) return rejectionCodes.includes(error.code) ? 'rejected' : 'unknown'
+    // A node whose CA was not replaced fails in the handshake, before the peer can reject it.
+    const mayBeTls = this.credentials._isSecure() && isError(error, 'UNREACHABLE') && !this.isClosed
+    return mayBeTls && typeof (await this.options.explain?.(address)) === 'string' ? 'rejected' : 'unknown'
+  }
+
+  private proofFor(address: string): string | null {
+    const proofs = this.options.proofs?.() ?? []
+    return this.fallbacks.get(proofs)?.get(address) ?? proofs[0] ?? null
+  }
+
+  /**
+   * Makes a call that only nodes may make. If the peer rejects the proof, the call has not run, and the other proofs are
+   * tried. All connections to the peer then use the one that it accepts.
+   */
+  private async callAsNode(
+    address: string,
+    path: string,
+    request: Buffer,
+    timeoutMs: number,
+  ): Promise<Buffer> {
+    const proofs = this.options.proofs?.() ?? []
+    const first = this.proofFor(address)
+    const others = proofs.filter(each => each !== first)
+    for (let proof = first; ; proof = others.shift()!) {
+      try {
+        const response = await this.channels.to(address).unary(path, request, timeoutMs, proof)
+        if (proof !== first)
+          this.fallbacks.set(proofs, new Map(this.fallbacks.get(proofs)).set(address, proof!))
+        return response
+      } catch (error) {
+        if (others.length === 0 || !hasCode(error, 'NOT_A_PEER')) throw error
+      }
+    }
+  }
+
   execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
     if (this.isClosed) return this.executeAlone(address, call, 0)
     const known = this.callStreams.get(address)
@@ -141,11 +181,11 @@ export class GrpcPeers implements Peers {
   }
 
   private dialCalls(address: string): CallStream {
-    const { clock, proof = null } = this.options
+    const { clock } = this.options
     const stream: CallStream = new CallStream({
       address,
       clock,
-      proof,
+      proof: this.proofFor(address),
       credentials: this.credentials,
       sendAlone: (call, graceMs) => this.executeAlone(address, call, graceMs),
       onClosed: () => this.unclosedCallStreams.delete(stream),
@@ -162,7 +202,7 @@ export class GrpcPeers implements Peers {
     const request = encodeMessage(CommandRequest, writeRequest(call))
     return this.channels
       .to(address)
-      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs + graceMs)
+      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs + graceMs, this.proofFor(address))
       .then(
         bytes => decodeResponse(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
         (error: unknown) => {
@@ -176,7 +216,8 @@ export class GrpcPeers implements Peers {
       return Promise.reject(
         new RoundhouseError('UNREACHABLE', { address, why: 'this node is shutting down' }),
       )
-    const { clock, proof = null } = this.options
+    const { clock } = this.options
+    const proof = this.proofFor(address)
     const { credentials } = this
     const onEnd = () => this.bulk.delete(address)
     const stream = this.bulk.get(address) ?? new BulkStream({ address, credentials, proof, clock, onEnd })
@@ -219,7 +260,7 @@ export class GrpcPeers implements Peers {
     known?.close()
     this.links.delete(node)
     if (address === null) return null
-    const { identity, clock, random, proof = null } = this.options
+    const { identity, clock, random } = this.options
     const onRefused = () => {
       for (const listener of this.refusedListeners) listener(node)
     }
@@ -229,7 +270,7 @@ export class GrpcPeers implements Peers {
       address,
       queuedBytesMax: this.options.queuedBytesMax,
       credentials,
-      proof,
+      proof: () => this.proofFor(address),
       channels,
       identity,
       clock,
@@ -259,8 +300,7 @@ export class GrpcPeers implements Peers {
 
 /** A client cannot fix an authentication failure between nodes, so report the leader as unreachable. */
 function asForwarder(error: unknown, address: string): unknown {
-  const isOurs =
-    error instanceof RemoteError && ['UNAUTHENTICATED', 'DENIED', 'NOT_A_PEER'].includes(error.code)
+  const isOurs = error instanceof RemoteError && rejectionCodes.includes(error.code)
   return isOurs ? new RoundhouseError('UNREACHABLE', { address, why: error.message }) : error
 }
 

@@ -4,7 +4,6 @@ import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
 import xxhash from 'xxhash-wasm'
 import { openAccess } from '../auth/files.ts'
-import { noPeerProof } from '../auth/peer-proof.ts'
 import type { NodeExit, RunningNode, StartNode } from '../cli/server/serve.ts'
 import { setEngineMemory } from '../commands/scripts/engine.ts'
 import { commands } from '../commands/table.ts'
@@ -28,6 +27,7 @@ import { firstExpiryMs, loadNodeCertificates, pathsOf } from '../net/tls/node-ce
 import { tlsProblem } from '../net/tls/problem.ts'
 import { sizedBytesMin } from '../node/cluster/next-sizes.ts'
 import { Node } from '../node/node.ts'
+import { Admission, type Verdict } from '../peer/admission.ts'
 import { ClusterName } from '../peer/cluster-name.ts'
 import { type NodeCredentials, nodeCredentials } from '../peer/tls.ts'
 import { GrpcPeers } from '../peer/transport.ts'
@@ -249,11 +249,12 @@ async function bind(
   /** Peers that reject this node. Without the cluster's access rules, it would expose its data to any client. */
   const rejectingPeers = new Set<string>()
   const rejectedByMajority = deferred<void>()
-  const onRecognized = (address: string, isRecognized: boolean) => {
-    if (isRecognized) {
-      rejectingPeers.delete(address)
-      return
-    }
+  const admission = new Admission(systemClock)
+  const onVerdict = (address: string, verdict: Verdict, error: unknown) => {
+    if (admission.note(address, verdict) && verdict === 'rejected')
+      log.error('a peer does not accept this node: compare their peer secrets and certificates', { address })
+    if (verdict === 'accepted') rejectingPeers.delete(address)
+    if (access.control !== null || !hasCode(error, 'NOT_A_PEER')) return
     rejectingPeers.add(address)
     // Require a majority, so that rules can be rolled out one node at a time.
     if (2 * rejectingPeers.size > (node?.status().nodes.length ?? 1) - 1) rejectedByMajority.resolve()
@@ -267,8 +268,8 @@ async function bind(
     random: systemRandom,
     ...(tls === null ? {} : { credentials: tls.channel }),
     queuedBytesMax: plan.linkBytes,
-    proof: access.peerProof ?? noPeerProof,
-    ...(access.control === null ? { onRecognized } : {}),
+    proofs: access.peerProofs,
+    onVerdict,
     explain: async address => {
       const { host, port = settings.port } = splitAddress(address)!
       const why = await tlsProblem(host, port, tls?.certificates() ?? null)
@@ -394,6 +395,7 @@ async function bind(
     isShortOfMemory: () => router.callBytes > plan.heavyCallsBytes || memory.isUnderPressure(),
     isFull: () => router.isFull,
     isNewNode: directory.identity.startCount === 1,
+    isLockedOut: addresses => admission.isLockedOut(addresses),
     advertise: {
       address: settings.advertiseAddr,
       clientAddress: settings.advertiseClientAddr,

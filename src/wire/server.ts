@@ -81,6 +81,7 @@ export function createServer(given: ServerOptions): Server {
     new LoggerheadProtocol('write', options),
   ]
   const listener = new Listener(connections, authenticate, clock, certificates)
+  access?.onChange(() => listener.review())
 
   let drained: Promise<void> | null = null
   let cancelEnd = () => {}

@@ -11,7 +11,7 @@ function hashOf(password: string): PasswordHash {
 }
 
 function open(t: TestContext, names: readonly string[]): Passwords {
-  const passwords = new Passwords(new Map(names.map(name => [name, hashOf(`${name}-pw`)])))
+  const passwords = new Passwords(new Map(names.map(name => [name, [hashOf(`${name}-pw`)]])))
   // The worker does not keep the process alive.
   const timer = setInterval(() => {}, 1_000)
   t.after(() => {
@@ -25,14 +25,17 @@ it('identical logins share one computation', async t => {
   const passwords = open(t, ['app'])
   const logins = Array.from({ length: 200 }, () => passwords.check('app', 'app-pw', 'pool'))
   assert.equal(new Set(logins).size, 1)
-  assert.equal(await logins[0], true)
+  assert.equal(await logins[0], hashOf('app-pw').hash)
 })
 
 it('many users behind one address log in at once', async t => {
   const names = Array.from({ length: 50 }, (_, i) => `user${i}`)
   const passwords = open(t, names)
   const results = await Promise.all(names.map(name => passwords.check(name, `${name}-pw`, 'proxy')))
-  assert.deepEqual(new Set(results), new Set([true]))
+  assert.deepEqual(
+    results,
+    names.map(name => hashOf(`${name}-pw`).hash),
+  )
 })
 
 it('wrong passwords for one user neither reject nor hold up others at the same address', async t => {
@@ -53,8 +56,19 @@ it('a reload invalidates changed passwords, even in flight, and keeps the others
   const passwords = open(t, ['ada', 'bob', 'eve'])
   for (const name of ['ada', 'bob']) await passwords.check(name, `${name}-pw`, 'a')
   const inFlight = passwords.check('eve', 'eve-pw', 'a')
-  passwords.change(new Map(Object.entries({ ada: hashOf('ada-pw'), bob: hashOf('new'), eve: hashOf('new') })))
-  assert.equal(passwords.check('ada', 'ada-pw', 'a'), true)
-  assert.equal(await inFlight, false)
-  for (const name of ['bob', 'eve']) assert.equal(await passwords.check(name, `${name}-pw`, 'a'), false)
+  passwords.change(
+    new Map(
+      Object.entries({ ada: [hashOf('ada-pw'), hashOf('new')], bob: [hashOf('new')], eve: [hashOf('new')] }),
+    ),
+  )
+  assert.equal(passwords.check('ada', 'ada-pw', 'a'), hashOf('ada-pw').hash)
+  assert.equal(await inFlight, null)
+  for (const name of ['bob', 'eve']) assert.equal(await passwords.check(name, `${name}-pw`, 'a'), null)
+})
+
+it('either of two passwords logs in, and the result says which', async t => {
+  const passwords = open(t, [])
+  passwords.change(new Map([['ada', [hashOf('old'), hashOf('new')]]]))
+  const results = await Promise.all(['old', 'new', 'other'].map(each => passwords.check('ada', each, 'a')))
+  assert.deepEqual(results, [hashOf('old').hash, hashOf('new').hash, null])
 })

@@ -1,4 +1,5 @@
 /** Files that users import or configure: geo files, import lines, policies and users. */
+import { readPeerSecrets } from '../../src/auth/rules/peer-secrets.ts'
 import { readPolicy } from '../../src/auth/rules/policy.ts'
 import { readUsers } from '../../src/auth/rules/users.ts'
 import { lineOf } from '../../src/backup/format/lines.ts'
@@ -51,6 +52,9 @@ export const importFamilies: readonly Family[] = [
       '# rules\np, staff, "key:a,b", read\ng;ada;staff;\n',
       `# users\nada:scrypt:15:8:1:${'A'.repeat(22)}:${'A'.repeat(43)}\n`,
     ],
-    text => (readPolicy(text, null).ok || readUsers(text).ok ? 'taken' : 'rejected'),
+    text => {
+      readPeerSecrets(text)
+      return readPolicy(text, null).ok || readUsers(text).ok ? 'taken' : 'rejected'
+    },
   ),
 ]

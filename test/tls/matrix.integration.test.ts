@@ -446,7 +446,7 @@ describe('a port with TLS, a CA and rules', () => {
     files ??= filesOfCallers()
     const rules = await loadRules(null, policy)
     assert.ok(rules.ok)
-    const access = new AccessControl({ users: null, rules: rules.value }, null, () => {})
+    const access = new AccessControl({ users: null, rules: rules.value }, [], () => {})
     server = await startTlsServer('node1', files.node1, {}, access)
     for (const name of callers)
       clients.set(name, new Client(server.address, callerCredentials(files[name]), ownPool))

@@ -10,6 +10,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import { CertificateWatch, watchLimits } from '../../src/net/tls/certificate-watch.ts'
 import { loadCertificates } from '../../src/net/tls/certificates.ts'
 import { loadNodeCertificates, pathsOf } from '../../src/net/tls/node-certificates.ts'
+import { tlsProblem } from '../../src/net/tls/problem.ts'
 import { nodeCredentials } from '../../src/peer/tls.ts'
 import { GrpcPeers } from '../../src/peer/transport.ts'
 import { draft } from '../../src/raft/types.ts'
@@ -136,7 +137,7 @@ describe('certificates that change on disk', () => {
     await mounted.close()
   })
 
-  it('decide which new callers are admitted, and existing connections stay open', async () => {
+  it('decide which callers are admitted, also among those that are connected', async () => {
     const foreignCa = new CertificateDirectory('node1', 'client:root')
     const at = await startTlsServer('node1', certificates.of('node1'))
     const options = { 'grpc.use_local_subchannel_pool': 1 }
@@ -145,7 +146,7 @@ describe('certificates that change on disk', () => {
     certificates.replace('node1', foreignCa.of('node1'))
     renameSync(foreignCa.file('ca.crt'), certificates.file('ca.crt'))
     await until('the reload', () => levels(at.log).includes(reloaded))
-    assert.equal(await ping(inside), status.OK)
+    await until('it is rejected', async () => (await ping(inside)) !== status.OK)
     const late = new ClusterNodeClient(
       at.address,
       callerCredentials({
@@ -232,6 +233,41 @@ describe('links between nodes with TLS', () => {
     await liar.close()
     watch.close()
     await server.close()
+  })
+})
+
+describe('a link to a node whose CA is no longer trusted', () => {
+  it('is closed by the sending side, and the node is reported as locked out', async () => {
+    const [old, next] = [new CertificateDirectory('node1', 'node2'), new CertificateDirectory('node2')]
+    const stale = await startTlsServer('node1', old.of('node1'))
+    const live = new CertificateDirectory(old)
+    const own = await startTlsServer('node2', live.of('node2'))
+    const [lost, verdicts]: [string[], string[]] = [[], []]
+    const { channel, certificates } = nodeCredentials(own.watch)
+    const peers = new GrpcPeers({
+      identity: () => ({ clusterId: 'c1', nodeId: 'node2', storeId: 's' }),
+      addressOf: () => stale.address,
+      clock: systemClock,
+      random: new Prng(1),
+      credentials: channel,
+      explain: () => tlsProblem('127.0.0.1', stale.port, certificates()),
+      onLost: (_node, _address, reason) => lost.push(reason),
+      onVerdict: (_address, verdict) => verdicts.push(verdict),
+    })
+    peers.send('node1', 'control', [{ group: 1, message: draft('MsgHeartbeat', 1, 2, 1) }])
+    await until('the message', () => stale.peerService.received.length > 0)
+    assert.equal(await peers.request(stale.address, 'cluster', '{}', 2_000), '{}')
+    live.replace('node2', next.of('node2'))
+    renameSync(next.file('ca.crt'), live.file('ca.crt'))
+    await until('the link is lost', () => lost.length > 0)
+    await until('the verdict', async () => {
+      await assert.rejects(
+        peers.heartbeat(stale.address, { clusterId: 'c1', view: [], wallMs: 0, clusterMs: 0 }, 2_000),
+      )
+      return verdicts.includes('rejected')
+    })
+    await assert.rejects(peers.request(stale.address, 'cluster', '{}', 2_000), { code: 'UNREACHABLE' })
+    await Promise.all([peers.close(), own.close(), stale.close()])
   })
 })
 

@@ -1,5 +1,6 @@
 /** The real gRPC server over TLS, assembled as in start-node.ts, with fake services behind it. */
 import { readFileSync } from 'node:fs'
+import type { ChannelCredentials } from '@grpc/grpc-js'
 import type { AccessControl } from '../../src/auth/access.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { type LogFields, type Logger, silentLogger } from '../../src/lib/logger.ts'
@@ -102,7 +103,7 @@ export async function startTlsServer(
 }
 
 /** Returns a caller's credentials without validating the files. */
-export function callerCredentials(files: CertificateFiles): TlsChannelCredentials {
+export function callerCredentials(files: CertificateFiles): ChannelCredentials {
   const loaded = loadCertificates(files, Date.now())
   if (loaded.ok) return new TlsChannelCredentials(() => loaded.value)
   const [chainPem, keyPem, caPem] = [files.cert, files.key, files.ca].map(path => readFileSync(path))

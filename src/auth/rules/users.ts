@@ -1,5 +1,6 @@
 /**
- * The users file has one user per line. Lines that start with `#` are comments.
+ * The users file has one line per password. During a rotation a user has two, and the earlier line is the old password.
+ * Lines that start with `#` are comments.
  *
  *   alice:scrypt:15:8:1:<salt>:<hash>      scrypt's log2(N), r and p (RFC 7914); salt and hash in base64url
  */
@@ -10,6 +11,11 @@ export interface PasswordHash {
   readonly salt: string
   readonly hash: string
 }
+
+/** The passwords of each user, oldest first. */
+export type Users = ReadonlyMap<string, readonly PasswordHash[]>
+
+const passwordsMax = 2
 
 /** Parameters for new passwords: 32 MiB and about 80 ms per attempt. */
 export const newHash = { costLog2: 15, blockSize: 8, parallelism: 1 } as const
@@ -29,19 +35,22 @@ export function userLine(
   return [name, 'scrypt', costLog2, blockSize, parallelism, salt, hash].join(':')
 }
 
-export function readUsers(text: string): Read<ReadonlyMap<string, PasswordHash>> {
-  const users = new Map<string, PasswordHash>()
+export function readUsers(text: string): Read<Users> {
+  const users = new Map<string, readonly PasswordHash[]>()
   const problems: string[] = []
   for (const [i, untrimmed] of text.split(/\r?\n/).entries()) {
     const line = untrimmed.trim()
     if (line === '' || line.startsWith('#')) continue
     const [name, hash] = userOf(line) ?? []
-    if (name === undefined || hash === undefined)
+    if (name === undefined || hash === undefined) {
       // The line may contain a password, so the message does not quote it.
       problems.push(`line ${i + 1}: invalid user entry; create entries with \`roundhouse user add NAME\``)
-    else if (!users.has(name)) users.set(name, hash)
-    else if (userLine(name, users.get(name)!) !== userLine(name, hash))
-      problems.push(`line ${i + 1}: ${name} already has a different password on an earlier line`)
+      continue
+    }
+    const earlier = users.get(name) ?? []
+    if (earlier.some(each => userLine(name, each) === userLine(name, hash))) continue
+    if (earlier.length < passwordsMax) users.set(name, [...earlier, hash])
+    else problems.push(`line ${i + 1}: ${name} already has ${passwordsMax} passwords on earlier lines`)
   }
   // An empty file is more likely a failed write than a decision. A comment shows that it is deliberate.
   if (text.trim() === '')

@@ -13,7 +13,7 @@ export interface TlsOptions {
 }
 
 /** The files are read again before a new connection, but at most this often. */
-const rereadMs = 10_000
+const rereadMs = 1_000
 
 export interface Security {
   readonly credentials: ChannelCredentials

@@ -31,6 +31,7 @@ export interface CertificateWatchOptions<Sets> {
 export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>>> {
   private readonly options: CertificateWatchOptions<Sets>
   private readonly listeners: ((sets: Sets) => void)[] = []
+  private readonly pollListeners: (() => void)[] = []
   private sets: Sets
   /** The file versions at the last load. */
   private read: string
@@ -69,6 +70,11 @@ export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>
     this.listeners.push(listener)
   }
 
+  /** `listener` runs after every check of the files, changed or not, because time alone can invalidate a certificate. */
+  onPoll(listener: () => void): void {
+    this.pollListeners.push(listener)
+  }
+
   close(): void {
     this.isClosed = true
     this.cancelTimer()
@@ -83,6 +89,7 @@ export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>
         this.seen = now
         this.warnOfExpiry()
         this.schedule()
+        for (const listener of this.pollListeners) listener()
       })
     })
   }

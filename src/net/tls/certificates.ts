@@ -145,10 +145,10 @@ function dayOf(date: string): string {
   return new Date(date).toISOString().replace('.000Z', 'Z')
 }
 
-const signs = (parent: X509Certificate, child: X509Certificate) =>
+export const signs = (parent: X509Certificate, child: X509Certificate) =>
   child.checkIssued(parent) && child.verify(parent.publicKey)
 
-const isRoot = (certificate: X509Certificate) =>
+export const isRoot = (certificate: X509Certificate) =>
   certificate.subject === certificate.issuer && certificate.verify(certificate.publicKey)
 
 const isValidRoot = (certificate: X509Certificate, wallMs: number) =>

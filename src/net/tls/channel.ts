@@ -34,14 +34,20 @@ export function tlsOptions(
   }
 }
 
-export class TlsChannelCredentials extends ChannelCredentials {
-  private readonly current: () => Material
+export class TlsChannelCredentials<Current extends Material = Material> extends ChannelCredentials {
+  private readonly current: () => Current
   private readonly nameOf: (host: string) => string | null
+  private readonly onSecured: (socket: TLSSocket, used: Current) => void
 
-  constructor(current: () => Material, nameOf: (host: string) => string | null = () => null) {
+  constructor(
+    current: () => Current,
+    nameOf: (host: string) => string | null = () => null,
+    onSecured: (socket: TLSSocket, used: Current) => void = () => {},
+  ) {
     super()
     this.current = current
     this.nameOf = nameOf
+    this.onSecured = onSecured
   }
 
   // grpc-js dictates these method names.
@@ -61,7 +67,12 @@ export class TlsChannelCredentials extends ChannelCredentials {
   ): experimental.SecureConnector {
     const host = experimental.splitHostPort(target.path)?.host ?? target.path
     return {
-      connect: socket => secure(socket, tlsOptions(host, this.current(), this.nameOf(host))),
+      connect: async socket => {
+        const used = this.current()
+        const secured = await secure(socket, tlsOptions(host, used, this.nameOf(host)))
+        this.onSecured(secured.socket, used)
+        return secured
+      },
       waitForReady: () => Promise.resolve(),
       getCallCredentials: () => callCredentials,
       destroy: () => {},

@@ -1,13 +1,13 @@
 /**
  * `/livez` and `/readyz`, for orchestrators and load balancers. A process that responds is live, because a restart
- * would fix nothing else. A node is ready if it has joined and can serve, regardless of other nodes: a lost quorum must
- * not take all nodes out of service at once.
+ * would fix nothing else. A node is ready if it has joined and can serve, even if other nodes are down: a lost quorum
+ * must not take all nodes out of service at once. One whose credentials the others reject is not ready.
  */
 import { missingVoters } from '../../api/cluster-readiness.ts'
 import { stopText } from '../../api/health/lag.ts'
 import { blockerMessage, statusMessage } from '../admin/status-messages.ts'
 import { isLoopback } from '../shared/advertised.ts'
-import type { NodeView } from '../shared/options.ts'
+import type { NodeView, ProtocolOptions } from '../shared/options.ts'
 import { text } from './exchange.ts'
 import type { Route } from './service.ts'
 
@@ -17,7 +17,7 @@ interface Check {
   readonly reason: string | null
 }
 
-export function checkRoutes(service: NodeView, isNewNode = false): readonly Route[] {
+export function checkRoutes({ node: service, isNewNode, isLockedOut }: ProtocolOptions): readonly Route[] {
   let hasHadVoters = !isNewNode
   /**
    * A new node waits once for the voters that its arrival makes possible, so that the last node of a new cluster is ready only when
@@ -30,13 +30,19 @@ export function checkRoutes(service: NodeView, isNewNode = false): readonly Rout
     hasHadVoters ||= isOtherwiseReady && reason === null
     return { name: 'voters', reason }
   }
-  const checks = () => {
-    const { clusterId, nodes } = service.status()
+  const checks = async () => {
+    const { clusterId, nodes, meta } = service.status()
     const own = nodes.find(({ nodeId }) => nodeId === service.nodeId)
+    const peers = nodes.filter(each => each !== own && each.state !== 'left').map(({ address }) => address)
+    // When two halves reject each other, the meta shard's leader is in the one that still works.
+    const isRejected = meta?.leader !== service.nodeId && (await isLockedOut?.(peers)) === true
     return [
       { name: 'joined', reason: clusterId === '' ? 'it has not joined a cluster yet' : null },
       { name: 'serving', reason: service.isHealthy() ? null : 'it is starting, stopping or busy' },
       { name: 'member', reason: own?.state === 'left' ? 'it has left the cluster' : null },
+      ...(isRejected
+        ? [{ name: 'credentials', reason: 'its peers reject its peer secret or certificate' }]
+        : []),
     ]
   }
   return [
@@ -68,7 +74,7 @@ export function checkRoutes(service: NodeView, isNewNode = false): readonly Rout
         const isTerminating =
           query.get('peers') === 'terminating' && isLoopback(connection.socket.remoteAddress ?? '')
         const isClusterTerminating = isTerminating && (await service.announceTermination())
-        const found: Check[] = checks()
+        const found: Check[] = await checks()
         if (query.has('voters')) found.push(votersCheck(found.every(({ reason }) => reason === null)))
         if (query.has('quorum'))
           found.push({

@@ -45,7 +45,7 @@ export function httpRoutes(
     subscribeRoute(options),
     ...adminRoutes(options.clock),
     adminDataRoute(monitored),
-    ...checkRoutes(options.node, options.isNewNode),
+    ...checkRoutes(options),
     metricsRoute(options, monitored, stats),
   ]
   const all = [...proglogRoutes(options, routes), ...routes]

@@ -18,7 +18,7 @@
 import type { Socket } from 'node:net'
 import type { Credentials } from '../../auth/authenticator.ts'
 import type { Need, Principal } from '../../auth/principal.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { RejectionReporter } from '../../net/rejections.ts'
 import type { AddressChooser, AddressKind } from './advertised.ts'
@@ -48,6 +48,10 @@ export class Connection {
   readonly socket: Socket
   /** The remote address and port. */
   readonly from: string
+  /** Open calls. A connection of an ordered protocol counts as one. */
+  calls = 0
+  /** Whether a request was rejected because the caller was not authenticated. */
+  wasUnauthenticated = false
   /** Total bytes charged to this connection. */
   bytes = 0
   /** The part of `bytes` that is unsent responses of unary calls. */
@@ -87,7 +91,12 @@ export class Connection {
 
   /** Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. */
   admit(principal: Principal, need: Need, description: string): void {
-    principal.authorize(need, description)
+    try {
+      principal.authorize(need, description)
+    } catch (error) {
+      this.wasUnauthenticated ||= hasCode(error, 'UNAUTHENTICATED')
+      throw error
+    }
     if (need === 'node') this.accepted.isNode = true
     const error = need === 'client' ? this.capacityError() : null
     if (error !== null) throw error
@@ -171,6 +180,7 @@ export class CallMemory {
   constructor(connections: Connections, connection: Connection | null) {
     this.connections = connections
     this.connection = connection
+    if (connection !== null) connection.calls++
     this.add(callBytes)
   }
 
@@ -301,6 +311,7 @@ export class CallMemory {
     this.add(-this.bytes)
     this.ownSource?.close()
     this.isClosed = true
+    connection.calls--
     connection.lingering += this.running
     connection.unreadBytes -= this.unreadBytes
     connection.expectedBytes -= this.expectedBytes

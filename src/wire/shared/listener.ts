@@ -15,6 +15,7 @@ import type { Clock } from '../../lib/clock.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import { Connection, type Connections } from './connections.ts'
+import { type Handshake, handshakeOf, Revocations } from './revocations.ts'
 
 /** A protocol. */
 export interface Protocol {
@@ -49,7 +50,7 @@ export interface Session {
   /** Responds to the requests in flight, tells the client to go elsewhere if the protocol can, and closes. */
   drain(): void
   /** Closes it now: it holds too much memory, or its time to drain is over. */
-  forceClose(reason: 'overload' | 'stopping'): void
+  forceClose(reason: 'overload' | 'stopping' | 'revoked'): void
   /** Called every `aliveMs`, for protocols that ping idle clients. */
   tick?(): void
 }
@@ -71,6 +72,7 @@ export class Listener {
   private readonly certificates: CertificateWatch<NodeCertificates> | null
   private readonly servers = new Set<Server>()
   private readonly sessions = new Map<Session, Connection>()
+  private readonly revocations: Revocations
   private isDraining = false
   private whenEmpty: () => void = () => {}
   private cancelTick: () => void
@@ -86,7 +88,14 @@ export class Listener {
     this.authenticate = authenticate
     this.clock = clock
     this.certificates = certificates
+    this.revocations = new Revocations(clock)
     this.cancelTick = this.tickLater()
+    certificates?.onPoll(() => this.review())
+  }
+
+  /** Closes the connections whose credentials are no longer valid. */
+  review(): void {
+    this.revocations.review(this.certificates?.current.server ?? null)
   }
 
   /**
@@ -156,7 +165,7 @@ export class Listener {
     if (certificates === null) {
       const server = createTcpServer({ allowHalfOpen: true, noDelay: true })
       this.connections.table.guard(server)
-      return server.on('connection', socket => this.connected(socket, protocols))
+      return server.on('connection', socket => this.connected(socket, protocols, null))
     }
     const server = createTlsServer({
       ...contextOf(certificates.current),
@@ -169,26 +178,28 @@ export class Listener {
       rejectUnauthorized: false,
     })
     certificates.onChange(changed => server.setSecureContext(contextOf(changed)))
-    this.connections.table.guard(server)
+    const { table } = this.connections
+    table.guard(server)
+    // A handshake uses the certificates of the moment in which it starts, even if they are replaced before it ends.
+    const used = new WeakMap<object, NodeCertificates>()
+    server.on('connection', socket => used.set(socket, certificates.current))
     return server.on('secureConnection', (socket: TLSSocket) => {
       const { alpnProtocol } = socket
       const named = protocols.filter(({ alpn }) => alpn.includes(alpnProtocol || ''))
-      this.connected(socket, alpnProtocol ? named : protocols)
+      const { server: own } = used.get(table.find(socket)?.socket ?? socket) ?? certificates.current
+      this.connected(socket, alpnProtocol ? named : protocols, handshakeOf(socket, own))
     })
   }
 
   /** Authenticates the connection and reads until a protocol recognizes it. */
-  private connected(socket: Socket, protocols: readonly Protocol[]): void {
+  private connected(socket: Socket, protocols: readonly Protocol[], handshake: Handshake | null): void {
     socket.on('error', () => {})
     const { table } = this.connections
     const accepted = table.find(socket)
     if (accepted === null) return
-    const connection = new Connection(
-      socket,
-      accepted,
-      this.authenticate(socket, accepted.from),
-      this.connections,
-    )
+    const credentials = this.authenticate(socket, accepted.from, () => connection.calls > 1)
+    const connection: Connection = new Connection(socket, accepted, credentials, this.connections)
+    this.revocations.add(connection, handshake)
     const [only] = protocols
     if (protocols.length === 1 && only!.isAlone === true) {
       this.serve(connection, only!)
@@ -231,6 +242,7 @@ export class Listener {
     }
     const session = protocol.accept(connection)
     this.sessions.set(session, connection)
+    this.revocations.served(connection, session)
     if (this.isDraining) session.drain()
     this.connections.opened(connection, () => session.forceClose('overload'))
     connection.socket.once('close', () => {

@@ -61,6 +61,8 @@ export interface ProtocolOptions {
   readonly measured?: Measured
   /** The size and the free space of the data directory's file system. */
   readonly diskSpace?: () => { readonly totalBytes: number; readonly usableBytes: number }
+  /** Whether the nodes at these peer addresses reject this node's credentials. */
+  readonly isLockedOut?: (addresses: readonly string[]) => Promise<boolean>
   /** Defaults to `loggerheadLimits`. */
   readonly loggerhead?: LoggerheadLimits
   /** Defaults to `kafkaSettings`. */

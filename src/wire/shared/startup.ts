@@ -73,6 +73,7 @@ const rejectCaller = (): never => {
 const noCredentials: Credentials = {
   rejection: notReady(),
   hasUsers: false,
+  lapse: () => null,
   connected: rejectCaller,
   ofRequest: rejectCaller,
   login: rejectCaller,

@@ -96,7 +96,7 @@ function orderedClient(
   request: string,
   write: (value: Buffer) => readonly (string | Buffer)[],
   oversized = write(tooLarge),
-): Client {
+): Client & { send(parts: readonly string[]): Promise<Outcome> } {
   const waiting = new Fifo<(outcome: Outcome) => void>()
   const early = new Fifo<Outcome>()
   let text = ''
@@ -121,6 +121,7 @@ function orderedClient(
   }
   return {
     socket,
+    send,
     request: () => send([request]),
     write: bytes => send(write(tooLarge.subarray(0, bytes))),
     oversized: () => send(oversized),
@@ -154,13 +155,11 @@ function respClient(socket: Socket, login?: string): Client {
   const set = (value: Buffer) => [`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length}\r\n`, value, '\r\n']
   const client = orderedClient(socket, readResp, 'GET k\r\n', set)
   if (login === undefined) return client
-  // The first request is pipelined behind AUTH, whose own reply is skipped.
-  socket.write(`AUTH ${login.replace(':', ' ')}\r\n`)
-  let isFirst = true
+  // The first request is pipelined behind AUTH, whose failure is reported in its place.
+  const loggedIn = client.send([`AUTH ${login.replace(':', ' ')}\r\n`])
   const request = async () => {
-    if (!isFirst) return client.request()
-    isFirst = false
-    return (await Promise.all([client.request(), client.request()]))[0]
+    const [first, outcome] = await Promise.all([loggedIn, client.request()])
+    return first === 'ok' ? outcome : first
   }
   return { ...client, request }
 }

@@ -120,7 +120,7 @@ describe('a Kafka connection to a node with users', () => {
   const startGuarded = async (t: TestContext) => {
     const rules = await loadRules(null, 'p, ada, stream:own*, admin\np, ada, stream:shared*, consume')
     assert.ok(users.ok && rules.ok)
-    const access = new AccessControl({ users: users.value, rules: rules.value }, null, () => {})
+    const access = new AccessControl({ users: users.value, rules: rules.value }, [], () => {})
     t.after(() => access.close())
     return start(t, { access })
   }

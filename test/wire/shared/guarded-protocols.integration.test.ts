@@ -82,7 +82,7 @@ describe('access rules', () => {
   const rejected: string[] = []
 
   before(async () => {
-    access = new AccessControl(await files(), proofOf(secret), ({ event, who, what }) => {
+    access = new AccessControl(await files(), [proofOf(secret)], ({ event, who, what }) => {
       if (event === 'refusal') rejected.push(`${who}: ${what}`)
     })
     harness = await startServer(5000, {}, { access })
