@@ -1,6 +1,7 @@
 /** The users and rules of a node: checks passwords and the proofs of peers, and decides the rights of an identity. */
 import { createHmac, randomBytes } from 'node:crypto'
 import { RoundhouseError } from '../errors.ts'
+import type { PasswordUse } from '../node/cluster/ports.ts'
 import type { Caller } from './caller.ts'
 import type { Rules } from './casbin.ts'
 import type { OnAccess } from './events.ts'
@@ -39,6 +40,7 @@ function identityOf(by: Identity['by'], user: string, isAdmin = false): Identity
   return { by, user, isAdmin, key: `${by} ${isAdmin} ${user}` }
 }
 
+const passwordIdLength = 8
 const digestKey = randomBytes(32)
 const anonymousIdentity = identityOf('nothing', 'anonymous')
 
@@ -104,11 +106,19 @@ export class AccessControl {
   }
 
   /** The passwords of each user, oldest first. */
-  passwordsByUser(): [user: string, passwords: Secret[]][] {
-    return [...(this.files.users ?? [])].map(([user, hashes]) => [
-      user,
-      hashes.map(({ hash }) => this.passwordSecrets.get(`${user} ${hash}`)!),
-    ])
+  passwordUse(): PasswordUse[] {
+    return [...(this.files.users ?? [])].flatMap(([user, hashes]) =>
+      hashes.map(({ hash, salt }, i) => {
+        const { connections, usedMs } = this.passwordSecrets.get(`${user} ${hash}`)!
+        return {
+          user,
+          id: salt.slice(0, passwordIdLength),
+          isOld: i < hashes.length - 1,
+          connections,
+          usedMs,
+        }
+      }),
+    )
   }
 
   close(): void {
@@ -153,7 +163,9 @@ export class AccessControl {
       caller,
       rights: () => {
         if (known !== this.files) {
+          const forbidden = this.files.rules?.forbiddenTo(identity.user) ?? []
           rights = this.rightsOf(identity)
+          if (forbidden.length > 0) rights = { ...rights, forbidden }
           known = this.files
         }
         return rights

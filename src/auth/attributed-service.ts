@@ -6,6 +6,7 @@ import { toLatin1, toUtf8 } from '../lib/bytes.ts'
 import type { NodeService } from '../node/node-service.ts'
 import type { Call } from '../node/ports.ts'
 import { type Change, recorded } from './operation.ts'
+import { overriding } from './overriding.ts'
 import { streamChanges } from './stream-changes.ts'
 
 export function attributedService(service: NodeService, actor: string): NodeService {
@@ -38,18 +39,4 @@ function changeOf({ command, args, database = 0, hops, session }: Call): Change 
   const message = name === 'GROUP.RESET' ? `the offsets of ${group} were reset` : `${group} was deleted`
   // A group can consume any stream.
   return { kind: 'stream', message, stream: '*', key }
-}
-
-/** Returns `target` with some of its members replaced. The other methods still run on `target` itself. */
-function overriding<Target extends object>(target: Target, overrides: Partial<Target>): Target {
-  const get = (_: object, name: string | symbol) => {
-    const member: unknown = Reflect.get(target, name)
-    if (typeof member !== 'function') return member
-    const value = (...args: unknown[]) =>
-      Reflect.apply(Reflect.get(target, name) as () => unknown, target, args)
-    // Later calls find the method on the object itself.
-    Object.defineProperty(overrides, name, { value })
-    return value
-  }
-  return Object.setPrototypeOf(overrides, new Proxy({}, { get }))
 }

@@ -58,14 +58,14 @@ export interface AuthenticatorOptions extends NodePorts {
 const principalsMax = 1_000
 
 export function authenticator(options: AuthenticatorOptions): Authenticate {
-  const { clock, checksCertificates, access } = options
+  const { clock, checksCertificates, access, peerService, forbidden = [] } = options
   // The listener closes a connection whose certificate is no longer valid (wire/shared/revocations.ts).
   const certificateOf = (socket: Socket) => checkCertificate(socket, clock.wall())
   const services = new LRUCache<string, NodeService>({ max: principalsMax })
   /** Returns the node for a caller whom the event log names as `actor`. */
   const portsOf = (actor: string): NodePorts => {
     if (!services.has(actor)) services.set(actor, attributedService(options.service, actor))
-    return { service: services.get(actor)!, peerService: options.peerService, actor }
+    return { service: services.get(actor)!, peerService, actor, forbidden }
   }
   if (access === null) {
     if (!checksCertificates)

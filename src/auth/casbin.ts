@@ -9,7 +9,14 @@ import { RoundhouseError } from '../errors.ts'
 import { fromLatin1, toUtf8 } from '../lib/bytes.ts'
 import { decideAcrossDatabases, extendMatcher, matcherFunctions, namesExcludedBy } from './rules/matcher.ts'
 import { ownModel, type PolicyLines, type PolicyShape, readPolicy } from './rules/policy.ts'
-import { type Action, keyObject, type Need, type Rights, rightsFrom } from './rules/rights.ts'
+import {
+  type Action,
+  keyObject,
+  type Need,
+  type Restriction,
+  type Rights,
+  rightsFrom,
+} from './rules/rights.ts'
 import type { Read } from './rules/users.ts'
 
 const decisionsMax = 100_000
@@ -25,6 +32,8 @@ export interface Rules {
   readonly names: ReadonlySet<string>
   /** Returns null if the policy does not name the user. */
   rightsOf(user: string): Rights | null
+  /** A `forbid` line does not count as naming its subject, so it takes nothing else from an admin's certificate. */
+  forbiddenTo(user: string): readonly Restriction[]
 }
 
 /** `modelText` is null for the built-in model. */
@@ -42,7 +51,7 @@ export async function loadRules(modelText: string | null, policyText: string): P
     const names = new Set([...rules.map(rule => rule[subject]!), ...members.map(([member]) => member)])
     const rightsOf =
       modelText === null ? await resolveRights(enforcer, read.value, names) : await customRights(enforcer)
-    return { ok: true, value: { roles, names, rightsOf } }
+    return { ok: true, value: { roles, names, rightsOf, forbiddenTo: restrictionsOf(read.value) } }
   } catch (error) {
     return { ok: false, problems: [`Casbin cannot use the model: ${(error as Error).message}`] }
   }
@@ -53,6 +62,7 @@ export function intersectRules(a: Rules, b: Rules): Rules {
   return {
     roles: new Set([...a.roles, ...b.roles]),
     names: new Set([...a.names, ...b.names]),
+    forbiddenTo: user => [...new Set([...a.forbiddenTo(user), ...b.forbiddenTo(user)])],
     rightsOf(user) {
       const [first, second] = [a.rightsOf(user), b.rightsOf(user)]
       if (first === null || second === null) return null
@@ -61,6 +71,18 @@ export function intersectRules(a: Rules, b: Rules): Rules {
         mayOnKey: (...request) => first.mayOnKey(...request) && second.mayOnKey(...request),
       }
     },
+  }
+}
+
+function restrictionsOf({ members, forbidden }: PolicyLines): Rules['forbiddenTo'] {
+  return user => {
+    if (forbidden.length === 0) return []
+    const subjects = new Set([user])
+    for (const subject of subjects)
+      for (const [member, role] of members) if (member === subject) subjects.add(role)
+    return forbidden.flatMap(([subject, restriction]) =>
+      subject === '*' || subjects.has(subject) ? [restriction] : [],
+    )
   }
 }
 

@@ -35,7 +35,7 @@ export interface Access {
   readonly control: AccessControl | null
   /** The proofs that this node may send with a call to a peer, the preferred one first. */
   peerProofs(): readonly string[]
-  /** Identifies the rules in force, for comparison between nodes. Empty if there are none. */
+  /** Identifies the rules and restrictions in force, for comparison between nodes. Empty if there are none. */
   digest(): string
   /** Starts writing the audit stream. Called once the node is running. */
   open(streams: StreamService): void
@@ -46,6 +46,8 @@ interface Options {
   readonly paths: AccessPaths
   /** True if callers are verified against a CA, so peers can authenticate with certificates. */
   readonly haveCertificates: boolean
+  /** The operations that the node forbids to every caller. */
+  readonly forbidden?: readonly string[]
   readonly nodeId: string
   readonly clock: Clock
   readonly random: Random
@@ -84,8 +86,17 @@ export async function openAccess(options: Options): Promise<Access> {
   const { auditStream } = paths
   const { secrets, secretContents, first, contents, problems } = await loadAll(paths, haveCertificates)
   if (problems.length > 0) throw new RoundhouseError('CONFIG', { mistakes: problems })
+  // Without restrictions, the digest must equal that of earlier releases.
+  const forbidden = options.forbidden?.join() ?? ''
+  const bareDigest = forbidden && digestOf(forbidden)
   if (first === null)
-    return { control: null, peerProofs: () => noProofs, digest: () => '', open: () => {}, close: () => {} }
+    return {
+      control: null,
+      peerProofs: () => noProofs,
+      digest: () => bareDigest,
+      open: () => {},
+      close: () => {},
+    }
 
   const proofsOf = ({ secrets, shortLines }: PeerSecrets) => {
     const text = `lines of the peer secret file with fewer than ${secretLengthMin} characters are not secrets`
@@ -101,14 +112,14 @@ export async function openAccess(options: Options): Promise<Access> {
     onEvent,
     auditStream === '' ? null : auditStream,
   )
-  let digest = digestOf(first.text)
+  let digest = digestOf(first.text + forbidden)
   let inForce = first.files
   const reloadRules = async (changed: Contents) => {
     const { files, text, problems } = await load(paths, changed)
     const isValid = problems.length === 0
     inForce = isValid ? files : narrow(inForce, files)
     // After an error, the rules in force depend on the previous ones, so the digest does too.
-    digest = digestOf(isValid ? text : digest + text)
+    digest = digestOf(isValid ? text + forbidden : digest + text)
     control.replace(inForce)
     const what = isValid ? `reloaded the files, ${digest}` : 'rejected the changed files'
     onEvent({ event: 'rules', who: options.nodeId, what, ...(isValid ? {} : { error: problems[0]! }) })

@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events'
 import type { RoundhouseError } from '../errors.ts'
 import type { Rights } from './rules/rights.ts'
 
@@ -13,4 +14,20 @@ export interface Guard {
   onDenied(error: RoundhouseError): void
   /** Reports an administrative call, with its error if it failed. */
   onAdministered(description: string, error: Error | null): void
+}
+
+/** Runs `listener` after every change of the rules, until the returned function is called. */
+export function onRulesChange(guard: Pick<Guard, 'changed'>, listener: () => void): () => void {
+  let rules: AbortSignal
+  const listen = () => {
+    rules = guard.changed()
+    setMaxListeners(0, rules)
+    rules.addEventListener('abort', changed)
+  }
+  const changed = () => {
+    listen()
+    listener()
+  }
+  listen()
+  return () => rules.removeEventListener('abort', changed)
 }

@@ -12,8 +12,6 @@ import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import { defaultStream } from '../metadata/streams.ts'
 import { type Call, type CallResult, changedCall, type PeerService } from '../node/ports.ts'
 import { executeOnNode } from '../node/pubsub/commands.ts'
-import { notifiedKey } from '../node/pubsub/key-notifications.ts'
-import type { ChannelService, Subscriber } from '../node/pubsub/ports.ts'
 import type { Service } from '../node/service.ts'
 import type { StreamService } from '../node/streams/ports.ts'
 import type {
@@ -27,6 +25,7 @@ import { type Checks, checksOf } from './checks.ts'
 import { flushPermitted } from './databases.ts'
 import type { Guard } from './guard.ts'
 import { guardedPartitionWatch } from './guarded-partition-watch.ts'
+import { guardedChannels, guardedPops } from './guarded-pubsub.ts'
 import { guardedTracking } from './guarded-tracking.ts'
 import { audited } from './operation.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
@@ -138,11 +137,10 @@ export function guardedService(service: Service, guard: Guard): Service {
     streams,
     watches: guardedWatches(service.watches, authorize, guard),
     geoWatches: guardedGeoWatches(service.geoWatches, authorize),
-    channels: guardedChannels(service.channels, authorize, guard),
+    channels: guardedChannels(service.channels, checks),
     keyNotifications: service.keyNotifications,
     tracking: guardedTracking(service.tracking, guard),
-    // A waiter reads and pops through its own guarded calls.
-    pops: service.pops,
+    pops: guardedPops(service.pops, checks),
     scanCursors: {
       encode: (scan, position) => service.scanCursors.encode(scan, position),
       async decode(scan, ...args) {
@@ -339,41 +337,5 @@ function checkedWatch(watch: OpenWatch, check: () => void, visible: (update: Cha
       }
     },
     close: () => watch.close(),
-  }
-}
-
-function guardedChannels(channels: ChannelService, authorize: Authorize, guard: Guard): ChannelService {
-  /** The filtering listener of each subscriber, which `unsubscribe` has to find again. */
-  const listeners = new WeakMap<Subscriber, Subscriber>()
-  return {
-    subscribe(kind, name, subscriber) {
-      // Each wildcard of the pattern must be covered by a wildcard of the rule.
-      authorize('read', `channel:${kind === 'pattern' ? name.replaceAll(/\\.|\[[^\]]*\]?|\?/g, '*') : name}`)
-      const listener: Subscriber = (channel, message, pattern) => {
-        let isAllowed = false
-        try {
-          const rights = guard.rights()
-          const about = notifiedKey(channel, message)
-          isAllowed =
-            rights.may('read', `channel:${channel}`) &&
-            (about === null || rights.may('read', keyObject(about.database, about.key)))
-        } catch {}
-        if (isAllowed) subscriber(channel, message, pattern)
-      }
-      const known = listeners.get(subscriber) ?? listener
-      listeners.set(subscriber, known)
-      channels.subscribe(kind, name, known)
-    },
-    unsubscribe: (kind, name, subscriber) =>
-      channels.unsubscribe(kind, name, listeners.get(subscriber) ?? subscriber),
-    async count(query, scope) {
-      const rights = guard.rights()
-      const counts = await channels.count(query, scope)
-      return new Map([...counts].filter(([name]) => rights.may('read', `channel:${name}`)))
-    },
-    async publish(channel, message, isSharded) {
-      authorize('write', objectOf('channel', channel))
-      return channels.publish(channel, message, isSharded)
-    },
   }
 }

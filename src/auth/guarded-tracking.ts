@@ -1,8 +1,7 @@
 /** Applies a caller's rights to the invalidations of its cache. */
-import { setMaxListeners } from 'node:events'
 import { hasCode } from '../errors.ts'
 import type { TrackingService } from '../node/tracking/ports.ts'
-import type { Guard } from './guard.ts'
+import { type Guard, onRulesChange } from './guard.ts'
 import { keyObject, noRights, type Rights } from './rules/rights.ts'
 
 /**
@@ -23,17 +22,7 @@ export function guardedTracking(
   }
   return {
     open(listener) {
-      let rules: AbortSignal
-      const awaitRules = () => {
-        rules = guard.changed()
-        setMaxListeners(0, rules)
-        rules.addEventListener('abort', rulesChanged)
-      }
-      const rulesChanged = () => {
-        awaitRules()
-        listener.lost()
-      }
-      awaitRules()
+      const stop = onRulesChange(guard, () => listener.lost())
       const tracker = tracking.open({
         changed(changes) {
           const rights = currentRights()
@@ -48,7 +37,7 @@ export function guardedTracking(
       return {
         ...tracker,
         close() {
-          rules.removeEventListener('abort', rulesChanged)
+          stop()
           tracker.close()
         },
       }

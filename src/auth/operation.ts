@@ -7,6 +7,7 @@ import type { NewEvent } from '../node/event-log/ports.ts'
 import type { NodeService } from '../node/node-service.ts'
 import type { Checks } from './checks.ts'
 import type { Guard } from './guard.ts'
+import type { Restrictions } from './restricted-service.ts'
 
 /** `message` says what was done. A change with the key of an earlier one is a retry. */
 export type Change = Omit<NewEvent, 'cause' | 'actor'>
@@ -18,7 +19,7 @@ export interface Operation<Request, Result> {
   /** See `Need` in principal.ts. */
   readonly need: 'monitor' | 'status' | 'admin'
   /** Checks the rights on data that the operation needs as well. */
-  readonly authorize?: (checks: Checks, request: Request) => void
+  readonly authorize?: (checks: Administrator, request: Request) => void
   /** Describes the operation for the audit stream. */
   readonly audit: null | ((request: Request) => Report<string, Result>)
   /** Describes the change for the event log. It is called before `run`, so it sees the previous state. */
@@ -32,6 +33,8 @@ export interface Operation<Request, Result> {
 export interface Administrator extends Checks {
   /** The caller's name in the event log. */
   readonly actor: string
+  /** `node` enforces them for commands and streams. An operation that deletes data in another way must check them. */
+  readonly restrictions: Restrictions
 }
 
 export const adminChange = (message: string, ...nodes: string[]): Change => ({

@@ -12,7 +12,8 @@ import { checksOf } from './checks.ts'
 import type { Guard } from './guard.ts'
 import { guardedService, noPeerService } from './guarded-service.ts'
 import { type Operation, perform } from './operation.ts'
-import { type Action, allRights, keyObject } from './rules/rights.ts'
+import { Restrictions, restrictedService } from './restricted-service.ts'
+import { type Action, allRights, keyObject, type Restriction } from './rules/rights.ts'
 
 /**
  * What a request requires before its handler runs. Rights on keys, streams and channels are checked by `service`.
@@ -50,6 +51,8 @@ export interface Principal {
   /** The node, restricted to what this caller may do. */
   readonly service: Service
   readonly peerService: PeerService
+  /** Only for predicting what `service` would do, which checks again. */
+  readonly restrictions: Restrictions
   /** Throws UNAUTHENTICATED, DENIED or NOT_A_PEER. `description` completes the sentence "NAME may not …". */
   authorize(need: Need, description: string): void
   /** Checks the operation's rights, runs it and reports it. */
@@ -66,24 +69,31 @@ export interface NodePorts {
   readonly peerService: PeerService
   /** The caller's name in the event log. Absent for a node. */
   readonly actor?: string
+  /** The operations that this node forbids to every caller. */
+  readonly forbidden?: readonly Restriction[]
 }
 
-function withAdminister(
-  { service, actor = 'a node' }: NodePorts,
+/** Every principal is built here, so none lacks the restrictions. `build` gets the node with them applied. */
+function principalOf(
+  { service: whole, actor = 'a node', forbidden = [] }: NodePorts,
   guard: Guard,
-  principal: Omit<Principal, 'administer'>,
+  build: (service: NodeService) => Omit<Principal, 'administer' | 'restrictions'>,
 ): Principal {
+  const restrictions = new Restrictions(forbidden, guard)
+  const service = guard === noGuard && forbidden.length === 0 ? whole : restrictedService(whole, restrictions)
+  const principal = build(service)
   return {
     ...principal,
+    restrictions,
     async administer(operation, request) {
       principal.authorize(operation.need, 'administer the cluster')
-      return perform(operation, request, service, { ...checksOf(service, guard), actor })
+      return perform(operation, request, service, { ...checksOf(service, guard), actor, restrictions })
     },
   }
 }
 
 const noGuard: Guard = {
-  caller: 'a trusted caller',
+  caller: 'a client',
   rights: () => allRights,
   changed: () => new AbortController().signal,
   auditStream: null,
@@ -93,9 +103,9 @@ const noGuard: Guard = {
 
 /** A caller to whom no rules apply: the holder of a certificate or, with `caller` null, anyone. */
 export function trustedPrincipal(node: NodePorts, caller: Caller | null = null): Principal {
-  const { service, peerService } = node
+  const { peerService } = node
   const needsAdmin = (need: Need) => need === 'status' || need === 'admin'
-  return withAdminister(node, noGuard, {
+  return principalOf(node, noGuard, service => ({
     user: null,
     key: 'trusted',
     caller,
@@ -108,7 +118,7 @@ export function trustedPrincipal(node: NodePorts, caller: Caller | null = null):
     may: need =>
       caller === null || (need === 'node' ? caller.node !== null : !needsAdmin(need) || caller.isAdmin),
     allows: () => true,
-  })
+  }))
 }
 
 /** A caller that failed authentication: everything but a public request throws `error`. */
@@ -152,11 +162,11 @@ export function guardedPrincipal(node: NodePorts, guard: Guard, user: string | n
     if (need === 'client' || rights.may('admin', 'cluster')) return true
     return clusterActionOf(need) === 'read' && rights.may('read', 'cluster')
   }
-  return withAdminister(node, guard, {
+  return principalOf(node, guard, service => ({
     user,
     key,
     caller: null,
-    service: guardedService(node.service, guard),
+    service: guardedService(service, guard),
     peerService: noPeerService(guard),
     authorize(need, what) {
       if (may(need)) return
@@ -171,7 +181,7 @@ export function guardedPrincipal(node: NodePorts, guard: Guard, user: string | n
     },
     may,
     allows: (action, object) => guard.rights().may(action, object),
-  })
+  }))
 }
 
 function clusterActionOf(need: Need): 'read' | 'admin' {

@@ -51,6 +51,23 @@ export function scriptAccess(
   }
 }
 
+/**
+ * In a script, a flush needs `write` on the name `*`, and the first grant that matches decides. Denying that name in a grant
+ * of the released format stops a flush on replicas of every release alike.
+ */
+export function withoutFlush(access: ScriptAccess, onDenied: () => void): ScriptAccess {
+  const noFlush: Grant = { action: 'write', name: '*', verdict: 'denied' }
+  const isFlush = ({ action, name }: ScriptNeed) => action === noFlush.action && name === noFlush.name
+  return {
+    decide: need => (isFlush(need) ? noFlush : access.decide(need)),
+    grants(keys) {
+      const { list, isComplete } = access.grants(keys)
+      return { list: [noFlush, ...list], isComplete }
+    },
+    onDenied: need => (isFlush(need) ? onDenied() : access.onDenied(need)),
+  }
+}
+
 /** Every rule of the built-in model is `*` or starts with the kind of its objects (rules/policy.ts). */
 function patternsOf(rules: readonly Need[], database: number): Grant[] {
   const patterns: Grant[] = []

@@ -5,8 +5,8 @@
 import { readFile } from 'node:fs/promises'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
+import { watchLimits } from '../net/tls/certificate-watch.ts'
 
-const pollMs = 1_000
 /** Interval at which the log repeats that the files have errors. */
 const remindMs = 60_000
 
@@ -62,7 +62,10 @@ export function watchFiles(groups: readonly WatchedFiles[], clock: Clock, log: L
   let cancel = () => {}
   const again = () => {
     if (!isClosed)
-      cancel = clock.after(pollMs, () => void Promise.all(polls.map(poll => poll())).finally(again))
+      cancel = clock.after(
+        watchLimits.pollMs,
+        () => void Promise.all(polls.map(poll => poll())).finally(again),
+      )
   }
   again()
   return () => {

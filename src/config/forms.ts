@@ -34,6 +34,19 @@ export function oneOf<T extends string>(...values: readonly T[]): Form<T> {
   }
 }
 
+export function someOf<T extends string>(...values: readonly T[]): Form<readonly T[]> {
+  return {
+    name: 'list',
+    accepted: `a comma-separated list of ${values.join(', ')}`,
+    parse: value => {
+      const given = value.split(',').flatMap(each => each.trim().toLowerCase() || [])
+      const known = values.filter(each => given.includes(each))
+      return known.length === new Set(given).size ? known : undefined
+    },
+    format: value => value.join(','),
+  }
+}
+
 export function integer(min: number, max: number): Form<number> {
   return {
     name: 'integer',

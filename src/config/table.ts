@@ -16,6 +16,7 @@ import {
   powerOfTwo,
   secondsOrDuration,
   size,
+  someOf,
   text,
 } from './forms.ts'
 
@@ -387,7 +388,13 @@ export const table = {
   ),
   peerSecretFile: path(
     'peer_secret_file',
-    'File with the shared secret that nodes use to authenticate each other. Access control requires it unless the nodes have certificates.',
+    'File with the shared secrets that nodes use to authenticate each other, one per line. Access control requires it unless the nodes have certificates.',
+  ),
+  forbid: setting(
+    'forbid',
+    someOf('flush', 'delete-stream', 'truncate-stream'),
+    [],
+    'Operations that no client may run, with or without access control. Give every node the same value.',
   ),
   auditStream: setting(
     'audit_stream',

@@ -7,7 +7,7 @@ import type { Hash64 } from '../ring/ring.ts'
 import type { HostLimits } from '../shard/loop/host-options.ts'
 import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica/replica-options.ts'
-import type { ClockMemory, NodeDisk, QuarantineStore } from './cluster/ports.ts'
+import type { ClockMemory, NodeDisk, PasswordUse, QuarantineStore } from './cluster/ports.ts'
 import type { BacklogStore } from './event-log/ports.ts'
 import type { Peers } from './ports.ts'
 import type { ScriptThreads } from './scripts/ports.ts'
@@ -29,6 +29,7 @@ export interface NodeOptions {
   readonly redisClusterPort?: number
   /** Digest of the current access rules. Empty or absent if there are none. */
   readonly rules?: () => string
+  readonly passwordUse?: () => readonly PasswordUse[]
   /** When the first of the current TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: () => number
   /** Addresses to contact to find a cluster. */

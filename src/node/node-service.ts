@@ -1,5 +1,6 @@
 import type { CopyService, ImageService } from './backup/ports.ts'
 import type { Administration } from './cluster/administration.ts'
+import type { ClusterPasswordUse } from './cluster/password-use.ts'
 import type { MetricsService, PlacementService, StopBlocker } from './cluster/ports.ts'
 import type { EventLogService } from './event-log/ports.ts'
 import type { Service } from './service.ts'
@@ -17,6 +18,7 @@ export interface NodeService extends Service {
   slowCalls(query: SlowCallsQuery): Promise<SlowCalls>
   /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */
   checkStop(node: string): Promise<readonly StopBlocker[]>
+  passwordUse(): Promise<ClusterPasswordUse>
   /** Notes that this node is about to be stopped, and returns whether all other live nodes are too. */
   announceTermination(): Promise<boolean>
 }

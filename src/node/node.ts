@@ -10,6 +10,7 @@ import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import { ClusterClock } from './cluster/cluster-clock.ts'
 import { MetricsSampler } from './cluster/metrics.ts'
+import { type ClusterPasswordUse, passwordUse } from './cluster/password-use.ts'
 import type { ClusterStatus, StopBlocker } from './cluster/ports.ts'
 import { SizeSurvey } from './cluster/size-survey.ts'
 import { dueCheckMs } from './cluster/verifier.ts'
@@ -53,6 +54,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     this.peerRequests = new PeerRequests({
       scriptKill: this.scriptKill,
       slowLog: this.slowLog,
+      passwordUse: () => options.passwordUse?.() ?? [],
       processGuard: this.processGuard,
       host: this.host,
       controller: this.controller,
@@ -250,6 +252,10 @@ export class Node extends FeatureParts implements NodeService, PeerService {
 
   checkStop(node: string): Promise<readonly StopBlocker[]> {
     return this.stopCheck.check(node)
+  }
+
+  passwordUse(): Promise<ClusterPasswordUse> {
+    return passwordUse(this.options, this.nodes)
   }
 
   isHealthy(): boolean {

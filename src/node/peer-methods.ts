@@ -14,7 +14,7 @@ import type { Lag } from '../shard/catch-up/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import { isTransfer } from '../transfer/parts.ts'
 import type { InstallOutcome, ShardBarrier, ShardCopy } from './backup/ports.ts'
-import type { NodeMetrics, VerifyResult } from './cluster/ports.ts'
+import type { NodeMetrics, PasswordUse, VerifyResult } from './cluster/ports.ts'
 import type { Peers } from './ports.ts'
 import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { SlowCall } from './slow-log/ports.ts'
@@ -195,6 +195,7 @@ const peerMethods = {
   figures: method<{ after: number }, NodeMetrics>({ after: Number.isFinite }),
   sizes: method<Empty, SizeReport>({}),
   'slow-log': method<{ limit: number }, readonly SlowCall[]>({ limit: isCount }),
+  passwords: method<Empty, readonly PasswordUse[]>({}),
   termination: method<Empty, { readonly isPending: boolean }>({}),
 
   // Replicas

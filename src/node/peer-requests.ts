@@ -55,6 +55,7 @@ interface PeerRequestsOptions {
   readonly metrics: MetricsSampler
   readonly sizes: SizeSurvey
   readonly slowLog: SlowLog
+  readonly passwordUse: () => PeerResponse<'passwords'>
   readonly replication: Replication
   readonly resolver: Resolver
   readonly scriptKill: ScriptKill
@@ -89,6 +90,7 @@ export class PeerRequests {
       figures: ({ after }) => options.metrics.own(after),
       sizes: () => options.sizes.report(),
       'slow-log': ({ limit }) => options.slowLog.list(limit),
+      passwords: () => options.passwordUse(),
       termination: () => ({ isPending: options.termination.isPending }),
 
       transfer: ({ group, to }) => controller.balanceLeader(group, to),

@@ -160,6 +160,7 @@ async function bind(
   const access = await openAccess({
     paths: settings,
     haveCertificates,
+    forbidden: settings.forbid,
     nodeId: settings.nodeId,
     clock: systemClock,
     random: systemRandom,
@@ -294,6 +295,7 @@ async function bind(
     clientAddress: settings.advertiseClientAddr,
     version: programVersion(),
     rules: () => access.digest(),
+    passwordUse: () => access.control?.passwordUse() ?? [],
     ...(tls === null ? {} : { certificateExpiresMs: () => firstExpiryMs(tls.server.current) }),
     seeds: settings.seed,
     ...(clusterName === null ? {} : { discoverSeeds: () => addressesBehind(clusterName) }),
@@ -402,6 +404,7 @@ async function bind(
       internalNetworks: settings.internalNetworks,
     },
     diskSpace: () => ({ totalBytes: diskBytes, usableBytes: space.freeBytes }),
+    forbidden: settings.forbid,
     allowedHosts: settings.httpAllowedHost,
     loggerhead: {
       connectionsMax: settings.loggerheadConnectionsMax,

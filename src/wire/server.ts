@@ -45,7 +45,7 @@ export interface Server {
 const endStreamsMs = 100
 
 export function createServer(given: ServerOptions): Server {
-  const { service, peerService, access = null, certificates = null, ...settings } = given
+  const { service, peerService, access = null, certificates = null, forbidden = [], ...settings } = given
   const options: ProtocolOptions = { ...settings, node: service }
   const { clock } = options
   const rejections = new RejectionReporter(clock, given.onRejected ?? (() => {}))
@@ -62,7 +62,7 @@ export function createServer(given: ServerOptions): Server {
     given.nodeCount,
   )
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
-  const authenticate = authenticator({ service, peerService, clock, checksCertificates, access })
+  const authenticate = authenticator({ service, peerService, clock, checksCertificates, access, forbidden })
   const grpc = new GrpcService(options, connections)
   const http = httpService(options, service, connections)
   const http1 = new Http1Protocol(http, options.messageTimeoutMs)

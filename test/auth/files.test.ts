@@ -4,6 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
 import { openAccess } from '../../src/auth/files.ts'
+import { proofOf } from '../../src/auth/peer-proof.ts'
+import { readPeerSecrets } from '../../src/auth/rules/peer-secrets.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 
@@ -11,11 +13,15 @@ const usersOf = (...names: string[]) =>
   names.map(name => `${name}:scrypt:15:8:1:${'A'.repeat(22)}:${'A'.repeat(43)}\n`).join('')
 const readers = (...names: string[]) => names.map(name => `p, ${name}, key:*, read\n`).join('')
 
+const [oldSecret, newSecret] = ['the old secret of the nodes', 'the new secret of the nodes']
+
 async function open(t: TestContext, users: string | Buffer, policy: string | Buffer) {
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-access-'))
   const [usersFile, aclPolicyFile] = [join(directory, 'users'), join(directory, 'policy')]
   writeFileSync(usersFile, users)
   writeFileSync(aclPolicyFile, policy)
+  const peerSecretFile = join(directory, 'secret')
+  writeFileSync(peerSecretFile, oldSecret)
   let nowMs = 0
   let poll = () => {}
   let onPolled = () => {}
@@ -26,7 +32,7 @@ async function open(t: TestContext, users: string | Buffer, policy: string | Buf
   }
   const errors: unknown[] = []
   const access = await openAccess({
-    paths: { usersFile, aclPolicyFile, aclModelFile: '', peerSecretFile: '', auditStream: '' },
+    paths: { usersFile, aclPolicyFile, aclModelFile: '', peerSecretFile, auditStream: '' },
     haveCertificates: true,
     nodeId: 'n1',
     clock: { now: () => nowMs, wall: () => nowMs, after },
@@ -53,6 +59,12 @@ async function open(t: TestContext, users: string | Buffer, policy: string | Buf
   }
   return {
     errors,
+    access,
+    async reloadSecrets(text: string) {
+      writeFileSync(peerSecretFile, text)
+      await advance(1_000)
+      await advance(1_000)
+    },
     advance,
     allowed: () => ['ada', 'bob', 'eve'].filter(mayRead),
     async reload(users: string, policy: string) {
@@ -98,6 +110,47 @@ it('truncated files change nothing, and a file with only a comment revokes every
   assert.deepEqual(node.allowed(), [])
   await node.reload(`# ${usersOf('ada')}`, readers('ada'))
   assert.deepEqual(node.allowed(), [])
+})
+
+it('peer secrets are reloaded, and an invalid file leaves them in force', async t => {
+  const { access, reloadSecrets, errors } = await open(t, usersOf('ada'), readers('ada'))
+  const digest = access.digest()
+  const accepted = () => [oldSecret, newSecret].filter(each => access.control!.peerSecretOf(proofOf(each)))
+  const old = access.control!.peerSecretOf(proofOf(oldSecret))!
+  await reloadSecrets(`${newSecret}\r\n${oldSecret}\r\n`)
+  assert.deepEqual([accepted(), access.peerProofs()[0]], [[oldSecret, newSecret], proofOf(newSecret)])
+  await reloadSecrets('')
+  assert.deepEqual([accepted(), old.isRemoved], [[oldSecret, newSecret], false])
+  assert.match(String(errors), /peer_secret_file: .* has fewer than 16 characters/)
+  await reloadSecrets(newSecret)
+  assert.deepEqual([accepted(), old.isRemoved, access.digest()], [[newSecret], true, digest])
+})
+
+it('a secret that spans lines stays valid as a whole, and lines that anyone can guess are no secrets', () => {
+  const wrapped = `${'A'.repeat(76)}\nBBBBBBBBBB==`
+  assert.deepEqual(readPeerSecrets(`${wrapped}\n`), { secrets: ['A'.repeat(76), wrapped], shortLines: [2] })
+  const commented = `# the secret of the production cluster\n${oldSecret}`
+  assert.deepEqual(readPeerSecrets(commented).secrets, [oldSecret, commented])
+  const pem = `-----BEGIN PRIVATE KEY-----\n${'A'.repeat(64)}\n-----END PRIVATE KEY-----`
+  assert.deepEqual(readPeerSecrets(pem).secrets, [pem])
+})
+
+it('a forbid line applies through roles, and takes nothing else from an admin certificate', async t => {
+  const lines = 'g, ada, team\ng, team, apps\nforbid, apps, flush\nforbid, root, delete-stream\n'
+  const node = await open(t, usersOf('ada', 'bob'), readers('ada', 'bob') + lines)
+  const rightsOf = (user: string) =>
+    node.access.control!.guardOf({ by: 'certificate', user, isAdmin: user === 'root', key: user }).rights()
+  const forbidden = () => ['ada', 'bob', 'root'].map(user => rightsOf(user).forbidden)
+  assert.deepEqual(forbidden(), [['flush'], undefined, ['delete-stream']])
+  assert.ok(rightsOf('root').may('admin', 'cluster'))
+  await node.reload(usersOf('ada'), `${readers('ada')}forbid, ada, flushall`)
+  assert.match(String(node.errors), /line 2: invalid operation "flushall": expected one of flush, /)
+  await node.reload('broken', `${readers('ada', 'bob')}forbid, *, truncate-stream`)
+  assert.deepEqual(forbidden(), [
+    ['flush', 'truncate-stream'],
+    ['truncate-stream'],
+    ['delete-stream', 'truncate-stream'],
+  ])
 })
 
 it('files may be UTF-16, and comments may be in any encoding', async t => {

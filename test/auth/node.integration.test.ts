@@ -1,5 +1,6 @@
 /** Users and rules end to end: a node reads the files, clients send passwords, and the files change while it runs. */
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { Agent, type ClientRequest, request } from 'node:http'
 import { tmpdir } from 'node:os'
@@ -8,6 +9,7 @@ import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
 import { lineFor } from '../../src/cli/server/user-add.ts'
 import { type Client, connect } from '../../src/client/entry.ts'
+import { watchLimits } from '../../src/net/tls/certificate-watch.ts'
 import { startCluster } from '../../src/testing.ts'
 import { until } from '../wire/grpc/harness.ts'
 
@@ -21,10 +23,12 @@ p, bob, stream:orders, produce
 p, auditor, stream:audit, consume
 p, bob, key:*, write
 p, rita, channel:__key*, read
+p, rita, cluster, read
 `
 const rita = 'p, rita, key:a*, read\n'
 const password = 'correct horse'
 const names = ['ops', 'alice', 'bob', 'auditor', 'rita']
+Object.assign(watchLimits, { pollMs: 50 })
 /** Allows for two polls of the files on a busy machine. */
 const changeMsMax = 15_000
 
@@ -101,18 +105,38 @@ describe('a real node with users and rules', () => {
     for (const each of open) each.close()
   })
 
-  it('closes only the watches and consumers whose right is revoked', async () => {
+  it('ends only the watches, consumers, subscriptions and blocked calls whose right is revoked', async t => {
+    const [host, port] = cluster.addresses[0]!.split(':')
+    const redis = () => {
+      const client = new Redis({
+        host: host!,
+        port: Number(port),
+        username: 'rita',
+        password,
+        retryStrategy: () => null,
+      })
+      t.after(() => client.disconnect())
+      return client
+    }
+    const [subscriber, kept, blocked] = [redis(), redis(), redis()]
+    await Promise.all([subscriber.subscribe('__keyevent@0__:set'), kept.subscribe('__keyevent@0__:del')])
+    const read = blocked.xread('BLOCK', 0, 'STREAMS', 'a-stream', '$')
+    const observer = redis()
+    await until('it blocks', async () => (await observer.info('clients')).includes('blocked_clients:1'))
     const watcher = as('rita').watch({ key: 'a1' })[Symbol.asyncIterator]()
     const consumer = as('alice').consume('orders', { follow: true })[Symbol.asyncIterator]()
     assert.equal((await consumer.next()).done, false)
     const ended = Promise.all([
       assert.rejects(watcher.next(), isDenied),
+      assert.rejects(read, /NOPERM rita may not read key:a-stream/),
+      once(subscriber, 'end'),
       assert.rejects(consumer.next(), isDenied),
     ])
     change(
-      `${rules.replace('p, alice, stream:orders, consume', 'p, alice, key:a*, read')}p, rita, key:b*, read\n`,
+      `${rules.replace('p, alice, stream:orders, consume', 'p, alice, key:a*, read').replace('__key*', '__key*del')}p, rita, key:b*, read\n`,
     )
     await ended
+    assert.deepEqual([await kept.ping(), await blocked.ping()], ['PONG', 'PONG'])
     assert.equal(await as('rita').get('b1'), null)
     change(rules + rita)
     await until(

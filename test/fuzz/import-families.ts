@@ -50,6 +50,7 @@ export const importFamilies: readonly Family[] = [
     'errors with their lines',
     [
       '# rules\np, staff, "key:a,b", read\ng;ada;staff;\n',
+      'p, ada, key:*, write\nforbid, ada, flush\n',
       `# users\nada:scrypt:15:8:1:${'A'.repeat(22)}:${'A'.repeat(43)}\n`,
     ],
     text => {

@@ -344,7 +344,7 @@ function accessRules(status: StatusResponse): Finding[] {
       code: 'rules_differ',
       severity: 'warning',
       message: `the access rules on ${listText(others.flat())} differ from those on ${listText(majority)}`,
-      actions: [{ text: 'Give every node the same users and policy files.' }],
+      actions: [{ text: 'Give every node the same users file, policy file and --forbid.' }],
     },
   ]
 }

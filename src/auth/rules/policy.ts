@@ -4,17 +4,20 @@
  *
  *   p, writers, key:orders:*, write
  *   g, alice, writers
+ *   forbid, writers, flush        not Casbin's: it holds with every model and overrides every rule
  *
  * The file may come from a spreadsheet: quoted cells, empty trailing cells, and semicolons or tabs as separators.
  */
 import { parse } from 'csv-parse/sync'
-import { actions, objectKinds } from './rights.ts'
+import { actions, objectKinds, type Restriction, restrictions } from './rights.ts'
 import type { Read } from './users.ts'
 
 /** Rules and role memberships in file order, without duplicates. */
 export interface PolicyLines {
   readonly rules: readonly (readonly string[])[]
   readonly members: readonly (readonly [member: string, role: string])[]
+  /** The subject is a user, a role or `*`. */
+  readonly forbidden: readonly (readonly [subject: string, restriction: Restriction])[]
 }
 
 /** What a custom model expects of its policy. */
@@ -44,6 +47,7 @@ const ignoredLine = /^(?:[\s,;"]*(?:#|$)|sep=.?$)/
 export function readPolicy(text: string, shape: PolicyShape | null): Read<PolicyLines> {
   const rules = new Map<string, readonly string[]>()
   const members = new Map<string, readonly [string, string]>()
+  const forbidden: [string, Restriction][] = []
   const problems: string[] = []
   for (const [i, line] of text.split(/\r?\n/).entries()) {
     if (ignoredLine.test(line)) continue
@@ -51,25 +55,26 @@ export function readPolicy(text: string, shape: PolicyShape | null): Read<Policy
     const reason = kind === undefined ? 'a quote is unclosed or misplaced' : errorIn(kind, fields, shape)
     if (reason !== null) problems.push(`line ${i + 1}: ${reason}`)
     else if (kind === 'p') rules.set(fields.join('\n'), fields)
+    else if (kind === 'forbid') forbidden.push([fields[0]!, fields[1] as Restriction])
     else members.set(fields.join('\n'), [fields[0]!, fields[1]!])
   }
   // An empty file is more likely a failed write than a decision. A comment shows that it is deliberate.
   if (rules.size === 0 && problems.length === 0 && !text.includes('#'))
     problems.push('the file has no rules; if that is intended, leave a comment line (#) in it')
   if (problems.length > 0) return { ok: false, problems }
-  return { ok: true, value: { rules: [...rules.values()], members: [...members.values()] } }
+  return { ok: true, value: { rules: [...rules.values()], members: [...members.values()], forbidden } }
 }
 
 /** Returns null if the line is not valid CSV. */
 function cellsOf(line: string): string[] | null {
-  // The first cell is `p` or `g`, so the character after it is the separator.
+  // The first cell is a word, so the character after it is the separator.
   const delimiter = /^"?\w*"? *([;\t|])/.exec(line)?.[1] ?? ','
   try {
     const row = line.includes('"') ? parse(line, { delimiter, trim: true })[0]! : line.split(delimiter)
     const cells = row.map(cell => cell.trim())
     while (cells.at(-1) === '') cells.pop()
     // Spreadsheets capitalize the first letter of a cell.
-    if (cells[0] === 'P' || cells[0] === 'G') cells[0] = cells[0].toLowerCase()
+    if (cells[0] === 'P' || cells[0] === 'G' || cells[0] === 'Forbid') cells[0] = cells[0].toLowerCase()
     return cells
   } catch {
     return null
@@ -77,16 +82,25 @@ function cellsOf(line: string): string[] | null {
 }
 
 function errorIn(kind: string, fields: readonly string[], shape: PolicyShape | null): string | null {
-  if (kind !== 'p' && kind !== 'g')
-    return 'expected `p,` (a rule), `g,` (a role membership) or `#` (a comment)'
+  if (kind !== 'p' && kind !== 'g' && kind !== 'forbid')
+    return 'expected `p,` (a rule), `g,` (a role membership), `forbid,` or `#` (a comment)'
   if (fields.includes('')) return `field ${fields.indexOf('') + 2} is empty`
   if (fields.some(field => field.includes('#'))) return 'a field contains #; put comments on their own lines'
   if (fields.some(field => field.includes('\ufffd'))) return 'the text is not UTF-8; save the file as UTF-8'
+  if (kind === 'forbid') return errorInRestriction(fields)
   if (kind === 'g') {
     if (shape?.hasRoles === false) return 'the model has no [role_definition], so this line has no effect'
     return fields.length === 2 ? null : 'expected `g, USER, ROLE`'
   }
   return shape === null ? errorInOwnRule(fields) : errorInCustomRule(fields, shape)
+}
+
+function errorInRestriction([subject, operation, ...rest]: readonly string[]): string | null {
+  if (operation === undefined || rest.length > 0) return 'expected `forbid, USER OR ROLE, OPERATION`'
+  if (subject !== '*' && subject!.includes('*'))
+    return `invalid subject "${subject}": expected a user, a role or *`
+  if (restrictions.some(each => each === operation)) return null
+  return `invalid operation "${operation}": expected one of ${restrictions.join(', ')}`
 }
 
 function errorInCustomRule(fields: readonly string[], shape: PolicyShape): string | null {

@@ -8,6 +8,10 @@ export type ObjectKind = (typeof objectKinds)[number]
 export const actions = ['read', 'write', 'produce', 'consume', 'admin'] as const
 export type Action = (typeof actions)[number]
 
+/** The destructive operations that can be forbidden, whatever rights a caller has. */
+export const restrictions = ['flush', 'delete-stream', 'truncate-stream'] as const
+export type Restriction = (typeof restrictions)[number]
+
 export interface Need {
   readonly action: Action
   readonly object: string
@@ -20,6 +24,8 @@ export interface Rights {
   mayOnKey(action: Action, key: Bytes, database?: number): boolean
   /** The patterns that grant all of these rights, with one character per byte. A custom model has none. */
   readonly rules?: readonly Need[]
+  /** Absent if nothing is forbidden. */
+  readonly forbidden?: readonly Restriction[]
 }
 
 const allData: readonly Need[] = (['read', 'write'] as const).map(action => ({ action, object: '*' }))

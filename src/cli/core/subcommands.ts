@@ -68,7 +68,10 @@ const loaders: Readonly<Record<string, Loader>> = {
     (await import('../server/config-check.ts')).configCheckSubcommand,
     (await import('../server/config-show.ts')).configShowSubcommand,
   ],
-  user: async () => (await import('../server/user-add.ts')).userFileSubcommands,
+  user: async () => [
+    ...(await import('../server/user-add.ts')).userFileSubcommands,
+    (await import('../cluster/user-list.ts')).userListSubcommand,
+  ],
   bench: async ({ loadBench, loadVerify }) => [
     (await import('../bench/bench.ts')).benchSubcommand(loadBench, loadVerify),
   ],

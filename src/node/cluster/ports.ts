@@ -267,3 +267,16 @@ export interface Preview {
   readonly busySeconds: number
   readonly busyBytesPerSecond: number
 }
+
+/** One password of a user, and its use at a node. */
+export interface PasswordUse {
+  readonly user: string
+  /** The start of its salt. */
+  readonly id: string
+  /** Whether the user has a newer one. */
+  readonly isOld: boolean
+  /** The open connections that its removal would close. */
+  readonly connections: number
+  /** When a caller last presented it, in ms since 1970; 0 if none has since the node started. */
+  readonly usedMs: number
+}

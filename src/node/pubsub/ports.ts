@@ -21,8 +21,8 @@ export interface ChannelQuery {
 export type ChannelCounts = readonly (readonly [name: string, subscribers: number])[]
 
 export interface ChannelService {
-  /** Subscribing twice has no further effect. */
-  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
+  /** Subscribing twice has no further effect. `onRevoked` runs if the subscriber loses its right to a subscription. */
+  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onRevoked?: (error: Error) => void): void
   unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
   /** The number of subscribers by name, on this node or on all nodes that respond. Throws REPLY_TOO_LARGE. */
   count(query: ChannelQuery, scope: 'node' | 'cluster'): Promise<ReadonlyMap<string, number>>

@@ -4,6 +4,7 @@ import { clusterCalls } from './cluster.ts'
 import { eventLogCalls } from './event-log.ts'
 import { placementCalls } from './placement.ts'
 import { slowLogCalls } from './slow-log.ts'
+import { userCalls } from './users.ts'
 
 /** An RPC without a definition is a type error here. */
 const calls: AdminCalls = {
@@ -12,6 +13,7 @@ const calls: AdminCalls = {
   ...slowLogCalls,
   ...eventLogCalls,
   ...backupCalls,
+  ...userCalls,
 }
 
 /** For the adapters, which treat all messages alike. */

@@ -17,7 +17,11 @@ interface Check {
   readonly reason: string | null
 }
 
-export function checkRoutes({ node: service, isNewNode, isLockedOut }: ProtocolOptions): readonly Route[] {
+export function checkRoutes({
+  node: service,
+  isNewNode,
+  isLockedOut,
+}: Pick<ProtocolOptions, 'node' | 'isNewNode' | 'isLockedOut'>): readonly Route[] {
   let hasHadVoters = !isNewNode
   /**
    * A new node waits once for the voters that its arrival makes possible, so that the last node of a new cluster is ready only when

@@ -23,11 +23,12 @@ const describing = operations.describe | operations.describeConfigs
 export function topicOperations(name: string, { principal }: RequestContext): number {
   const given = (action: Action, bits: number) =>
     principal.allows(action, objectOf('stream', name)) ? bits : 0
+  const deleting = principal.restrictions.has('delete-stream') ? 0 : operations.delete
   return (
     describing |
     given('consume', operations.read) |
     given('produce', operations.write) |
-    given('admin', operations.create | operations.delete | operations.alter | operations.alterConfigs)
+    given('admin', operations.create | deleting | operations.alter | operations.alterConfigs)
   )
 }
 

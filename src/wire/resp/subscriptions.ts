@@ -16,6 +16,7 @@ interface SubscribedClient {
   readonly mode: RedisMode
   readonly dispatcher: { readonly map: ClusterMap }
   push(items: readonly RedisValue[]): void
+  end(): void
 }
 
 export class Subscriptions {
@@ -50,7 +51,9 @@ export class Subscriptions {
 
   /** Returns the new number of subscriptions. */
   add(kind: ChannelKind, name: string): number {
-    this.channels.subscribe(kind, name, kind === 'sharded' ? this.receiveSharded : this.receive)
+    // The protocol cannot end a subscription with an error, so Redis also closes the connection.
+    const onRevoked = () => this.client.end()
+    this.channels.subscribe(kind, name, kind === 'sharded' ? this.receiveSharded : this.receive, onRevoked)
     this.own[kind].add(name)
     return this.count(kind)
   }

@@ -136,6 +136,8 @@ export class Transaction {
       return { kind: 'single', isFlush: false, run: () => run(client, args) }
     }
     const command = dispatcher.find(name, args)
+    // A flush runs apart from the other commands, which must not be applied without it.
+    client.principal.restrictions.checkCommand(command.name)
     const keys = keysOf(command, args)
     dispatcher.checkRedirect(client, keys)
     if (keys.length > 0 || command.keys === 'script') return { kind: 'keyed', name, args, toReply: unchanged }

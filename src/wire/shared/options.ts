@@ -1,4 +1,5 @@
 import type { AccessControl } from '../../auth/access.ts'
+import type { Restriction } from '../../auth/rules/rights.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Durations } from '../../lib/durations.ts'
 import type { Rejection } from '../../net/rejections.ts'
@@ -29,6 +30,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly nodeCount?: () => number
   /** Without it, every client is told the client addresses of the nodes. */
   readonly advertise?: AdvertiseSettings
+  /** The operations that no caller may run. */
+  readonly forbidden?: readonly Restriction[]
   /** Overrides of `connectionLimits`. */
   readonly limits?: Partial<ConnectionLimits>
 }

@@ -41,7 +41,7 @@ export class Subscription {
   private unread = new Fifo<PublishedMessage>()
   private unreadBytes = 0
   private isClosed = false
-  private error: RoundhouseError | null = null
+  private error: Error | null = null
   private wake: () => void = () => {}
 
   private constructor(options: SubscriptionOptions) {
@@ -75,8 +75,6 @@ export class Subscription {
   async next(waitMs: number): Promise<PublishedMessage[]> {
     if (this.unread.length === 0 && !this.isClosed) await this.wait(waitMs)
     if (this.error !== null) throw this.error
-    // The access rules drop the messages of a revoked channel. Subscribing again turns that silence into an error.
-    if (this.unread.length === 0) this.subscribe()
     const batch: PublishedMessage[] = []
     let bytes = 0
     while (this.unread.length > 0 && bytes < subscriptionLimits.batchBytes) {
@@ -90,7 +88,13 @@ export class Subscription {
 
   private subscribe(): void {
     if (this.isClosed) return
-    for (const [kind, name] of this.names) this.options.service.channels.subscribe(kind, name, this.receive)
+    for (const [kind, name] of this.names)
+      this.options.service.channels.subscribe(kind, name, this.receive, this.fail)
+  }
+
+  private readonly fail = (error: Error) => {
+    this.error = error
+    this.close()
   }
 
   private readonly receive: Subscriber = (channel, bytes, pattern) => {
@@ -104,9 +108,8 @@ export class Subscription {
     }
     const max = subscriptionLimits.unreadBytesMax
     if (this.unreadBytes + bytesOf(queued) > max) {
-      this.error = new RoundhouseError('SLOW_SUBSCRIBER', { max })
       this.options.memory.noteSlowSubscriber(max)
-      this.close()
+      this.fail(new RoundhouseError('SLOW_SUBSCRIBER', { max }))
       return
     }
     this.unread.push(queued)

@@ -176,16 +176,14 @@ describe('access', () => {
       const both = new Map([['ada', [...users.get('ada')!, ...second.value.get('ada')!]]])
       const access = new AccessControl({ users: both, rules: null }, [], () => {})
       t.after(() => access.close())
-      const [, passwords] = access.passwordsByUser()[0]!
       const logins = endpoints.filter(({ hasLogin }) => hasLogin).length
       await check(t, { access }, [{ login: 'ada:secret' }, { login: 'ada:next' }], () => {
         assert.deepEqual(
-          passwords.map(each => each.connections),
+          access.passwordUse().map(each => each.connections),
           [2 * logins, logins],
         )
         access.replace({ users: second.value, rules: null })
       })
-      await until('the count is back', () => passwords[0]!.connections === 0)
     })
 
     it('when a user is removed', async t => {

@@ -171,6 +171,10 @@ export class FakeService implements NodeService {
     return { fsyncs: 42 }
   }
 
+  async passwordUse() {
+    return { passwords: [], missing: [] }
+  }
+
   readonly administration: NodeService['administration'] = {
     execute: () => Promise.reject(new Error('no metadata here')),
     leave: async (node, allowUnderReplicated) => {

@@ -239,7 +239,7 @@ describe('HTTP on the node’s port', () => {
     })
     const node = Object.assign(Object.create(h.service), { status })
     const request = { query: new URLSearchParams('voters') } as never
-    const [fresh, restarted] = [true, false].map(isNew => checkRoutes(node, isNew)[1]!)
+    const [fresh, restarted] = [true, false].map(isNewNode => checkRoutes({ node, isNewNode })[1]!)
     const statuses = [(await restarted!.serve(request, [])).status]
     for (failuresTolerated of [0, 1, 0]) statuses.push((await fresh!.serve(request, [])).status)
     assert.deepEqual(statuses, [200, 503, 200, 200])

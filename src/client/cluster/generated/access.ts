@@ -25,4 +25,5 @@ export const adminAccess = {
   restore: 'write',
   writeImage: 'write',
   installImage: 'write',
+  listUsers: 'read',
 } as const

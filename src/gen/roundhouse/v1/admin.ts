@@ -628,6 +628,30 @@ export interface ReportProgressRequest {
 export interface ReportProgressResponse {
 }
 
+export interface ListUsersRequest {
+}
+
+export interface ListUsersResponse {
+  /** By user, with the old password first. */
+  passwords: PasswordUse[];
+  /** The members that did not respond or run an earlier release. Their logins are not counted. */
+  missingNodes: string[];
+}
+
+export interface PasswordUse {
+  user: string;
+  /** The start of the password's salt in the users file. */
+  id: string;
+  /** The user has a newer password. */
+  old: boolean;
+  /** The open connections that its removal would close. */
+  connections: number;
+  /** When a client last presented it, or 0 if none has since the nodes started. */
+  lastUsedMs: bigint;
+  /** The nodes that accept it. */
+  nodes: string[];
+}
+
 /** A scheduled backup. */
 export interface Backup {
   nodeId: string;
@@ -6579,6 +6603,236 @@ export const ReportProgressResponse: MessageFns<ReportProgressResponse> = {
   },
 };
 
+function createBaseListUsersRequest(): ListUsersRequest {
+  return {};
+}
+
+export const ListUsersRequest: MessageFns<ListUsersRequest> = {
+  encode(_: ListUsersRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListUsersRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListUsersRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListUsersRequest>): ListUsersRequest {
+    return ListUsersRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<ListUsersRequest>): ListUsersRequest {
+    const message = createBaseListUsersRequest();
+    return message;
+  },
+};
+
+function createBaseListUsersResponse(): ListUsersResponse {
+  return { passwords: [], missingNodes: [] };
+}
+
+export const ListUsersResponse: MessageFns<ListUsersResponse> = {
+  encode(message: ListUsersResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.passwords) {
+      PasswordUse.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.missingNodes) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListUsersResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListUsersResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.passwords.push(PasswordUse.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.missingNodes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListUsersResponse>): ListUsersResponse {
+    return ListUsersResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListUsersResponse>): ListUsersResponse {
+    const message = createBaseListUsersResponse();
+    message.passwords = object.passwords?.map((e) => PasswordUse.fromPartial(e)) || [];
+    message.missingNodes = object.missingNodes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBasePasswordUse(): PasswordUse {
+  return { user: "", id: "", old: false, connections: 0, lastUsedMs: 0n, nodes: [] };
+}
+
+export const PasswordUse: MessageFns<PasswordUse> = {
+  encode(message: PasswordUse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== "") {
+      writer.uint32(10).string(message.user);
+    }
+    if (message.id !== "") {
+      writer.uint32(18).string(message.id);
+    }
+    if (message.old !== false) {
+      writer.uint32(24).bool(message.old);
+    }
+    if (message.connections !== 0) {
+      writer.uint32(32).uint32(message.connections);
+    }
+    if (message.lastUsedMs !== 0n) {
+      if (BigInt.asUintN(64, message.lastUsedMs) !== message.lastUsedMs) {
+        throw new globalThis.Error("value provided for field message.lastUsedMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.lastUsedMs);
+    }
+    for (const v of message.nodes) {
+      writer.uint32(50).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PasswordUse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePasswordUse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.old = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.connections = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.lastUsedMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.nodes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PasswordUse>): PasswordUse {
+    return PasswordUse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PasswordUse>): PasswordUse {
+    const message = createBasePasswordUse();
+    message.user = object.user ?? "";
+    message.id = object.id ?? "";
+    message.old = object.old ?? false;
+    message.connections = object.connections ?? 0;
+    message.lastUsedMs = (object.lastUsedMs !== undefined && object.lastUsedMs !== null)
+      ? BigInt(object.lastUsedMs)
+      : 0n;
+    message.nodes = object.nodes?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseBackup(): Backup {
   return { nodeId: "", directory: "", startedMs: 0n, finishedMs: 0n, keys: 0n, records: 0n, bytes: 0n, error: "" };
 }
@@ -6904,6 +7158,16 @@ export const AdminService = {
     responseSerialize: (value: ListEventsResponse): Buffer => Buffer.from(ListEventsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListEventsResponse => ListEventsResponse.decode(value),
   },
+  /** Returns the passwords of each user and their use on all nodes. */
+  listUsers: {
+    path: "/roundhouse.v1.Admin/ListUsers" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListUsersRequest): Buffer => Buffer.from(ListUsersRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListUsersRequest => ListUsersRequest.decode(value),
+    responseSerialize: (value: ListUsersResponse): Buffer => Buffer.from(ListUsersResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListUsersResponse => ListUsersResponse.decode(value),
+  },
   /** Adds the outcome of `roundhouse backup` to the event log. */
   recordBackup: {
     path: "/roundhouse.v1.Admin/RecordBackup" as const,
@@ -7049,6 +7313,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   unpinShard: handleUnaryCall<UnpinShardRequest, UnpinShardResponse>;
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents: handleUnaryCall<ListEventsRequest, ListEventsResponse>;
+  /** Returns the passwords of each user and their use on all nodes. */
+  listUsers: handleUnaryCall<ListUsersRequest, ListUsersResponse>;
   /** Adds the outcome of `roundhouse backup` to the event log. */
   recordBackup: handleUnaryCall<RecordBackupRequest, RecordBackupResponse>;
   /**
@@ -7324,6 +7590,22 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListEventsResponse) => void,
+  ): ClientUnaryCall;
+  /** Returns the passwords of each user and their use on all nodes. */
+  listUsers(
+    request: ListUsersRequest,
+    callback: (error: ServiceError | null, response: ListUsersResponse) => void,
+  ): ClientUnaryCall;
+  listUsers(
+    request: ListUsersRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ListUsersResponse) => void,
+  ): ClientUnaryCall;
+  listUsers(
+    request: ListUsersRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ListUsersResponse) => void,
   ): ClientUnaryCall;
   /** Adds the outcome of `roundhouse backup` to the event log. */
   recordBackup(

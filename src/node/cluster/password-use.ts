@@ -1,0 +1,47 @@
+/** Which passwords are in use in the cluster, so that an operator knows when an old one can be removed. */
+import type { NodeOptions } from '../node-options.ts'
+import { callPeer } from '../peer-methods.ts'
+import { requireAddress } from '../require.ts'
+import type { NodeTable } from './node-table.ts'
+import type { PasswordUse } from './ports.ts'
+
+export interface ClusterPasswordUse {
+  /** By user, with the old password first. */
+  readonly passwords: readonly (PasswordUse & { readonly nodes: readonly string[] })[]
+  /** The members that did not respond, or run a release that does not count. */
+  readonly missing: readonly string[]
+}
+
+const requestTimeoutMs = 2_000
+
+export async function passwordUse(options: NodeOptions, nodes: NodeTable): Promise<ClusterPasswordUse> {
+  const members = [options.nodeId, ...nodes.others].sort()
+  const read = async (node: string) =>
+    node === options.nodeId
+      ? (options.passwordUse?.() ?? [])
+      : callPeer(
+          options.peers,
+          requireAddress(node, nodes.addressOf(node)),
+          'passwords',
+          {},
+          requestTimeoutMs,
+        )
+  const reports = await Promise.all(members.map(node => read(node).catch(() => null)))
+  const merged = new Map<string, ClusterPasswordUse['passwords'][number]>()
+  for (const [i, node] of members.entries())
+    for (const { user, id, isOld, connections, usedMs } of reports[i] ?? []) {
+      const known = merged.get(`${user} ${id}`)
+      merged.set(`${user} ${id}`, {
+        user,
+        id,
+        isOld: isOld || known?.isOld === true,
+        connections: connections + (known?.connections ?? 0),
+        usedMs: Math.max(usedMs, known?.usedMs ?? 0),
+        nodes: [...(known?.nodes ?? []), node],
+      })
+    }
+  const passwords = [...merged.values()].sort(
+    (a, b) => a.user.localeCompare(b.user, 'en') || Number(b.isOld) - Number(a.isOld),
+  )
+  return { passwords, missing: members.filter((_, i) => reports[i] === null) }
+}
