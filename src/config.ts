@@ -24,6 +24,7 @@ import {
   variablesOf,
 } from './config/table.ts'
 import { RoundhouseError } from './errors.ts'
+import { featureLevels } from './feature-levels.ts'
 import { halfOf } from './net/tls/certificates.ts'
 import { loadNodeCertificates, type NodeCertificateFiles } from './net/tls/node-certificates.ts'
 
@@ -170,11 +171,18 @@ export function checkFile(file: SettingsFile): {
   const problems: string[] = []
   const found = valuesIn(file, problems)
   const settings = settle(found, problems)
-  problems.push(...timingErrors(settings), ...halfTls(settings), ...notesOn(file))
+  problems.push(...timingErrors(settings), ...awaitErrors(settings), ...halfTls(settings), ...notesOn(file))
   return { problems, notes: emptyNote(file), count: found.size, settings }
 }
 
 /** Finds a certificate without a key or the reverse. The files are not opened, since they may be on another machine. */
+function awaitErrors({ awaitRestore, featureLevelMax }: Settings): string[] {
+  const level = featureLevels.awaitedRestores
+  return awaitRestore && featureLevelMax < level
+    ? [`await_restore needs feature level ${level}, but feature_level_max is ${featureLevelMax}`]
+    : []
+}
+
 function halfTls(settings: Settings): string[] {
   const { server, peer } = tlsFilesOf(settings) ?? { server: null, peer: null }
   const halves = [server, peer].flatMap(files => (files === null ? [] : halfOf(files)))
@@ -219,7 +227,7 @@ function settle(found: ReadonlyMap<SettingName, Found>, wrong: string[]): Settin
 
 /** Errors that involve more than one setting. */
 function contradictions(settings: Settings): string[] {
-  const wrong = timingErrors(settings)
+  const wrong = [...timingErrors(settings), ...awaitErrors(settings)]
   const tls = tlsFilesOf(settings)
   if (tls !== null) {
     const certificates = loadNodeCertificates(tls, Date.now())

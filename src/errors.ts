@@ -201,9 +201,10 @@ const definitions = {
       `CLUSTERDOWN ${f.node} reaches only ${f.reached} of the ${f.voters} voters of the meta shard, so it cannot tell the state of the cluster: try another node`,
   ),
   NOT_READY: define<{ why: string }>('unavailable', f => `LOADING this node is not ready: ${f.why}`),
-  RESTORING: define<Record<string, never>>(
+  RESTORING: define<{ isAwaited?: boolean }>(
     'unavailable',
-    () => 'LOADING a backup is being restored: clients will be served once "roundhouse restore" finishes',
+    f =>
+      `LOADING ${f.isAwaited ? 'the cluster is waiting for a backup to be' : 'a backup is being'} restored: clients will be served once "roundhouse restore" finishes`,
   ),
   UNREACHABLE: define<{ address: string; why: string }>(
     'unavailable',

@@ -105,4 +105,6 @@ export const featureLevels = {
   kafkaFields: 7,
   /** DAMAGED_KEY, also for damage that an earlier release passes over. */
   damagedKeys: 7,
+  /** An idempotent producer continues its sequence in a restored or re-created stream. */
+  resumedProducers: 7,
 } as const

@@ -99,6 +99,12 @@ export const table = {
     false as boolean | string,
     'Create a new cluster if the data directory is empty and no seed belongs to a cluster; otherwise this has no effect. If set to a node ID, only that node bootstraps.',
   ),
+  awaitRestore: setting(
+    'await_restore',
+    boolean,
+    false,
+    'When this node creates the cluster: reject clients and take no backup until a restore has finished. It has no effect on an existing cluster.',
+  ),
   seed: setting<readonly string[]>(
     'seed',
     addresses,

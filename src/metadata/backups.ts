@@ -1,10 +1,11 @@
 /** Records the progress of a restore, and the backups that nodes make on a schedule. Both need feature level 3. */
 import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import { appendEvent } from './event-log/append.ts'
 import { backupEvent } from './event-log/changes.ts'
 import { loadFences } from './fences.ts'
-import type { BackupRecord, ClusterMetadata } from './metadata.ts'
+import type { BackupRecord, ClusterMetadata, RestoreRecord } from './metadata.ts'
 import {
   type ClusterRow,
   define,
@@ -14,6 +15,7 @@ import {
   list,
   loadCluster,
   ofLevel3,
+  optional,
   type Shape,
   storeCluster,
   text,
@@ -44,11 +46,33 @@ const restore = define<RestoreRequest>(
     const fence = loadFences(keyspace).fences.find(({ stream }) => replacedStreams.includes(stream))
     if (fence !== undefined)
       throw new RoundhouseError('STREAM_IN_USE', { stream: fence.stream, fence: fence.name })
-    const { restore: _, ...cluster } = loadCluster(keyspace)
-    storeCluster(keyspace, note === null ? cluster : { ...cluster, restore: { note, holdsClients } })
+    const { restore: before, ...cluster } = loadCluster(keyspace)
+    if (note !== null) {
+      const restore = before?.isAwaited ? { ...before, note } : { note, holdsClients }
+      storeCluster(keyspace, { ...cluster, restore })
+    } else if (keyspace.level >= featureLevels.awaitedRestores && outdatesBackup(before, cluster))
+      storeCluster(keyspace, { ...cluster, restoresEnded: (cluster.restoresEnded ?? 0) + 1 })
+    else storeCluster(keyspace, cluster)
     return json({})
   },
 )
+
+/** Each backup pushes out the oldest, so a series of small restores must not cause one each. */
+function outdatesBackup(ended: RestoreRecord | undefined, { backups = [] }: ClusterRow): boolean {
+  if (ended === undefined || ended.note === '') return false
+  const latest = backups.find(({ error }) => error === '')
+  return ended.holdsClients || (latest !== undefined && latest.keys + latest.records === 0)
+}
+
+/** Whether the cluster is waiting for a restore that has not started. */
+export const awaitsRestore = (metadata: Pick<ClusterMetadata, 'restore'> | null) =>
+  metadata?.restore?.note === ''
+
+/** The error for clients while they are held off, or null. */
+export function restoreHold(metadata: Pick<ClusterMetadata, 'restore'> | null): RoundhouseError | null {
+  if (metadata?.restore?.holdsClients !== true) return null
+  return new RoundhouseError('RESTORING', { isAwaited: awaitsRestore(metadata) })
+}
 
 /** Returns the restore in progress, or null. This is a linearizable read, because local metadata may be stale. */
 const findRestore = define<object>(
@@ -58,11 +82,12 @@ const findRestore = define<object>(
   'read',
 )
 
-/** The commands that a restore uses to check the cluster and to write the data. */
+/** The commands that a restore uses to check the cluster and to write the data. The protocols admit them only from the CLI. */
 const restoreCommands: ReadonlySet<string> = new Set([
   'KEY.LOAD',
   'KEY.RAISE',
   'GEO.SAVE',
+  'GEO.LIST',
   'GEO.FENCE.CREATE',
   'GEO.FENCE.DELETE',
   'GROUP.RESET',
@@ -79,7 +104,7 @@ export function rejectWhileRestoring(
   command: string,
 ): void {
   if (metadata?.restore?.holdsClients === true && !restoreCommands.has(command.toUpperCase()))
-    throw new RoundhouseError('RESTORING', {})
+    throw restoreHold(metadata)
 }
 
 const shape: Shape<BackupRecord> = {
@@ -90,6 +115,7 @@ const shape: Shape<BackupRecord> = {
   records: id,
   bytes: id,
   error: text,
+  restoresEnded: optional(id),
   directory: value => typeof value === 'string' && value.length <= 4_096,
 }
 

@@ -65,6 +65,8 @@ export interface BootstrapRequest {
   readonly node: Omit<NodeRecord, 'state'>
   /** The first replica of shard i has the ID `firstReplica + i`. */
   readonly firstReplica: number
+  /** Holds off clients from the start. It needs a node of feature level 7. */
+  readonly awaitsRestore?: boolean
 }
 
 export interface JoinRequest {
@@ -149,6 +151,7 @@ const bootstrapShape: Shape<BootstrapRequest> = {
   clusterId: text,
   settings,
   firstReplica: id,
+  awaitsRestore: optional(flag),
   node: fits<BootstrapRequest['node']>({ ...joiner, metaReplica: id, lostStoreId: optional(text) }),
 }
 
@@ -195,6 +198,10 @@ const bootstrap = define<BootstrapRequest>('META.FOUND', bootstrapShape, (keyspa
     nextReplica,
     nextOperation: 1,
     movesDone: 0,
+    // This entry has no level of its own. The cluster starts at its first node's, so no earlier release ever applies it.
+    ...(request.awaitsRestore === true && levelOfNode(node) >= featureLevels.awaitedRestores
+      ? { restore: { note: '', holdsClients: true, isAwaited: true } }
+      : {}),
   })
   return json({})
 })

@@ -137,6 +137,8 @@ export interface ClusterMetadata {
   readonly fences?: FenceCatalog
   /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
+  /** The number of restores that have made the latest backup outdated. Absent: 0. */
+  readonly restoresEnded?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
 }
@@ -238,6 +240,8 @@ export interface BackupRecord {
   readonly bytes: number
   /** Empty if the backup succeeded. */
   readonly error: string
+  /** The cluster's `restoresEnded` when the backup started. Absent: 0. */
+  readonly restoresEnded?: number
 }
 
 /** The progress of a restore, stored so that another machine can resume it. */
@@ -246,6 +250,8 @@ export interface RestoreRecord {
   readonly note: string
   /** Whether client requests are rejected until the restore ends, so that clients never see partial data. */
   readonly holdsClients: boolean
+  /** The cluster was created with `await_restore`. The note is empty until a restore starts, and any restore holds clients. */
+  readonly isAwaited?: true
 }
 
 /**

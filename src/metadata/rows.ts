@@ -27,6 +27,7 @@ export interface ClusterRow {
   readonly nextStream?: number
   /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
+  readonly restoresEnded?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
 }

@@ -35,6 +35,8 @@ export interface NodeOptions {
   /** Addresses to contact to find a cluster. */
   readonly seeds: readonly string[]
   readonly isBootstrap: boolean
+  /** If this node bootstraps the cluster, clients are rejected until a restore has finished. */
+  readonly awaitsRestore?: boolean
   /** Resolves the discovery name to the current node addresses. Rejects if there are none. */
   readonly discoverSeeds?: () => Promise<readonly string[]>
   /** The settings to use if this node bootstraps a cluster. A joining node adopts the cluster's. */

@@ -6,7 +6,9 @@ import { partitionerField } from '../api/streams/partitioner.ts'
 import { paced } from '../backup/dump/pull.ts'
 import { BackupSchedule } from '../backup/dump/schedule.ts'
 import { kafkaConfigsField } from '../backup/format/manifest.ts'
+import { sizesIn } from '../commands/server/databases.ts'
 import type { Settings } from '../config/table.ts'
+import { featureLevels } from '../feature-levels.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 import { systemClock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
@@ -27,7 +29,21 @@ export function scheduleBackups(settings: Settings, node: Node, log: Logger): Ba
       const { meta, isRestoring } = node.status()
       return meta.leader === node.nodeId && !isRestoring && node.isServing()
     },
-    latest: () => node.status().backups[0] ?? null,
+    backups: () => node.controller.metadata?.backups ?? [],
+    restoresEnded: () => node.controller.metadata?.restoresEnded ?? 0,
+    isEmpty: async () => {
+      // The nodes write the audit stream themselves.
+      if (streams.list().some(({ name }) => name !== settings.auditStream)) return false
+      const run = async (command: string) =>
+        (await node.execute(plainCall(command, [], settings.messageTimeoutMs))).reply
+      const [keys, objects] = [await run('DBSIZE'), await run('GEO.LIST')]
+      const others =
+        node.status().level < featureLevels.databases
+          ? []
+          : [...sizesIn(await run('DATABASE.SIZES')).values()]
+      const hasKeys = keys.kind !== 'count' || Number(keys.count) > 0 || others.some(count => count > 0)
+      return !hasKeys && objects.kind === 'list' && objects.items.length === 0
+    },
     report: job => node.metrics.report(job),
     note: created => copies.note(created),
     source: () => {

@@ -20,6 +20,7 @@ import { openFilesMax } from '../lib/open-files.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { programVersion } from '../lib/version.ts'
 import { FileDisk } from '../log/file-disk.ts'
+import { restoreHold } from '../metadata/backups.ts'
 import type { ClusterSettings } from '../metadata/metadata.ts'
 import { CertificateWatch } from '../net/tls/certificate-watch.ts'
 import { namesHost } from '../net/tls/certificates.ts'
@@ -300,6 +301,7 @@ async function bind(
     seeds: settings.seed,
     ...(clusterName === null ? {} : { discoverSeeds: () => addressesBehind(clusterName) }),
     isBootstrap: settings.bootstrap === true || settings.bootstrap === settings.nodeId,
+    awaitsRestore: settings.awaitRestore,
     cluster: {
       shardCount: settings.shardCount,
       replicationFactor: settings.replicationFactor,
@@ -396,6 +398,7 @@ async function bind(
     nodeCount: () => node.controller.metadata?.nodes.length ?? 1,
     isShortOfMemory: () => router.callBytes > plan.heavyCallsBytes || memory.isUnderPressure(),
     isFull: () => router.isFull,
+    restoreHold: () => restoreHold(node.controller.metadata),
     isNewNode: directory.identity.startCount === 1,
     isLockedOut: addresses => admission.isLockedOut(addresses),
     advertise: {

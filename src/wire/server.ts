@@ -59,6 +59,7 @@ export function createServer(given: ServerOptions): Server {
     given.isShortOfMemory,
     addresses,
     given.isFull,
+    given.restoreHold,
     given.nodeCount,
   )
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { supportedLevel } from '../../src/feature-levels.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { restoreHold } from '../../src/metadata/backups.ts'
 import { MetadataReader } from '../../src/metadata/commands.ts'
 import { groupNaming, isOut, metaGroup } from '../../src/metadata/metadata.ts'
 import { bootstrapRequest, joinRequest, MetaShard, settings } from '../node/meta-shard.ts'
@@ -16,6 +18,44 @@ const alone = (replica: number) => ({
   operation: null,
   former: [],
   unfit: [],
+})
+
+describe('a cluster that is created to await a restore', () => {
+  it('holds clients through any restore until its end, which makes a backup due', () => {
+    const meta = new MetaShard()
+    meta.level = supportedLevel
+    meta.found({
+      awaitsRestore: true,
+      node: { ...joinRequest('n1', { level: supportedLevel }), metaReplica: 1 },
+    })
+    const write = (note: string | null, holdsClients = false) => {
+      meta.run('META.RESTORE', { note, holdsClients, replacedStreams: [] })
+      return [restoreHold(meta.metadata) !== null, meta.metadata.restoresEnded]
+    }
+    assert.match(restoreHold(meta.metadata)!.message, /waiting for a backup/)
+    assert.deepEqual(
+      [write('partial'), write(null)],
+      [
+        [true, undefined],
+        [false, 1],
+      ],
+    )
+    assert.deepEqual(
+      [write('partial'), write(null)],
+      [
+        [false, 1],
+        [false, 1],
+      ],
+    )
+    assert.deepEqual(
+      [write('full', true), write(null), write(null)],
+      [
+        [true, 1],
+        [false, 2],
+        [false, 2],
+      ],
+    )
+  })
 })
 
 describe('META.FOUND', () => {

@@ -26,8 +26,11 @@ export interface ScheduleOptions {
   readonly log: Logger
   /** Whether this node should take backups now. */
   readonly isResponsible: () => boolean
-  /** The latest backup started by any node, or null. */
-  readonly latest: () => { readonly startedMs: number; readonly error: string } | null
+  /** The backups started by any node, newest first. */
+  readonly backups: () => readonly Pick<BackupRecord, 'startedMs' | 'error' | 'restoresEnded'>[]
+  /** A backup that started at a lower count lacks restored data. */
+  readonly restoresEnded: () => number
+  readonly isEmpty: () => Promise<boolean>
   readonly source: () => BackupSource
   /** Shows the progress in the web UI. */
   readonly report: (job: Job) => Promise<void>
@@ -67,16 +70,20 @@ export class BackupSchedule {
   }
 
   private isDue(): boolean {
-    const { isResponsible, latest, intervalMs, clock } = this.options
+    const { isResponsible, backups, restoresEnded, intervalMs, clock } = this.options
     if (!isResponsible()) return false
-    const last = latest()
-    if (last === null) return true
+    const [last] = backups()
+    if (last === undefined || (last.restoresEnded ?? 0) < restoresEnded()) return true
     const pauseMs = last.error === '' ? intervalMs : Math.min(intervalMs, retryMsMax)
     return clock.wall() >= last.startedMs + pauseMs
   }
 
   private async run(): Promise<void> {
-    const { directory, clock, log, note } = this.options
+    const { directory, clock, log, note, backups, isEmpty } = this.options
+    // A new cluster may replace a lost one. Its empty backup would be the newest in the directory, and would put off the next.
+    // If the check fails, the backup fails too, and reports why.
+    if (backups().every(({ error }) => error !== '') && (await isEmpty().catch(() => false))) return
+    const restoresEnded = this.options.restoresEnded()
     const startedMs = Math.floor(clock.wall())
     const name = new Date(startedMs).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
     const path = join(directory, name)
@@ -109,7 +116,14 @@ export class BackupSchedule {
     const sums = { keys: sum('keys'), records: sum('records'), bytes: bytesOf(manifest?.shards ?? []) }
     if (error === '') log.info('backup completed', { path, ...sums })
     else log.error('backup failed', { path, why: error })
-    const created = { directory: path, startedMs, finishedMs: Math.floor(clock.wall()), ...sums, error }
+    const created = {
+      directory: path,
+      startedMs,
+      finishedMs: Math.floor(clock.wall()),
+      ...sums,
+      error,
+      ...(restoresEnded > 0 && { restoresEnded }),
+    }
     await note(created).catch((cause: Error) =>
       log.warn('cannot record the backup in the cluster metadata', { why: cause.message }),
     )

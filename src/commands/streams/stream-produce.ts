@@ -47,6 +47,21 @@ export const streamProduceOnce = write({
   run: (keyspace, args) => produce(keyspace, args, sequenceOf(args)),
 })
 
+export const streamProduceResume = write({
+  name: 'STREAM.PRODUCE.RESUME',
+  summary:
+    'Like STREAM.PRODUCE.ONCE, but a producer that the partition does not know may start at any sequence',
+  usage: `${partitionUsage} records producer epoch sequence`,
+  ...shared,
+  since: featureLevels.resumedProducers,
+  isIdempotent: true,
+  check(args) {
+    check(args)
+    sequenceOf(args)
+  },
+  run: (keyspace, args) => produce(keyspace, args, { ...sequenceOf(args), resumes: true }),
+})
+
 function check(args: readonly Bytes[]): void {
   partitionOf(args)
   checkPacked(args[3]!, producedRecordsMax, { recordBytesMax: limits.callBytesMax, allowsBatches: true })

@@ -22,7 +22,7 @@ import { streamBatch, streamCompressed } from './stream-batch.ts'
 import { streamCompact } from './stream-compact.ts'
 import { streamCopy, streamCopyCompressed } from './stream-copy.ts'
 import { streamPlace } from './stream-place.ts'
-import { streamProduce, streamProduceOnce } from './stream-produce.ts'
+import { streamProduce, streamProduceOnce, streamProduceResume } from './stream-produce.ts'
 import { streamCompactChecked, streamRevise, streamTrimChecked } from './stream-settings.ts'
 
 const streamAppend = write({
@@ -231,6 +231,7 @@ export const streamCommands = [
   streamCompactable,
   streamProduce,
   streamProduceOnce,
+  streamProduceResume,
   streamSearch,
   streamCompressed,
   streamCopyCompressed,

@@ -60,6 +60,8 @@ export interface BatchSequence {
   readonly epoch: number
   /** The number of the batch's first record. */
   readonly sequence: number
+  /** The producer is older than the stream, and may start at this sequence (wire/kafka/records/producer-starts.ts). */
+  readonly resumes?: true
 }
 
 const headerBytes = 12
@@ -130,7 +132,7 @@ export class Producers {
    * Handles a batch that does not start at 0, from a producer without a row. If the row may have been removed, the producer
    * must start over. Below feature level 6, the batch is accepted instead.
    */
-  private rejectUnknown({ producer, sequence }: BatchSequence): void {
+  private rejectUnknown({ producer, sequence, resumes }: BatchSequence): void {
     const { rows, logNowMs, level } = this.keys
     const createdMs = producerCreatedMs(producer)
     const mayHaveExpired = logNowMs - createdMs >= producerLimits.youngMs
@@ -138,6 +140,8 @@ export class Producers {
     // A removed row was last used before every row that remains.
     const isFull = readCount(rows, countKey) >= this.rowsMax
     const mayBeRemoved = isFull && createdMs <= this.leastRecent().timeMs + producerLimits.precisionMs
+    // A batch whose row was removed may be a duplicate. One that was sent to an earlier stream cannot be.
+    if (resumes && !mayBeRemoved) return
     throw new RoundhouseError(mayHaveExpired || mayBeRemoved ? 'PRODUCER_FORGOTTEN' : 'PRODUCER_UNKNOWN', {
       producer,
       sequence,

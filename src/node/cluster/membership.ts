@@ -205,6 +205,7 @@ export class Membership {
       clusterId,
       settings: options.cluster,
       firstReplica: firstShardReplica,
+      ...(options.awaitsRestore === true && { awaitsRestore: true }),
       node: { ...this.self(), metaReplica: firstMetaReplica },
     }
     await this.retry(() => this.controller.execute('META.FOUND', request))

@@ -3,6 +3,7 @@ import { featureLevels } from '../../feature-levels.ts'
 import type { Detector } from '../../gossip/detector.ts'
 import type { MemberRecord, MemberState, MoveProgress, ReplicaLag } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
+import { awaitsRestore } from '../../metadata/backups.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
 import {
   type ClusterMetadata,
@@ -151,6 +152,7 @@ export class ClusterView {
         pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
       ),
       isRestoring: metadata?.restore?.holdsClients === true,
+      awaitsRestore: awaitsRestore(metadata),
       backups: metadata?.backups ?? [],
     }
   }

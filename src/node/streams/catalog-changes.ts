@@ -5,6 +5,7 @@ import { partitionerField } from '../../api/streams/partitioner.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { fromUtf8 } from '../../lib/bytes.ts'
+import { awaitsRestore, restoreHold } from '../../metadata/backups.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import {
@@ -52,6 +53,8 @@ export class CatalogChanges {
     checkRetention(options)
     checkCompactAfter(options.compactAfterMs)
     checkConfigs(options.configs)
+    // This also covers the streams that a node creates by itself.
+    if (awaitsRestore(this.options.metadata())) throw restoreHold(this.options.metadata())
     const { name, partitions, retentionMs, retentionBytes, compactAfterMs, leastId, ifMissing } = options
     const nonce = Math.floor(this.options.random.next() * 2 ** 48)
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }

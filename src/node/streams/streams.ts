@@ -2,7 +2,11 @@ import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { recordsIn } from '../../commands/streams/records-reply.ts'
 import { streamBatch, streamCompressed } from '../../commands/streams/stream-batch.ts'
-import { streamProduce, streamProduceOnce } from '../../commands/streams/stream-produce.ts'
+import {
+  streamProduce,
+  streamProduceOnce,
+  streamProduceResume,
+} from '../../commands/streams/stream-produce.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { hasBatch } from '../../keyspace/streams/compressed-batch.ts'
@@ -360,7 +364,7 @@ export class Streams implements StreamService {
     if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
     const result = await this.options.router.execute({
       ...plainCall(
-        (sequence === null ? streamProduce : streamProduceOnce).name,
+        (sequence === null ? streamProduce : sequence.resumes ? streamProduceResume : streamProduceOnce).name,
         args,
         timeoutMs,
         null,

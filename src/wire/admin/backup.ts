@@ -78,9 +78,11 @@ export const backupCalls = {
   restore: {
     need: 'admin',
     audit: ({ note }) => (note === undefined ? null : 'restore'),
-    async event({ note, holdsClients }, { copies }) {
+    async event({ note, holdsClients }, node) {
       // A restore saves its progress many times.
-      if (note === undefined || ((await copies.restore(null)) === '') === (note === '')) return null
+      if (note === '' && node.status().awaitsRestore)
+        return { kind: 'restore', message: 'the wait for a restore was abandoned' }
+      if (note === undefined || ((await node.copies.restore(null)) === '') === (note === '')) return null
       const holds = holdsClients ? ', and client requests are rejected until it ends' : ''
       return { kind: 'restore', message: note === '' ? 'the restore ended' : `a restore started${holds}` }
     },

@@ -29,7 +29,7 @@ import { encodings, GrpcCall, type Handler, type Handlers, isEncoding } from './
 import { DeferredReceiver } from './deferred-receiver.ts'
 import { grpcLimits } from './limits.ts'
 import type { Arrived } from './method.ts'
-import { needOf } from './needs.ts'
+import { needOf, passesRestoreHold } from './needs.ts'
 import { okTrailers, responseHeaders, statusAlone } from './response-headers.ts'
 import { knownPath } from './service-names.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
@@ -167,7 +167,8 @@ export class GrpcCalls implements RequestService {
       try {
         // Nodes pull snapshots and forward calls through the methods that clients use.
         const isNode = need === 'client' && peerProof !== undefined && principal.may('node')
-        connection.admit(principal, isNode ? 'node' : need, description)
+        const passes = !connection.isHeld || passesRestoreHold(path, headerOf(headers, 'user-agent'))
+        connection.admit(principal, isNode ? 'node' : need, description, passes)
       } catch (error) {
         return deny(error)
       }

@@ -25,3 +25,11 @@ const needOfMethod: ReadonlyMap<string, Need> = new Map([['/clusterpb.ClusterNod
 export function needOf(path: string): Need | undefined {
   return needOfMethod.get(path) ?? needOfService.get(path.split('/')[1] ?? '')
 }
+
+/**
+ * Whether a call is admitted while a restore holds off clients: it reads no data, or comes from the CLI, which restores. This
+ * guards against accidents. It grants nothing, since the caller still needs its rights.
+ */
+export function passesRestoreHold(path: string, userAgent = ''): boolean {
+  return /^\/(?:roundhouse\.v1\.Shards\/|grpc\.)/.test(path) || userAgent.startsWith('roundhouse-cli/')
+}

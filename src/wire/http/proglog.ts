@@ -58,6 +58,8 @@ export function proglogRoutes(
         'Returns the web UI or this list of routes; with a body such as `{"offset": 0}`, that record of `default`',
       produces: ['text/html', 'text/plain', 'application/json'],
       need: 'client',
+      // The node itself rejects the read of a record.
+      passesHold: true,
       async serve(request) {
         const { streams } = request.principal.service
         const body = await request.body(bodyBytesMax)

@@ -32,6 +32,8 @@ export interface Route {
   readonly locate?: (request: HttpRequest, parts: readonly string[]) => Promise<unknown>
   /** What the route requires of its caller. */
   readonly need: Need
+  /** It is also served while a restore holds off clients. */
+  readonly passesHold?: true
   /** `parts` are the matches of `:name` and `*`, still percent-encoded. */
   readonly serve: (request: HttpRequest, parts: readonly string[]) => Promise<HttpResponse> | HttpResponse
 }
@@ -109,7 +111,12 @@ export class HttpService {
     const principal = await credentials.ofRequest(
       need === 'anyone' ? undefined : request.header('authorization'),
     )
-    connection.admit(principal, need, `${method} ${found?.route.path ?? path}`)
+    connection.admit(
+      principal,
+      need,
+      `${method} ${found?.route.path ?? path}`,
+      found === undefined || found.route.passesHold,
+    )
     if (existing.length === 0)
       return errorResponse(404, 'NO_SUCH_PATH', `unknown path ${path}; GET / lists the routes`)
     if (found === undefined) {

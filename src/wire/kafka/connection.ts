@@ -163,6 +163,8 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     } catch (error) {
       if (hasCode(error, 'UNAUTHENTICATED', 'GROUP_FULL', 'GROUPS_FULL'))
         this.report(schema.name, error.message)
+      // Once the restore ends, a later batch on this connection would overtake the rejected one (records/producer-starts.ts).
+      if (api === produce && hasCode(error, 'RESTORING')) this.close(error.message)
       response = api.reject(request, context.failureOf(error), context)
     }
     measured?.kafkaRequests.observe(schema.name, clock.now() - startedMs)

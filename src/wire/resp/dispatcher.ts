@@ -112,6 +112,12 @@ export class Dispatcher {
       if (transaction === null) principal.authorize('client', 'run commands')
       else transaction.checked(() => principal.authorize('client', 'run commands'))
     }
+    // The commands of this protocol itself reach data only through calls that the node rejects.
+    const hold = own === undefined && name !== 'PING' ? this.connections.restoreHold() : null
+    if (hold !== null) {
+      transaction?.abort()
+      throw hold
+    }
     const isListening = version === 2 && !subscriptions.isEmpty
     if (isListening && !whileSubscribed.test(name))
       throw new RespError(

@@ -164,7 +164,15 @@ export const sections: readonly Section[] = [
   {
     name: 'Persistence',
     // The journal is the append-only file. A node stops if it cannot write to it.
-    common: () => ({ loading: 0, async_loading: 0, aof_enabled: 1, aof_last_write_status: 'ok' }),
+    // ioredis keeps its commands queued while `loading` is 1, and checks again after the estimate.
+    common: ({ dispatcher }) => ({
+      ...(dispatcher.connections.restoreHold() === null
+        ? { loading: 0 }
+        : { loading: 1, loading_eta_seconds: 1 }),
+      async_loading: 0,
+      aof_enabled: 1,
+      aof_last_write_status: 'ok',
+    }),
     measured: ({ principal }) => ({ aof_current_size: principal.service.stats().journal_used_bytes }),
   },
   { name: 'Stats', measured: traffic },

@@ -89,8 +89,11 @@ export class Connection {
     return this.chosenKind
   }
 
-  /** Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. */
-  admit(principal: Principal, need: Need, description: string): void {
+  /**
+   * Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. While a
+   * restore holds off clients, it admits only a request with `passesHold`, because the node itself accepts what a restore writes.
+   */
+  admit(principal: Principal, need: Need, description: string, passesHold = false): void {
     try {
       principal.authorize(need, description)
     } catch (error) {
@@ -98,8 +101,14 @@ export class Connection {
       throw error
     }
     if (need === 'node') this.accepted.isNode = true
-    const error = need === 'client' ? this.capacityError() : null
+    if (need !== 'client') return
+    const error = (passesHold ? null : this.connections.restoreHold()) ?? this.capacityError()
     if (error !== null) throw error
+  }
+
+  /** Whether a restore holds off clients. */
+  get isHeld(): boolean {
+    return this.connections.restoreHold() !== null
   }
 
   /** Whether new requests should wait for those in flight. Other nodes slow down their own clients instead. */
@@ -332,6 +341,7 @@ export class Connections {
   readonly budget: RequestBudget
   readonly isShortOfMemory: () => boolean
   readonly isFull: () => boolean
+  readonly restoreHold: () => Error | null
   /** Without it, every client gets client addresses. */
   readonly addresses: AddressChooser | null
   slowSubscribers = 0
@@ -349,10 +359,12 @@ export class Connections {
     isShortOfMemory: () => boolean = () => false,
     addresses: AddressChooser | null = null,
     isFull: () => boolean = () => false,
+    restoreHold: () => Error | null = () => null,
     nodeCount: () => number = () => 1,
   ) {
     this.budget = new RequestBudget(limits, clock, nodeCount)
     this.isFull = isFull
+    this.restoreHold = restoreHold
     this.addresses = addresses
     this.isShortOfMemory = isShortOfMemory
     this.limits = limits

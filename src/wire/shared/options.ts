@@ -28,6 +28,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly isFull?: () => boolean
   /** The number of nodes in the cluster. Defaults to 1. */
   readonly nodeCount?: () => number
+  /** Returns the error for clients while a restore holds them off. */
+  readonly restoreHold?: () => Error | null
   /** Without it, every client is told the client addresses of the nodes. */
   readonly advertise?: AdvertiseSettings
   /** The operations that no caller may run. */

@@ -26,13 +26,13 @@ describe('scheduled backups', () => {
     await rm(directory, { recursive: true, force: true })
   })
 
-  it('run when due, are pruned to the configured count, and report failures', async () => {
+  it('run when due or after a restore, are pruned to the configured count, and report failures', async () => {
     const input = { options: { timeout: '60s' }, positionals: [], problems: [] }
     const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))
     const source = await sourceOf(nodes)
     let check: (() => void) | null = null
     let wallMs = Date.now()
-    let reserveBytes = 0
+    let [reserveBytes, restoresEnded, isEmpty] = [0, 0, true]
     const created: Parameters<ScheduleOptions['note']>[0][] = []
     const clock = {
       now: () => performance.now(),
@@ -51,7 +51,9 @@ describe('scheduled backups', () => {
         log: silentLogger,
         reserveBytes,
         isResponsible: () => true,
-        latest: () => created.at(-1) ?? null,
+        backups: () => created.toReversed(),
+        restoresEnded: () => restoresEnded,
+        isEmpty: async () => isEmpty,
         source: () => source,
         report: async () => {},
         note: async backup => void created.push(backup),
@@ -66,10 +68,18 @@ describe('scheduled backups', () => {
       assert.equal(created.length, count)
       await one.close()
     }
+    const idle = schedule()
+    idle.start()
+    check!()
+    await idle.close()
+    assert.deepEqual(await readdir(directory), [], 'a new cluster waits for its first data')
+    isEmpty = false
     await client.set('a', '1')
     for (let i = 1; i <= 3; i++) {
       await next(i)
-      wallMs += 3_600_000
+      // A restore makes the next one due at once.
+      if (i === 1) restoresEnded++
+      wallMs += i === 1 ? 1_000 : 3_600_000
     }
     assert.deepEqual(
       created.map(({ keys, error }) => [keys, error]),

@@ -27,6 +27,7 @@ export function webUiRoutes(options: ProtocolOptions, monitored: NodeService): r
       path: loginPath,
       summary: 'Prompts for a user and password, then redirects to the web UI',
       need: 'client',
+      passesHold: true,
       serve({ connection, principal }) {
         if (connection.credentials.hasUsers && principal.user === null)
           throw new RoundhouseError('UNAUTHENTICATED', { why: 'give a user and a password' })
@@ -38,6 +39,7 @@ export function webUiRoutes(options: ProtocolOptions, monitored: NodeService): r
       path: '/page/files/:name',
       summary: 'Static files of the web UI',
       need: 'client',
+      passesHold: true,
       serve: (request, [name]) => assetResponse(request, name!),
     },
     keyFactsRoute(options),

@@ -1,7 +1,5 @@
 /** The batches that one connection produces. They start in the order of their requests, and then run concurrently. */
 import { setImmediate } from 'node:timers/promises'
-import { hasCode } from '../../../errors.ts'
-import { producerCreatedMs } from '../../../keyspace/streams/producers.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
 import { usesAppendTime } from '../../../metadata/topic-configs.ts'
@@ -10,10 +8,8 @@ import type { ClientConnection } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 import { compressionOf, decodeBatch } from './decode-batch.ts'
 import type { ResolvedTopic } from './partitions.ts'
+import { ProducerStarts } from './producer-starts.ts'
 import { applyTopicRules, type RuledTopic } from './topic-rules.ts'
-
-/** The partitions whose failed first batch is remembered. */
-const failedMax = 10_000
 
 type Connection = Pick<ClientConnection, 'order' | 'charge' | 'isOverBudget' | 'newTrace'>
 type Target = Pick<EncodedBatch, 'partition' | 'timeoutMs' | 'signal'>
@@ -27,8 +23,7 @@ export class AppendLine {
   /** The size of the converted batches in flight. */
   private bytes = 0
   private released: Deferred<void> | null = null
-  /** The partitions where the batch with sequence 0 has failed, and none has succeeded since. */
-  private readonly failed = new Set<string>()
+  private readonly starts = new ProducerStarts()
 
   constructor(connection: Connection, clock: Clock) {
     this.clock = clock
@@ -43,9 +38,11 @@ export class AppendLine {
     batch: Buffer,
   ): Promise<Appended> {
     return new Promise((resolve, reject) => {
+      let resolved: string | null = null
       const start = async () => {
         await this.ready(batch)
         const { stream, id } = await resolveTopic()
+        resolved = stream
         // The configs of a topic that another node has just created must apply to its first batch too. If the lookup
         // fails, so does the append.
         if (streams.known(stream) === undefined) await streams.find(stream, 0).catch(() => {})
@@ -72,7 +69,11 @@ export class AppendLine {
           reject,
         )
       }
-      this.started = this.started.then(start).catch(reject)
+      this.started = this.started.then(start).catch(error => {
+        if (resolved !== null)
+          this.starts.noteRejected({ stream: resolved, partition: target.partition }, batch)
+        reject(error)
+      })
     })
   }
 
@@ -88,21 +89,16 @@ export class AppendLine {
   }
 
   private async run(streams: StreamService, batch: EncodedBatch): Promise<Appended> {
-    const name = `${batch.partition}/${batch.stream}`
     const { length } = batch.records.bytes
     this.charge(length)
     try {
       const appended = await streams.produceEncoded(batch)
-      this.failed.delete(name)
+      this.starts.noteSuccess(batch)
       return appended
     } catch (error) {
-      if (batch.sequence?.sequence === 0 && this.failed.size < failedMax) this.failed.add(name)
-      if (hasCode(error, 'PRODUCER_UNKNOWN') && !this.failed.has(name) && isOlderThanStream(streams, batch))
-        throw new KafkaError('UNKNOWN_PRODUCER_ID', error.message)
-      if (hasCode(error, 'PRODUCER_FORGOTTEN') && this.failed.has(name))
-        throw new KafkaError('OUT_OF_ORDER_SEQUENCE_NUMBER', error.message)
-      if (hasCode(error, 'INVALID_ARGUMENT')) throw new KafkaError('INVALID_RECORD', error.message)
-      throw error
+      const appended = await this.starts.recover(streams, batch, error)
+      this.starts.noteSuccess(batch)
+      return appended
     } finally {
       this.charge(-length)
       this.released?.resolve()
@@ -113,14 +109,4 @@ export class AppendLine {
     this.bytes += bytes
     this.connection.charge(bytes)
   }
-}
-
-/**
- * Such a producer may have sent its earlier batches to a stream that was since re-created or restored. UNKNOWN_PRODUCER_ID
- * makes it start again at sequence 0. If its first batch has failed instead, it must get OUT_OF_ORDER_SEQUENCE_NUMBER,
- * after which it repeats them in order.
- */
-function isOlderThanStream(streams: StreamService, { stream, sequence }: EncodedBatch): boolean {
-  const createdMs = streams.known(stream)?.createdMs ?? 0
-  return sequence !== null && producerCreatedMs(sequence.producer) <= createdMs
 }

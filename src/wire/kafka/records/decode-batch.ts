@@ -112,7 +112,7 @@ function checkFrame(batch: Buffer): void {
     throw new KafkaError('CORRUPT_MESSAGE', 'the batch does not match its checksum')
 }
 
-function sequenceOf(batch: Buffer): BatchSequence | null {
+export function sequenceOf(batch: Buffer): BatchSequence | null {
   const producer = Number(batch.readBigInt64BE(batchAt.producer))
   if (producer < 0) return null
   if (!Number.isSafeInteger(producer))

@@ -120,7 +120,9 @@ export const metadata = defineApi(metadataSchema, {
       topics: found.map(each => ('nonce' in each ? describe(each) : each)),
     }
   },
-  reject({ topics }, { errorCode, errorMessage }, context) {
+  reject({ topics }, { errorCode: code, errorMessage }, context) {
+    // For a topic, librdkafka treats every other code as permanent, and fails the application's sends.
+    const errorCode = code === errorCodes.NOT_LEADER_OR_FOLLOWER ? errorCodes.LEADER_NOT_AVAILABLE : code
     if (topics !== null && topics.length > 0)
       return {
         brokers: [context.brokers().self],

@@ -288,15 +288,25 @@ describe('the batches of a connection', () => {
     assert.equal(held.bytes, 0)
   })
 
-  it('tell a producer to start over only if its first batch has not failed', async () => {
+  it('let a producer that is older than the stream resume, but never past a failed batch', async () => {
+    const stored: number[] = []
+    let resumeError: Error | null = new RoundhouseError('NO_LEADER', { shard: 0 })
     const { append } = lineOf(async ({ sequence }) => {
-      throw sequence!.sequence === 0
-        ? new RoundhouseError('NO_LEADER', { shard: 0 })
-        : new RoundhouseError('PRODUCER_UNKNOWN', sequence!)
+      await setImmediate()
+      if (sequence!.resumes && resumeError !== null) throw resumeError
+      if (!sequence!.resumes && stored.length === 0) throw new RoundhouseError('PRODUCER_UNKNOWN', sequence!)
+      return { offset: stored.push(sequence!.sequence), start: 0 }
     })
     const send = (sequence: number) => append(batchOf(['a'], { producer: 1, sequence }))
-    await assert.rejects(send(1), failure('UNKNOWN_PRODUCER_ID'))
-    await assert.rejects(send(0), { code: 'NO_LEADER' })
-    await assert.rejects(send(1), { code: 'PRODUCER_UNKNOWN' })
+    await Promise.all([
+      assert.rejects(send(5), { code: 'NO_LEADER' }),
+      assert.rejects(send(6), { code: 'PRODUCER_UNKNOWN' }),
+    ])
+    resumeError = new RoundhouseError('LEVEL_TOO_LOW', { command: '', needed: 7, level: 6, behind: '' })
+    await assert.rejects(send(5), failure('UNKNOWN_PRODUCER_ID'))
+    resumeError = null
+    await assert.rejects(send(7), failure('OUT_OF_ORDER_SEQUENCE_NUMBER'))
+    for (const sequence of [5, 6]) await send(sequence)
+    assert.deepEqual(stored, [5, 6])
   })
 })

@@ -216,8 +216,12 @@ describe('an idempotent Kafka producer', () => {
       const response = await fetch(`http://${cluster.addresses[0]}/streams/once`)
       return ((await response.json()) as { id?: number }).id === id
     })
-    assert.equal(await send(2), -errorCodes.UNKNOWN_PRODUCER_ID)
-    assert.equal(await send(0, client, 1), 0)
+    assert.deepEqual(
+      await Promise.all([send(2), send(3), send(2)]),
+      [0, 1, 0],
+      'it resumes in the new stream',
+    )
+    assert.equal(await send(0, client, 1), 2)
     assert.equal(await send(1), -errorCodes.INVALID_PRODUCER_EPOCH)
   })
 })
