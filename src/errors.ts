@@ -206,6 +206,14 @@ const definitions = {
     f =>
       `LOADING ${f.isAwaited ? 'the cluster is waiting for a backup to be' : 'a backup is being'} restored: clients will be served once "roundhouse restore" finishes`,
   ),
+  STREAM_RESTORING: define<{ stream: string }>(
+    'unavailable',
+    f => `LOADING the stream ${f.stream} is being restored: try again once "roundhouse restore" finishes`,
+  ),
+  RESTORE_ENDED: define<Record<string, never>>(
+    'precondition',
+    () => 'ERR this restore was abandoned or replaced by another: run it again to start over',
+  ),
   UNREACHABLE: define<{ address: string; why: string }>(
     'unavailable',
     f => `cannot reach ${f.address}: ${f.why}`,

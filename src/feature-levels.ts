@@ -107,4 +107,8 @@ export const featureLevels = {
   damagedKeys: 7,
   /** An idempotent producer continues its sequence in a restored or re-created stream. */
   resumedProducers: 7,
+  /** An image has a kind: only keys, or partitions for any shard. */
+  imageKinds: 7,
+  /** A restore has an ID, and fills streams before it publishes them. */
+  stagedStreams: 7,
 } as const

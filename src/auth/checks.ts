@@ -31,7 +31,7 @@ export function checksOf(service: Service, guard: Guard) {
   }
   /** An unknown ID may belong to a deleted stream, so it requires the right on all streams. */
   const streamObject = (id: number) => {
-    const found = service.streams.known(id)
+    const found = service.streams.known(id) ?? service.streams.staged?.(id)
     return found === undefined ? 'stream:*' : objectOf('stream', found.name)
   }
   return { guard, denial, deny, authorize, authorizeAppend, streamObject }

@@ -17,6 +17,7 @@ const buildingBlocks = new Set([
     'KEY.TAIL',
     'FENCE.SET',
     'SHARD.CHECK',
+    'GROUP.LOAD',
   ],
 ])
 /** Users reach streams by name through the Log and Streams services, and Kafka groups through the Kafka protocol. */

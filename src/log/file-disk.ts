@@ -19,6 +19,7 @@ import {
   fsync,
   fsyncSync,
   ftruncateSync,
+  linkSync,
   mkdirSync,
   open,
   openSync,
@@ -89,6 +90,10 @@ export class FileDisk implements Disk {
 
   rename(from: string, to: string): void {
     renameSync(join(this.root, from), join(this.root, to))
+  }
+
+  link(from: string, to: string): void {
+    linkSync(join(this.root, from), join(this.root, to))
   }
 
   unlink(path: string): void {

@@ -18,6 +18,8 @@ export interface Disk {
   makeDirectory(directory: string): void
   /** Atomic in the namespace; durable after `syncDirectory` of both parents. */
   rename(from: string, to: string): void
+  /** Gives a file a second name, which is durable after `syncDirectory` of its parent. */
+  link(from: string, to: string): void
   unlink(path: string): void
   /** Removes a directory recursively, if it exists. */
   removeTree(directory: string): void

@@ -522,7 +522,7 @@ function removeIfHeaderless(context: SegmentContext, baseOffset: number): boolea
 }
 
 /** Lists a directory and its ancestors: `a/b/c` → a/b/c, a/b, a and the root. */
-function ancestorsOf(directory: string): string[] {
+export function ancestorsOf(directory: string): string[] {
   const parts = directory.split('/').filter(part => part !== '')
   return [...parts.keys()].map(i => parts.slice(0, parts.length - i).join('/')).concat('')
 }

@@ -1,4 +1,5 @@
 /** Records the progress of a restore, and the backups that nodes make on a schedule. Both need feature level 3. */
+
 import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
@@ -20,6 +21,7 @@ import {
   storeCluster,
   text,
 } from './rows.ts'
+import { StreamCatalog } from './stream-catalog.ts'
 
 const limits = {
   noteMax: 16 * 1024,
@@ -33,6 +35,8 @@ export interface RestoreRequest {
   readonly holdsClients: boolean
   /** The names of the streams to replace. The request is rejected if a fence writes to one of them. */
   readonly replacedStreams: readonly string[]
+  /** Streams can be staged only under this ID. */
+  readonly id?: string | undefined
 }
 
 const restore = define<RestoreRequest>(
@@ -41,14 +45,20 @@ const restore = define<RestoreRequest>(
     note: value => value === null || (typeof value === 'string' && value.length <= limits.noteMax),
     holdsClients: flag,
     replacedStreams: list(text),
+    id: optional(text),
   },
-  (keyspace, { note, holdsClients, replacedStreams }) => {
+  (keyspace, { note, holdsClients, replacedStreams, id }) => {
     const fence = loadFences(keyspace).fences.find(({ stream }) => replacedStreams.includes(stream))
     if (fence !== undefined)
       throw new RoundhouseError('STREAM_IN_USE', { stream: fence.stream, fence: fence.name })
     const { restore: before, ...cluster } = loadCluster(keyspace)
+    if (note === null || id !== before?.id) new StreamCatalog(keyspace, 'staged').clear()
     if (note !== null) {
-      const restore = before?.isAwaited ? { ...before, note } : { note, holdsClients }
+      // A new leader can still propose an entry of a lower level after an ID has been stored.
+      const keepsId = keyspace.level >= featureLevels.stagedStreams || before?.id !== undefined
+      const given = before?.isAwaited ? { ...before, note } : { note, holdsClients }
+      // JSON omits an undefined ID.
+      const restore = { ...given, id: keepsId ? id : undefined }
       storeCluster(keyspace, { ...cluster, restore })
     } else if (keyspace.level >= featureLevels.awaitedRestores && outdatesBackup(before, cluster))
       storeCluster(keyspace, { ...cluster, restoresEnded: (cluster.restoresEnded ?? 0) + 1 })
@@ -90,7 +100,10 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'GEO.LIST',
   'GEO.FENCE.CREATE',
   'GEO.FENCE.DELETE',
+  'GROUP.LOAD',
   'GROUP.RESET',
+  'STREAM.LOAD',
+  'STREAM.LOADED',
   'GROUP.KAFKA.COMMIT',
   'DBSIZE',
   'DATABASE.CHECK',

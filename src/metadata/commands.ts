@@ -49,6 +49,7 @@ import {
   text,
 } from './rows.ts'
 import { sizeCommands } from './sizes.ts'
+import { stagingCommands } from './staged-streams.ts'
 import { StreamCatalogReader } from './stream-catalog.ts'
 import { nextStreamOf, streamCommands } from './streams.ts'
 
@@ -467,6 +468,7 @@ export const metaCommands: CommandTable = new Map(
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read],
     ...placementCommands,
     ...sizeCommands,
+    ...stagingCommands,
   ].map(command => [command.name, command]),
 )
 
@@ -474,6 +476,7 @@ export const metaCommands: CommandTable = new Map(
 export class MetadataReader {
   private readonly seen = new Map<string, { readonly bytes: Bytes; readonly value: unknown }>()
   private readonly catalog = new StreamCatalogReader()
+  private readonly staged = new StreamCatalogReader('staged')
   private last: ClusterMetadata | null = null
 
   read(get: (key: Bytes) => Bytes | undefined): ClusterMetadata | null {
@@ -500,6 +503,7 @@ export class MetadataReader {
       nodes,
       shards,
       streams: this.catalog.read(get),
+      ...(cluster.restore?.id === undefined ? {} : { stagedStreams: this.staged.read(get) }),
       ...(pinRow && { pins: this.cached<PinRecord[]>('pins', pinRow) }),
       ...(sizesRow && { sizes: this.cached<SizesRecord>('sizes', sizesRow) }),
       ...(targetRow && { target: this.cached<TargetRecord>('target', targetRow) }),

@@ -19,7 +19,7 @@ import {
   storeCluster,
   text,
 } from './rows.ts'
-import { StreamCatalog } from './stream-catalog.ts'
+import { rejectIfStaged, StreamCatalog } from './stream-catalog.ts'
 
 export const fenceCatalogLimits = {
   /** The limit per namespace. Every write to a geo object checks all fences of its namespace. */
@@ -39,6 +39,12 @@ export const noFences: FenceCatalog = { version: 0, nextFence: 1, fences: [] }
 
 export const loadFences = (keyspace: Keyspace) => load<FenceCatalog>(keyspace, fencesKey) ?? noFences
 
+/** Throws STREAM_IN_USE if a fence writes to the stream. */
+export function rejectIfFenced(keyspace: Keyspace, { id, name }: Pick<StreamRecord, 'id' | 'name'>): void {
+  const fence = loadFences(keyspace).fences.find(({ streamId }) => streamId === id)
+  if (fence !== undefined) throw new RoundhouseError('STREAM_IN_USE', { stream: name, fence: fence.name })
+}
+
 const namespace = (value: unknown) => typeof value === 'string' && value.length <= 512
 const createShape: Shape<CreateFenceRequest> = {
   namespace,
@@ -54,6 +60,7 @@ const createShape: Shape<CreateFenceRequest> = {
 const create = define<CreateFenceRequest>('META.FENCE.CREATE', createShape, (keyspace, request) => {
   const cluster = loadCluster(keyspace)
   const { namespace, name, stream, streamId } = request
+  rejectIfStaged(keyspace, stream)
   const streams = new StreamCatalog(keyspace).all()
   if (!streams.some(each => each.id === streamId)) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
   const { version, nextFence, fences } = loadFences(keyspace)

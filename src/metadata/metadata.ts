@@ -131,6 +131,8 @@ export interface ClusterMetadata {
   readonly movesDone: number
   /** The streams by name. */
   readonly streams: ReadonlyMap<string, StreamRecord>
+  /** The streams that the restore in progress has not published yet (staged-streams.ts), by name. */
+  readonly stagedStreams?: ReadonlyMap<string, StreamRecord> | undefined
   /** The next stream ID. This copy of the metadata knows nothing about this ID or higher ones. */
   readonly nextStream: number
   /** Absent if no fence was ever created. */
@@ -199,6 +201,8 @@ export interface StreamRecord {
   readonly createdMs: number
   /** The nonce of the request that created the stream. */
   readonly nonce: number
+  /** The restore that has staged it, if any. */
+  readonly restoreId?: string
 }
 
 /** Whether the replica has left its group permanently, so that its data may be deleted. */
@@ -252,6 +256,8 @@ export interface RestoreRecord {
   readonly holdsClients: boolean
   /** The cluster was created with `await_restore`. The note is empty until a restore starts, and any restore holds clients. */
   readonly isAwaited?: true
+  /** Absent below feature level 7, and for a client of an earlier release. */
+  readonly id?: string | undefined
 }
 
 /**

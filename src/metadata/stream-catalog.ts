@@ -5,8 +5,11 @@
  *   streams          all streams, until the catalog has pages
  *   streams:index    the totals, and the version of each page
  *   streams:<page>   the streams of one page
+ *
+ * Staged streams (staged-streams.ts) are in a second catalog, whose rows start with `staged` instead.
  */
 
+import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
@@ -15,9 +18,12 @@ import type { StreamRecord } from './metadata.ts'
 import { load, store } from './rows.ts'
 
 const pageCount = 256
-const unpagedKey = fromUtf8('streams')
-const indexKey = fromUtf8('streams:index')
-const pageKey = (page: number) => fromUtf8(`streams:${page}`)
+type CatalogName = 'streams' | 'staged'
+const keysOf = (catalog: CatalogName) => ({
+  unpaged: fromUtf8(catalog),
+  index: fromUtf8(`${catalog}:index`),
+  page: (page: number) => fromUtf8(`${catalog}:${page}`),
+})
 const pageOf = (name: string) => crc32(fromUtf8(name)) % pageCount
 
 export interface CatalogTotals {
@@ -34,10 +40,12 @@ interface IndexRow extends CatalogTotals {
 export class StreamCatalog {
   private readonly keyspace: Keyspace
   private index: IndexRow | undefined
+  private readonly keys: ReturnType<typeof keysOf>
 
-  constructor(keyspace: Keyspace) {
+  constructor(keyspace: Keyspace, name: CatalogName = 'streams') {
+    this.keys = keysOf(name)
     this.keyspace = keyspace
-    this.index = load(keyspace, indexKey)
+    this.index = load(keyspace, this.keys.index)
   }
 
   /**
@@ -49,16 +57,18 @@ export class StreamCatalog {
   }
 
   get totals(): CatalogTotals {
-    return this.index ?? totalsOf(this.row(unpagedKey))
+    return this.index ?? totalsOf(this.row(this.keys.unpaged))
   }
 
   find(name: string): StreamRecord | undefined {
-    const key = this.index === undefined ? unpagedKey : pageKey(pageOf(name))
+    const key = this.index === undefined ? this.keys.unpaged : this.keys.page(pageOf(name))
     return this.row(key).find(each => each.name === name)
   }
 
   all(): StreamRecord[] {
-    return this.index?.versions.flatMap((_, page) => this.row(pageKey(page))) ?? this.row(unpagedKey)
+    return (
+      this.index?.versions.flatMap((_, page) => this.row(this.keys.page(page))) ?? this.row(this.keys.unpaged)
+    )
   }
 
   /** Adds a stream, or replaces the one with its name. */
@@ -73,30 +83,39 @@ export class StreamCatalog {
     this.update(name, streams => streams.filter(each => each.name !== name))
   }
 
+  clear(): void {
+    if (this.index === undefined || this.index.streams === 0) return
+    for (const page of this.index.versions.keys()) this.keyspace.deleteKey(this.keys.page(page))
+    // The versions must not start over, because readers would keep their copies of the pages.
+    this.index = { streams: 0, partitions: 0, versions: this.index.versions.map(version => version + 1) }
+    store(this.keyspace, this.keys.index, this.index)
+  }
+
   private update(name: string, change: (streams: StreamRecord[]) => StreamRecord[]): void {
     if (!this.isPaged) {
-      store(this.keyspace, unpagedKey, change(this.row(unpagedKey)))
+      store(this.keyspace, this.keys.unpaged, change(this.row(this.keys.unpaged)))
       return
     }
     const index = this.index ?? this.divide()
     const page = pageOf(name)
-    const before = this.row(pageKey(page))
+    const before = this.row(this.keys.page(page))
     const after = change(before)
-    store(this.keyspace, pageKey(page), after)
+    store(this.keyspace, this.keys.page(page), after)
     this.index = {
       streams: index.streams + after.length - before.length,
       partitions: index.partitions + totalsOf(after).partitions - totalsOf(before).partitions,
       versions: index.versions.with(page, index.versions[page]! + 1),
     }
-    store(this.keyspace, indexKey, this.index)
+    store(this.keyspace, this.keys.index, this.index)
   }
 
   private divide(): IndexRow {
-    const streams = this.row(unpagedKey)
+    const streams = this.row(this.keys.unpaged)
     const pages = Array.from({ length: pageCount }, (): StreamRecord[] => [])
     for (const stream of streams) pages[pageOf(stream.name)]!.push(stream)
-    for (const [page, held] of pages.entries()) if (held.length > 0) store(this.keyspace, pageKey(page), held)
-    this.keyspace.deleteKey(unpagedKey)
+    for (const [page, held] of pages.entries())
+      if (held.length > 0) store(this.keyspace, this.keys.page(page), held)
+    this.keyspace.deleteKey(this.keys.unpaged)
     return { ...totalsOf(streams), versions: pages.map(held => Math.min(held.length, 1)) }
   }
 
@@ -105,7 +124,13 @@ export class StreamCatalog {
   }
 }
 
-function totalsOf(streams: readonly StreamRecord[]): CatalogTotals {
+/** Throws STREAM_RESTORING. */
+export function rejectIfStaged(keyspace: Keyspace, name: string): void {
+  if (new StreamCatalog(keyspace, 'staged').find(name) !== undefined)
+    throw new RoundhouseError('STREAM_RESTORING', { stream: name })
+}
+
+export function totalsOf(streams: readonly StreamRecord[]): CatalogTotals {
   return { streams: streams.length, partitions: streams.reduce((sum, each) => sum + each.partitions, 0) }
 }
 
@@ -115,10 +140,15 @@ export class StreamCatalogReader {
   /** The index, or the only row, from which `streams` was built. */
   private source: Bytes = new Uint8Array(0)
   private readonly pages = new Map<number, { readonly version: number; readonly streams: StreamRecord[] }>()
+  private readonly keys: ReturnType<typeof keysOf>
+
+  constructor(name: CatalogName = 'streams') {
+    this.keys = keysOf(name)
+  }
 
   read(get: (key: Bytes) => Bytes | undefined): ReadonlyMap<string, StreamRecord> {
-    const index = get(indexKey)
-    const source = index ?? get(unpagedKey)
+    const index = get(this.keys.index)
+    const source = index ?? get(this.keys.unpaged)
     if (source === undefined || equalBytes(source, this.source)) return this.streams
     const parts = index === undefined ? [parse(source)] : this.readPages(JSON.parse(toUtf8(index)), get)
     const streams = new Map<string, StreamRecord>()
@@ -131,7 +161,7 @@ export class StreamCatalogReader {
   private readPages({ versions }: IndexRow, get: (key: Bytes) => Bytes | undefined): StreamRecord[][] {
     return versions.map((version, page) => {
       if (this.pages.get(page)?.version !== version)
-        this.pages.set(page, { version, streams: parse(get(pageKey(page))) })
+        this.pages.set(page, { version, streams: parse(get(this.keys.page(page))) })
       return this.pages.get(page)!.streams
     })
   }

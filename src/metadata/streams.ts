@@ -9,7 +9,7 @@ import type { Command, Reply } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { fromUtf8, toUtf8 } from '../lib/bytes.ts'
-import { loadFences } from './fences.ts'
+import { rejectIfFenced } from './fences.ts'
 import type { StreamRecord } from './metadata.ts'
 import { slotsByName } from './partition-slots.ts'
 import {
@@ -25,7 +25,7 @@ import {
   storeCluster,
   text,
 } from './rows.ts'
-import { StreamCatalog } from './stream-catalog.ts'
+import { type CatalogTotals, rejectIfStaged, StreamCatalog } from './stream-catalog.ts'
 import { checkConfigs, configsField, isTopicConfigs, type TopicConfigs } from './topic-configs.ts'
 
 /**
@@ -152,13 +152,15 @@ function checkAtLeast(
   })
 }
 
-const retention = (value: unknown) => value === null || id(value)
+export const isRetention = (value: unknown) => value === null || id(value)
+export const isSlots = list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax)
+export const isLeastId = (value: unknown) => id(value) && (value as number) <= streamLimits.leastIdMax
 
 const createShape: Shape<CreateStreamRequest> = {
   name: text,
   partitions: id,
-  retentionMs: retention,
-  retentionBytes: retention,
+  retentionMs: isRetention,
+  retentionBytes: isRetention,
   nonce: id,
   ifMissing: value => typeof value === 'boolean',
 }
@@ -172,21 +174,15 @@ const place = define<PlaceStreamRequest>(
   'META.STREAM.PLACE',
   {
     ...createShape,
-    slots: list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax),
+    slots: isSlots,
     compactAfterMs: optional(id),
     partitioner: optional(isPartitioner),
     configs: optional(isTopicConfigs),
-    leastId: optional(value => id(value) && (value as number) <= streamLimits.leastIdMax),
+    leastId: optional(isLeastId),
   },
   (keyspace, request) => {
-    const { slots, partitions, compactAfterMs } = request
-    checkCompactAfter(compactAfterMs)
-    checkConfigs(request.configs)
-    if (slots.length !== partitions)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `${slots.length} slots`,
-        accepted: `one for each of ${partitions} partitions`,
-      })
+    const { slots, compactAfterMs } = request
+    checkPlacement(request)
     return addStream(keyspace, request, {
       slots,
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
@@ -195,6 +191,23 @@ const place = define<PlaceStreamRequest>(
     })
   },
 )
+
+/** Throws INVALID_ARGUMENT, TOO_LARGE. */
+export function checkPlacement(request: {
+  readonly partitions: number
+  readonly slots: readonly number[]
+  readonly compactAfterMs?: number | undefined
+  readonly configs?: TopicConfigs | undefined
+}): void {
+  const { slots, partitions, compactAfterMs } = request
+  checkCompactAfter(compactAfterMs)
+  checkConfigs(request.configs)
+  if (slots.length !== partitions)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `${slots.length} slots`,
+      accepted: `one for each of ${partitions} partitions`,
+    })
+}
 
 function addStream(
   keyspace: Keyspace,
@@ -212,6 +225,7 @@ function addStream(
     if (ifMissing || known.nonce === nonce) return json(known)
     throw new RoundhouseError('STREAM_EXISTS', { stream: name })
   }
+  rejectIfStaged(keyspace, name)
   checkCapacity(catalog, 1, partitions)
   const stream: StreamRecord = {
     name,
@@ -230,11 +244,15 @@ function addStream(
 
 /** Throws STREAMS_FULL unless the catalog can take that many more streams and partitions. */
 function checkCapacity(catalog: StreamCatalog, streams: number, partitions: number): void {
-  const { streamsMax, allPartitionsMax } = catalog.isPaged ? streamLimits : unpagedLimits
-  const { totals } = catalog
-  if (totals.streams + streams > streamsMax)
-    throw new RoundhouseError('STREAMS_FULL', { what: 'streams', max: streamsMax })
-  if (totals.partitions + partitions > allPartitionsMax)
+  const { totals, isPaged } = catalog
+  checkTotals({ streams: totals.streams + streams, partitions: totals.partitions + partitions }, isPaged)
+}
+
+/** Throws STREAMS_FULL. */
+export function checkTotals({ streams, partitions }: CatalogTotals, isPaged = true): void {
+  const { streamsMax, allPartitionsMax } = isPaged ? streamLimits : unpagedLimits
+  if (streams > streamsMax) throw new RoundhouseError('STREAMS_FULL', { what: 'streams', max: streamsMax })
+  if (partitions > allPartitionsMax)
     throw new RoundhouseError('STREAMS_FULL', { what: 'partitions', max: allPartitionsMax })
 }
 
@@ -245,9 +263,7 @@ const remove = define<DeleteStreamRequest>('META.STREAM.DELETE', { name: text, i
   const cluster = loadCluster(keyspace)
   const catalog = new StreamCatalog(keyspace)
   if (catalog.find(request.name)?.id !== request.id) return json({})
-  const fence = loadFences(keyspace).fences.find(({ streamId }) => streamId === request.id)
-  if (fence !== undefined)
-    throw new RoundhouseError('STREAM_IN_USE', { stream: request.name, fence: fence.name })
+  rejectIfFenced(keyspace, request)
   catalog.remove(request.name)
   storeCluster(keyspace, cluster)
   return json({})
@@ -256,9 +272,9 @@ const remove = define<DeleteStreamRequest>('META.STREAM.DELETE', { name: text, i
 const changeShape: Shape<ChangeStreamRequest> = {
   name: text,
   id,
-  retentionMs: optional(retention),
-  retentionBytes: optional(retention),
-  compactAfterMs: optional(retention),
+  retentionMs: optional(isRetention),
+  retentionBytes: optional(isRetention),
+  compactAfterMs: optional(isRetention),
   configs: optional(isTopicConfigs),
   ifRevision: optional(id),
 }
@@ -314,7 +330,7 @@ const extend = define<ExtendStreamRequest>(
     name: text,
     id,
     partitions: id,
-    slots: list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax),
+    slots: isSlots,
   },
   (keyspace, { name, id, partitions, slots }) => {
     const cluster = loadCluster(keyspace)

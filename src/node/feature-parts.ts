@@ -46,6 +46,7 @@ export abstract class FeatureParts extends ClusterParts {
   protected readonly stopCheck: StopCheck
   readonly copies: ShardCopies
   readonly images: ImageInstalls
+  readonly staging: Streams['staging']
   readonly metrics: MetricsSampler
   readonly placement: PlacementChanges
   readonly administration: Administration
@@ -86,6 +87,7 @@ export abstract class FeatureParts extends ClusterParts {
       slowLog,
       onEvent: event => this.eventLog.note(event),
     })
+    this.staging = this.streams.staging
     this.fences = new Fences({
       ...context,
       execute: call => this.router.execute(call),

@@ -5,6 +5,7 @@ import type { MetricsService, PlacementService, StopBlocker } from './cluster/po
 import type { EventLogService } from './event-log/ports.ts'
 import type { Service } from './service.ts'
 import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
+import type { StreamStaging } from './streams/staging.ts'
 
 /** The whole node. A caller reaches what this adds to `Service` only through an operation (auth/operation.ts). */
 export interface NodeService extends Service {
@@ -14,6 +15,7 @@ export interface NodeService extends Service {
   readonly metrics: MetricsService
   readonly copies: CopyService
   readonly images: ImageService
+  readonly staging: Pick<StreamStaging, 'stage' | 'publish'>
   /** Throws UNKNOWN_NODE. */
   slowCalls(query: SlowCallsQuery): Promise<SlowCalls>
   /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */

@@ -7,7 +7,7 @@
  */
 
 import { RoundhouseError } from '../errors.ts'
-import type { Image } from '../keyspace/rows/image.ts'
+import { type Image, isImageKind } from '../keyspace/rows/image.ts'
 import type { JoinRequest } from '../metadata/commands.ts'
 import type { NodeRecord } from '../metadata/metadata.ts'
 import type { Lag } from '../shard/catch-up/catch-up.ts'
@@ -160,7 +160,10 @@ const replicaAtIndex = { group: isInteger, replica: isInteger, index: isCount }
 
 const imageRequest = {
   shard: isCount,
-  image: (value: unknown) => isTransfer((value ?? {}) as Image),
+  image: (value: unknown) => {
+    const image = (value ?? {}) as Image
+    return isTransfer(image) && (image.kind === undefined || isImageKind(image.kind))
+  },
   source: isName,
 }
 

@@ -1,4 +1,4 @@
-import type { Image, ImageLoad } from '../keyspace/rows/image.ts'
+import type { AwaitedLoad, Image, ImageKind } from '../keyspace/rows/image.ts'
 import type { RowStore } from '../keyspace/rows/row-store.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Entry, HardState, Message } from '../raft/types.ts'
@@ -147,8 +147,9 @@ export interface ReplicaState extends RowStore {
   /**
    * Atomically and durably replaces the replica's rows and records with those of `load`, and `checkpointed` with `meta`. A
    * NO_SPACE rejection changes nothing and may be retried. Rejects with CORRUPT if the image is damaged or missing.
+   * A `LogsLoad` only adds its logs, which are durable at the next checkpoint.
    */
-  load(load: ImageLoad, meta: CheckpointMeta): Promise<void>
+  load(load: AwaitedLoad, meta: CheckpointMeta): Promise<void>
 }
 
 /**
@@ -197,6 +198,8 @@ export interface ImageStore {
   upload(id: string): ImageUpload
   /** Writes and syncs `chunks`. An image has one write at a time. */
   write(id: string, part: string, position: number, chunks: readonly Bytes[]): Promise<void>
+  /** Checks and indexes the record files of an image of partitions, so that its entry need not. Rejects with CORRUPT. */
+  index(image: Image): Promise<void>
   /** Makes the written parts durable. */
   seal(id: string): Promise<void>
   read(id: string, part: string, position: number, length: number): Bytes
@@ -208,7 +211,7 @@ export interface ImageUpload {
   /** Appends to a part. A chunk of rows holds whole packed rows. */
   write(part: string, chunk: Bytes, crc: number): Promise<void>
   /** Makes the image durable, and describes it. */
-  finish(revision: number): Promise<Image>
+  finish(revision: number, kind?: ImageKind): Promise<Image>
 }
 
 // --- FreeSpace -----------------------------------------------------------------------------------------------------------

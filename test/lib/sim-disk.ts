@@ -130,6 +130,14 @@ export class SimDisk implements Disk {
     }
   }
 
+  link(from: string, to: string): void {
+    const node = this.find(from)
+    if (node === undefined) throw failure('ENOENT', from)
+    const { parent, name } = this.parentOf(to)
+    assert(!parent.cache.has(name), `${to} exists`)
+    change(parent, [{ name, node }])
+  }
+
   unlink(path: string): void {
     const { parent, name } = this.parentOf(path)
     const node = parent.cache.get(name)

@@ -1,6 +1,7 @@
 /**
  * Restores every shard of a new cluster from an image, while nodes crash, lose their connections, fill their disks, join, and
- * pass on leadership. A client saves a geo object in each shard meanwhile, and sometimes a key.
+ * pass on leadership. A client saves a geo object in each shard meanwhile, and sometimes a key. Each shard then gets
+ * another partition from a second image (partition-images.ts).
  *
  * - A replica whose log has an image entry has the image's files, and a majority has them when the restore reports success.
  * - A shard has all of its image or, if it was occupied, nothing. It keeps what the client wrote, and its revisions rise.
@@ -31,6 +32,7 @@ import { SimDisk } from '../lib/sim-disk.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
 import { withinTime } from './backups.ts'
 import { keyIn } from './fork.ts'
+import { addPartition, checkPartition } from './partition-images.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
 const shardCount = 2
@@ -60,6 +62,7 @@ class Scene {
   /** The shards in which a client has tried to set a key, and whether that was acknowledged. */
   private readonly intruded = new Map<number, boolean>()
   private readonly geoSaved = new Set<number>()
+  private readonly extended = new Set<number>()
   private readonly proposed = new Set<string>()
   private isCalm = false
 
@@ -100,7 +103,7 @@ class Scene {
     this.isCalm = true
     cluster.network.heal()
     for (const machine of machines) this.start(machine)
-    const isDone = () => this.outcomes.size === shardCount && this.isLevel()
+    const isDone = () => this.extended.size === shardCount && this.isLevel()
     if (!(await this.run(120_000, isDone))) return `no end: ${JSON.stringify(cluster.describe())}`
     const hasImages = () => machines.some(({ disk }) => disk.list(imagesDirectory).length > 0)
     if (!(await this.run(cleanUpMs, () => !hasImages() && this.isLevel())))
@@ -151,7 +154,8 @@ class Scene {
   }
 
   /** Starts over after every failure, like an operator who runs `restore` again. */
-  private async restore(shard: number, { snapshot }: Source): Promise<void> {
+  private async restore(shard: number, source: Source): Promise<void> {
+    const { snapshot } = source
     for (;;) {
       await this.pause(50)
       const { node } = this.pick(this.cluster.machines)
@@ -170,6 +174,14 @@ class Scene {
       }
       const upload = new ImageUpload(service, restoreId)
       try {
+        if (this.outcomes.has(shard)) {
+          const execute = (command: string, args: readonly Bytes[]) =>
+            withinTime(this.cluster, node.execute(plainCall(command, args, 3_000)))
+          if (!(await addPartition(shard, source, { upload, execute })))
+            this.cluster.violations.push(`shard ${shard} has rejected a partition`)
+          this.extended.add(shard)
+          return
+        }
         const filter = new ImageFilter(new Map([[1, 1]]), 0)
         for (const { name, bytes } of snapshot.manifest.parts) {
           const read = (position: number, length: number) => snapshot.read(name, position, length)
@@ -183,7 +195,6 @@ class Scene {
         }
         this.outcomes.set(shard, await upload.install(shard, sourceRevision))
         this.checkDurable(shard)
-        return
       } catch (error) {
         const isExpected = hasCode(error) ? error.code !== 'CORRUPT' : (error as Error).name === 'Error'
         if (!isExpected) this.cluster.violations.push(String((error as Error).stack))
@@ -274,6 +285,8 @@ class Scene {
   private check(replica: Replica, source: Source): string | null {
     const { group, state, halted } = replica
     if (halted !== null) return `has halted: ${halted}`
+    const wrong = checkPartition(state, source.state)
+    if (wrong !== null) return wrong
     const isOwn = (line: string) => line.includes(`${tagOf(group)}own`)
     const lines = linesOf(state)
     if (this.intruded.get(group) === true && !lines.some(isOwn)) return 'has lost the key of a client'

@@ -6,6 +6,7 @@
  */
 import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import { BlockSplitter } from './block-splitter.ts'
 import { readFrame } from './frames.ts'
@@ -44,5 +45,16 @@ export async function* readRowBlocks(directory: string, shard: ShardEntry): Asyn
   for (const part of shard.snapshot!.parts.filter(({ name }) => isRowsPart(name))) {
     for await (const chunk of readPart(directory, shard, part)) yield* splitter.add(chunk)
     splitter.endPart()
+  }
+}
+
+/** Frees each frame of a backup once the consumer has moved on to a view of the next one (lib/disposable.ts). */
+export async function* freeing(views: AsyncIterable<Buffer>, signal: AbortSignal): AsyncGenerator<Buffer> {
+  let last: ArrayBufferLike | null = null
+  for await (const view of views) {
+    signal.throwIfAborted()
+    if (last !== null && last !== view.buffer) dispose(disposable(new Uint8Array(last)))
+    last = view.buffer
+    yield view
   }
 }

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { crc32 } from '@node-rs/crc32'
+import type { ImageKind } from '../../keyspace/rows/image.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
 import type { ImageService, InstallOutcome } from '../../node/backup/ports.ts'
@@ -53,13 +54,13 @@ export class ImageUpload {
   }
 
   /** `revision` is that of the shard from which the rows come. */
-  async install(shard: number, revision: number): Promise<InstallOutcome> {
+  async install(shard: number, revision: number, kind?: ImageKind): Promise<InstallOutcome> {
     for (const part of [...this.gathered.keys()]) await this.send(part)
     await this.sending
     // There is nothing to install.
     if (this.position === 0) return 'installed'
     for (;;) {
-      const outcome = await this.node.install({ id: this.id, shard, bytes: this.position, revision })
+      const outcome = await this.node.install({ id: this.id, shard, bytes: this.position, revision, kind })
       if (outcome !== 'pending') return outcome
     }
   }

@@ -55,7 +55,7 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
       return { name, partitions, ...(slots.length === 0 ? {} : { slots }) }
     },
     probe: async (shardId, restoreId) => {
-      const request = { imageId: restoreId.padEnd(32, '0'), shardId, bytes: 0n, revision: 0n }
+      const request = { imageId: restoreId.padEnd(32, '0'), shardId, bytes: 0n, revision: 0n, kind: '' }
       try {
         for (;;) {
           const { outcome } = await nodes.call('read', AdminClient, admin => admin.installImage, request)
@@ -84,8 +84,8 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
           const head = WriteImageRequest.encode(fields).uint32(dataTag).uint32(data.length).finish()
           await repeated(() => connection.call(AdminService.writeImage.path, [head, data], timeoutMs))
         },
-        install: async ({ id, shard: shardId, bytes, revision }) => {
-          const request = { imageId: id, shardId, bytes: BigInt(bytes), revision: BigInt(revision) }
+        install: async ({ id, shard: shardId, bytes, revision, kind = '' }) => {
+          const request = { imageId: id, shardId, bytes: BigInt(bytes), revision: BigInt(revision), kind }
           const call = () => link.call(AdminClient, admin => admin.installImage, request, timeoutMs, signal)
           return (await repeated(call)).outcome as InstallOutcome
         },

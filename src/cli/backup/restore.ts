@@ -179,7 +179,7 @@ function report(
 }
 
 /** The progress of a restore. */
-const request = { holdsClients: false, replacedStreams: [] }
+const request = { holdsClients: false, replacedStreams: [], restoreId: '' }
 
 /** The letters in the reply of KEY.LOAD. */
 const outcomes = { w: 'keys', k: 'kept', e: 'expired' } as const
@@ -252,7 +252,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
     },
     readNote: async () => (await nodes.call('read', AdminClient, admin => admin.restore, request)).note,
     writeNote: async (note, holdsClients, replacedStreams = []) => {
-      const request = { note, holdsClients, replacedStreams: [...replacedStreams] }
+      const request = { note, holdsClients, replacedStreams: [...replacedStreams], restoreId: '' }
       await nodes.call('write', AdminClient, admin => admin.restore, request)
     },
     rangeOf,

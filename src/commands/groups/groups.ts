@@ -20,6 +20,7 @@ import { done } from '../shared/replies.ts'
 import { groupDescribe } from './group-describe.ts'
 import { groupJoin } from './group-join.ts'
 import { groupList } from './group-list.ts'
+import { groupLoad } from './group-load.ts'
 import { kafkaGroupCommands } from './kafka/kafka.ts'
 
 /** `generation` acknowledges the last generation whose revocations the member has carried out. */
@@ -200,6 +201,7 @@ export const groupCommands = [
   groupOffsets,
   groupDescribe,
   groupReset,
+  groupLoad,
   groupDelete,
   list,
   ...kafkaGroupCommands,

@@ -4,7 +4,7 @@ import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
-import { allRows, type Image, type ImageLoad } from '../../keyspace/rows/image.ts'
+import { type AwaitedLoad, allRows, type Image } from '../../keyspace/rows/image.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
@@ -17,6 +17,8 @@ import {
   writeNumber,
 } from '../../keyspace/rows/rows.ts'
 import type { SessionCheck, SessionUsage, SessionUse } from '../../keyspace/sessions.ts'
+import { PartitionLoads } from '../../keyspace/streams/partition-loads.ts'
+import { lockOf, logStart, partitionLog } from '../../keyspace/streams/partitions.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
@@ -84,8 +86,8 @@ export class StateMachine {
   private readonly effects: EffectsApplier
   /** The rest of an entry that is applied in increments, and its changes so far. */
   private paused: Pausable<readonly Applied[]> | null = null
-  /** While an image entry is paused: what must replace the rows. The caller clears it once that is done. */
-  awaitedLoad: ImageLoad | null = null
+  /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
+  awaitedLoad: AwaitedLoad | null = null
   private readonly watched: WatchedChanges
   /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
@@ -260,6 +262,7 @@ export class StateMachine {
   private *applyImage(index: number, bytes: Bytes, term: number): Pausable<readonly Applied[]> {
     const { timestampMs, image } = decodeImageEntry(bytes)
     this.effects.interrupt(null)
+    if (image.kind === 'partitions') return yield* this.addPartitions(index, term, timestampMs, image)
     // Replicas write their sessions at different times, but must all decide on the same rows.
     this.flush()
     if (!this.accepts(image, timestampMs)) {
@@ -278,6 +281,36 @@ export class StateMachine {
     yield
     assert(this.awaitedLoad === null, 'an image entry continues before its load')
     this.reload()
+    return []
+  }
+
+  /** Nothing refers to the new logs until the rows are written, so a failed load can be repeated. */
+  private *addPartitions(
+    index: number,
+    term: number,
+    timestampMs: number,
+    image: Image,
+  ): Pausable<readonly Applied[]> {
+    const revision = index + this.raised
+    const loads = new PartitionLoads(this.keyspace.keys)
+    // A prepared append has promised the partition's first offset.
+    const added = loads.awaited(image).filter(each => !this.locks.keys.has(lockOf(each)))
+    const logs = added
+      .filter(each => logStart(each) < each.end)
+      .map(each => ({
+        from: partitionLog(each, each.birth),
+        to: partitionLog(each, revision),
+        start: logStart(each),
+        end: each.end,
+      }))
+    this.awaitedLoad = { image, logs }
+    yield
+    assert(this.awaitedLoad === null, 'an image entry continues before its load')
+    const level = featureLevels.imageKinds
+    const nowMs = this.startWrite(revision, term, { timestampMs, session: null, operations: [], level })
+    for (const partition of added) loads.complete(partition)
+    this.commitWrite(revision, nowMs, false)
+    this.endEntry(index, 0)
     return []
   }
 
@@ -335,6 +368,11 @@ export class StateMachine {
       envelope === null
         ? { kind: 'replies', replies: [], revision, isDuplicate: false }
         : this.applyEnvelope(revision, envelope, this.commandsOf(index, envelope), nowMs)
+    this.commitWrite(revision, nowMs, isSweep)
+    return applied
+  }
+
+  private commitWrite(revision: number, nowMs: number, isSweep: boolean): void {
     this.changes?.startOperation(revision, nowMs, isSweep, this.events)
     this.movements?.startOperation(revision, nowMs, isSweep)
     const { rowsWritten } = this
@@ -342,7 +380,6 @@ export class StateMachine {
     // Otherwise sweeps would cause further sweeps.
     if (isSweep) this.rowsWritten = rowsWritten
     this.clockMs = nowMs
-    return applied
   }
 
   writeClock(): void {

@@ -21,6 +21,7 @@ import { recordsReply } from './records-reply.ts'
 import { streamBatch, streamCompressed } from './stream-batch.ts'
 import { streamCompact } from './stream-compact.ts'
 import { streamCopy, streamCopyCompressed } from './stream-copy.ts'
+import { streamLoad, streamLoaded } from './stream-load.ts'
 import { streamPlace } from './stream-place.ts'
 import { streamProduce, streamProduceOnce, streamProduceResume } from './stream-produce.ts'
 import { streamCompactChecked, streamRevise, streamTrimChecked } from './stream-settings.ts'
@@ -239,4 +240,6 @@ export const streamCommands = [
   streamRevise,
   streamTrimChecked,
   streamCompactChecked,
+  streamLoad,
+  streamLoaded,
 ]

@@ -274,6 +274,23 @@ export class Groups {
     this.store.save(name, row)
   }
 
+  /**
+   * Restores offsets of staged streams, creating the group if necessary. No member can own their partitions yet. It keeps
+   * existing offsets, so a late request cannot undo a commit. Throws GROUP_FULL.
+   */
+  load(group: Bytes, offsets: readonly (Partition & Pick<OffsetRow, 'offset' | 'metadata'>)[]): void {
+    const name = toLatin1(group)
+    const row = this.store.load(name) ?? this.store.create(name, 'sticky')
+    if (row.members === 0) {
+      // No commit may have the generation that marks a start.
+      row.generation ||= 1
+      row.emptySinceMs = this.store.nowMs
+    }
+    for (const each of offsets)
+      if (this.store.offsetOf(row, each) === undefined) this.store.putOffset(row, each, row.generation || 1)
+    this.store.save(name, row)
+  }
+
   /** Lists committed offsets by stream and partition, optionally for one stream. A missing group has none. */
   offsets(group: Bytes, stream: number | null): CommittedOffset[] {
     const row = this.store.load(toLatin1(group))

@@ -10,7 +10,17 @@ import { databaseMax, databasePrefixLength } from './database-rows.ts'
 import type { RowStore } from './row-store.ts'
 import { dueKey, elementPrefixes, prefixes } from './rows.ts'
 
+/**
+ * What an entry of feature level 7 does with an image: `keys` fills a shard that has none, and `partitions` adds stream
+ * partitions to any shard.
+ */
+export const imageKinds = ['keys', 'partitions'] as const
+export type ImageKind = (typeof imageKinds)[number]
+export const isImageKind = (kind: unknown): kind is ImageKind => imageKinds.includes(kind as ImageKind)
+
 export interface Image {
+  /** Absent in an entry of feature level 6. */
+  readonly kind?: ImageKind
   /** 32 hexadecimal digits. The first half identifies the restore, and the second is random. */
   readonly id: string
   readonly parts: readonly Part[]
@@ -21,6 +31,8 @@ export interface Image {
   /** The IDs of the streams that have partitions in it, and the latest timestamp of their records. */
   readonly streams: readonly number[]
   readonly lastRecordMs: number
+  /** With the kind `partitions`: their rows, in latin1. The chain of each is the checksum of its record files. */
+  readonly partitions?: readonly (readonly [row: string, value: string])[]
 }
 
 /** The state of a shard after an image entry: the image's rows and records, and these rows. */
@@ -31,6 +43,21 @@ export interface ImageLoad {
   readonly rows: RowStore
 }
 
+/** The record files of an image of partitions become those of new logs, and no row changes yet. */
+export interface LogsLoad {
+  readonly image: Image
+  /** `from` is the log's name in the image. */
+  readonly logs: readonly {
+    readonly from: string
+    readonly to: string
+    readonly start: number
+    readonly end: number
+  }[]
+}
+
+/** What the entry of an image waits for. */
+export type AwaitedLoad = ImageLoad | LogsLoad
+
 /** Any other part is a record file, named as in a snapshot. */
 export const imageParts = {
   /** Rows in ascending order, except those of partitions. */
@@ -39,6 +66,8 @@ export const imageParts = {
   patch: 'patch',
   /** The entry lists the parts. */
   countMax: 8_192,
+  /** In an image of that kind. The shard serves nothing while it opens their logs. */
+  partitionsMax: 128,
 } as const
 
 /** Every row key is in this range. */

@@ -141,9 +141,11 @@ export class Partitions {
   /** Appends all `records` (record.ts) and returns the offset of the first. Throws NO_SUCH_STREAM. */
   append(id: PartitionId, key: Bytes, records: readonly Packed[]): number {
     this.access(id)
-    const { term, logNowMs } = this.keys
+    const { term, logNowMs, level } = this.keys
     const found = this.find(id) ?? this.create(id, key)
-    const stamp = recordStamp(logNowMs, term)
+    // A restored partition can be ahead of this cluster's clock.
+    const timestampMs = level >= featureLevels.imageKinds ? Math.max(logNowMs, found.timestampMs) : logNowMs
+    const stamp = recordStamp(timestampMs, term)
     this.keys.rows.records.append(partitionLog(id, found.birth), found.end, records, stamp)
     let first = found.end
     for (const packed of records) {
@@ -153,7 +155,7 @@ export class Partitions {
     this.store(id, {
       ...found,
       end: records.reduce((end, { count }) => end + count, found.end),
-      timestampMs: logNowMs,
+      timestampMs,
       chain: chained(found.chain, records),
     })
     return found.end
@@ -196,11 +198,11 @@ export class Partitions {
 
   /**
    * Creates a partition unless its stream is deleted. This is the only check needed: `drop` removes a stream's
-   * partition rows in the entry that records the deletion, and only this method creates them. The deletion is itself a
+   * partition rows in the entry that records the deletion, and partition-loads.ts checks too. The deletion is itself a
    * row, so it survives snapshots, restarts and leader changes, and it is never undone. A retry of an append that was
    * applied before the deletion does not get here, because its session has the reply.
    */
-  private create(id: PartitionId, key: Bytes): Partition {
+  create(id: PartitionId, key: Bytes): Partition {
     if (isGone(this.gone(), id.stream))
       throw new RoundhouseError('NO_SUCH_STREAM', { stream: toUtf8(key).replace(/\/\d+$/, '') })
     return { ...empty, birth: this.keys.revision, key }
@@ -441,24 +443,7 @@ export class Partitions {
   }
 
   private store(id: PartitionId, partition: Partition): void {
-    const { start, end, timestampMs, chain, birth, compacted, key } = partition
-    const keyAt = fixedBytes + (compacted === null ? 0 : compactedBytes)
-    const bytes = new Uint8Array(keyAt + key.length)
-    writeNumber(bytes, 0, start)
-    writeNumber(bytes, 8, end)
-    writeNumber(bytes, 16, timestampMs)
-    writeUint32(bytes, 24, chain)
-    writeNumber(bytes, 28, birth)
-    if (compacted !== null) {
-      // The top byte of `start`, a safe integer, is always 0, so it can hold the form.
-      bytes[0] = 1
-      bytes.set(fromLatin1(compacted.generation), fixedBytes)
-      writeNumber(bytes, fixedBytes + 12, compacted.to)
-      writeNumber(bytes, fixedBytes + 20, compacted.records)
-      writeNumber(bytes, fixedBytes + 28, compacted.bytes)
-    }
-    bytes.set(key, keyAt)
-    this.keys.rows.put(partitionRow(id), bytes)
+    this.keys.rows.put(partitionRow(id), encodePartition(partition))
   }
 }
 
@@ -506,6 +491,27 @@ export function partitionIdOf(row: string): PartitionId {
 /** Returns the name of the partition's log, a two-level path in the replica's directory. */
 export function partitionLog({ stream, partition }: PartitionId, birth: number): string {
   return `${stream}/${partition}-${birth}`
+}
+
+export function encodePartition(partition: Partition): Bytes {
+  const { start, end, timestampMs, chain, birth, compacted, key } = partition
+  const keyAt = fixedBytes + (compacted === null ? 0 : compactedBytes)
+  const bytes = new Uint8Array(keyAt + key.length)
+  writeNumber(bytes, 0, start)
+  writeNumber(bytes, 8, end)
+  writeNumber(bytes, 16, timestampMs)
+  writeUint32(bytes, 24, chain)
+  writeNumber(bytes, 28, birth)
+  if (compacted !== null) {
+    // The top byte of `start`, a safe integer, is always 0, so it can hold the form.
+    bytes[0] = 1
+    bytes.set(fromLatin1(compacted.generation), fixedBytes)
+    writeNumber(bytes, fixedBytes + 12, compacted.to)
+    writeNumber(bytes, fixedBytes + 20, compacted.records)
+    writeNumber(bytes, fixedBytes + 28, compacted.bytes)
+  }
+  bytes.set(key, keyAt)
+  return bytes
 }
 
 export function decodePartition(bytes: Bytes): Partition {

@@ -20,6 +20,9 @@ import { hasExtensionsAt, producerTimestampAt, RecordPositions } from './record-
  * costs a read and never a match.
  */
 const blockOffsets = 4_096
+export const timesBytes = 16
+/** The rows of all partitions are in this range. */
+export const allTimesRows = [`${prefixes.node}\x01`, `${prefixes.node}\x02`] as const
 
 /** One step of a search. `more`: no record before `offset` matches, and the search continues there. */
 export type TimeSearch =
@@ -88,9 +91,9 @@ export class ProducerTimes {
   }
 
   private merge(id: PartitionId, block: number, highestMs: number, count: number): void {
-    const row = prefixOf(id) + numberKey(block)
+    const row = timesPrefixOf(id) + numberKey(block)
     const old = this.rows.get(row)
-    const bytes = new Uint8Array(16)
+    const bytes = new Uint8Array(timesBytes)
     writeNumber(bytes, 0, Math.max(highestMs, old === undefined ? 0 : readNumber(old, 0)))
     writeNumber(bytes, 8, count + (old === undefined ? 0 : readNumber(old, 8)))
     this.rows.put(row, bytes)
@@ -103,7 +106,7 @@ export class ProducerTimes {
 
   /** Removes the blocks before `start`. The next call removes those that exceed this one's limit. */
   trim(id: PartitionId, start: number): void {
-    const prefix = prefixOf(id)
+    const prefix = timesPrefixOf(id)
     const gone: string[] = []
     for (const [row] of this.rows.range(prefix, prefix + numberKey(blockOf(start)), true))
       if (gone.push(row) >= limits.sweepRowsMax) break
@@ -145,7 +148,7 @@ export class ProducerTimes {
   }
 
   private next(id: PartitionId, block: number): { readonly block: number; readonly bytes: Bytes } | null {
-    const prefix = prefixOf(id)
+    const prefix = timesPrefixOf(id)
     for (const [row, bytes] of this.rows.range(prefix + numberKey(block), endOf(prefix)))
       return { block: readNumberKey(row, prefix.length), bytes }
     return null
@@ -165,7 +168,7 @@ function scan(partitions: Partitions, id: PartitionId, leastMs: number, from: nu
 }
 
 const blockOf = (offset: number) => Math.floor(offset / blockOffsets)
-const prefixOf = (id: PartitionId) => prefixes.node + generationOf(id)
+export const timesPrefixOf = (id: PartitionId) => prefixes.node + generationOf(id)
 
 /** The generation of a collection starts with a revision, whose first byte is 0, so this one is no collection's. */
 function generationOf({ stream, partition }: PartitionId): string {

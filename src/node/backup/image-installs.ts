@@ -1,6 +1,6 @@
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
-import type { Image } from '../../keyspace/rows/image.ts'
+import { type Image, imageKinds, isImageKind } from '../../keyspace/rows/image.ts'
 import { sleep } from '../../lib/clock.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { ImageUpload } from '../../shard/ports.ts'
@@ -125,8 +125,17 @@ export class ImageInstalls implements ImageService {
     if (shard >= count)
       throw new RoundhouseError('INVALID_ARGUMENT', { what: `shard ${shard}`, accepted: `0 to ${count - 1}` })
     requireLevel(metadata(), 'installing an image', featureLevels.images)
+    const kind = this.kindOf(request)
     if (request.bytes === 0) {
-      const image = { id: checkedId(id), parts: [], revision: 0, keys: [], streams: [], lastRecordMs: 0 }
+      const image = {
+        ...kind,
+        id: checkedId(id),
+        parts: [],
+        revision: 0,
+        keys: [],
+        streams: [],
+        lastRecordMs: 0,
+      }
       return (await this.callLeader({ shard, image, source: nodeId })).outcome
     }
     const upload = this.uploads.get(id)
@@ -151,7 +160,20 @@ export class ImageInstalls implements ImageService {
     return 'pending'
   }
 
-  private finish(upload: Upload, { id, bytes, revision }: InstallRequest): Promise<Image> {
+  /** A node of an earlier release would ignore the kind, and apply the entry as one of level 6. */
+  private kindOf({ kind }: InstallRequest): Pick<Image, 'kind'> {
+    if (kind === undefined) return {}
+    if (!isImageKind(kind))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: 'kind of image',
+        accepted: imageKinds.join(' or '),
+      })
+    requireLevel(this.options.metadata(), `installing an image of ${kind}`, featureLevels.imageKinds)
+    return { kind }
+  }
+
+  private finish(upload: Upload, request: InstallRequest): Promise<Image> {
+    const { id, bytes, revision } = request
     upload.image = this.inTurn(id, async () => {
       if (!Number.isSafeInteger(2 * revision))
         throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -162,7 +184,7 @@ export class ImageInstalls implements ImageService {
         const what = `${upload.bytes} of ${bytes} bytes have arrived`
         throw new RoundhouseError('CORRUPT', { where: 'the upload of a restore', what })
       }
-      const image = await upload.files.finish(revision)
+      const image = await upload.files.finish(revision, this.kindOf(request).kind)
       this.options.host.images.stored(id)
       upload.isStored = true
       return image

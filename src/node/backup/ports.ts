@@ -54,6 +54,8 @@ export interface InstallRequest {
   readonly bytes: number
   /** See `Image.revision`. */
   readonly revision: number
+  /** See `Image.kind`. Any other text is rejected. */
+  readonly kind?: string | undefined
 }
 
 /** `installed`: a majority has the image durably. `occupied`: the shard has other data, and is unchanged. */

@@ -64,9 +64,12 @@ export const maintenanceLimits = {
  */
 export function goneOf({
   streams,
+  stagedStreams,
   nextStream,
-}: Pick<ClusterMetadata, 'streams' | 'nextStream'>): GoneStreams {
-  const alive = [...streams.values()].map(each => each.id).sort((a, b) => a - b)
+}: Pick<ClusterMetadata, 'streams' | 'stagedStreams' | 'nextStream'>): GoneStreams {
+  const alive = [...streams.values(), ...(stagedStreams?.values() ?? [])]
+    .map(each => each.id)
+    .sort((a, b) => a - b)
   let next = nextStream
   while (alive.at(-1) === next - 1) next = alive.pop()!
   return { next, alive }

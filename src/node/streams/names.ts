@@ -64,7 +64,7 @@ export class StreamNames {
 
   private isEarly(stream: StreamRecord): boolean {
     const metadata = this.context.metadata()
-    if (metadata === null || stream.id >= metadata.nextStream) return true
+    if (metadata === null || isUnseen(metadata, stream.name, stream.id)) return true
     const local = metadata.streams.get(stream.name)
     return local?.id === stream.id && revisionOf(local) < revisionOf(stream)
   }
@@ -145,6 +145,11 @@ export class StreamNames {
     this.lookups.set(name, { partitionMin, result })
     return result
   }
+}
+
+/** Whether this copy of the metadata is from before the stream was created or published. */
+export function isUnseen({ nextStream, stagedStreams }: ClusterMetadata, name: string, id: number): boolean {
+  return id >= nextStream || stagedStreams?.get(name)?.id === id
 }
 
 export function named(name: string): string {

@@ -199,6 +199,8 @@ export interface StreamService {
   list(): readonly StreamRecord[]
   /** Returns the stream with this name or ID if `list` has it. */
   known(stream: string | number): StreamRecord | undefined
+  /** Returns the stream with this ID if a restore has staged it. Only access checks need it. */
+  staged?(id: number): StreamRecord | undefined
   /** Reads the stream's record linearizably. It does not create `default`. */
   current(name: string): Promise<StreamRecord>
   /** Waits briefly until `list` shows the changes made through other nodes. It gives up if the meta shard is unavailable. */

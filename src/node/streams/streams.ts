@@ -46,7 +46,7 @@ import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords } from './compress.ts'
 import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
-import { named, StreamNames } from './names.ts'
+import { isUnseen, named, StreamNames } from './names.ts'
 import { ShardedWatch } from './partition-watch.ts'
 import type {
   Batch,
@@ -66,6 +66,7 @@ import type {
   StreamOptions,
   StreamService,
 } from './ports.ts'
+import { StreamStaging } from './staging.ts'
 import { StreamTails } from './tails.ts'
 
 /**
@@ -94,6 +95,7 @@ export class Streams implements StreamService {
   private readonly names: StreamNames
   private readonly changes: CatalogChanges
   private readonly sync: CatalogSync
+  readonly staging: StreamStaging
   private streams: ClusterMetadata['streams'] = new Map()
   /** The round-robin counter for batches without a key or a session. */
   private turn: number
@@ -106,6 +108,7 @@ export class Streams implements StreamService {
     )
     this.changes = new CatalogChanges(options, this.names)
     this.sync = new CatalogSync(options)
+    this.staging = new StreamStaging(options, () => this.sync.run())
     this.tails = new StreamTails(options)
     this.maintenance = new StreamMaintenance({
       nodeId: options.nodeId,
@@ -146,8 +149,10 @@ export class Streams implements StreamService {
     this.tails.progressed(replica)
   }
 
-  registered({ streams }: ClusterMetadata): void {
+  registered(metadata: ClusterMetadata): void {
+    const { streams } = metadata
     this.names.registered()
+    if (this.staging.registered(metadata)) this.sweep()
     if (streams === this.streams) return
     const gone = [...this.streams.values()].filter(({ name, id }) => streams.get(name)?.id !== id)
     this.streams = streams
@@ -199,7 +204,7 @@ export class Streams implements StreamService {
     // The local metadata does not show yet which earlier IDs are deleted. A node with newer metadata will sweep soon.
     if (metadata === null || id >= metadata.nextStream) return
     const streams = new Map([...metadata.streams].filter(([, each]) => each.id !== id))
-    const gone = goneOf({ streams, nextStream: metadata.nextStream })
+    const gone = goneOf({ ...metadata, streams })
     const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
     // A shard that is unreachable now is updated later by its leader's sweep.
     await Promise.allSettled([...new Set(shards)].map(shard => this.maintenance.drop(shard, gone)))
@@ -211,6 +216,10 @@ export class Streams implements StreamService {
 
   known(stream: string | number): StreamRecord | undefined {
     return typeof stream === 'string' ? this.names.known(stream) : this.names.withId(stream)
+  }
+
+  staged(id: number): StreamRecord | undefined {
+    return this.staging.withId(id)
   }
 
   async current(name: string): Promise<StreamRecord> {
@@ -313,6 +322,7 @@ export class Streams implements StreamService {
   private async append(batch: Batch, trace: Trace | undefined): Promise<Produced> {
     const { session, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
+    this.staging.rejectWrite(batch.stream)
     const packed = packBatch(this.storable(batch.records))
     const found = this.names.find(batch.stream, batch.partition ?? 0)
     const stream = found instanceof Promise ? await found : found
@@ -353,6 +363,7 @@ export class Streams implements StreamService {
   private async appendEncoded(batch: EncodedBatch, trace: Trace | undefined): Promise<ProducedEncoded> {
     const { records, sequence, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
+    this.staging.rejectWrite(batch.stream)
     const found = this.names.find(batch.stream, batch.partition)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, batch.hasKeys)
@@ -435,6 +446,7 @@ export class Streams implements StreamService {
     records: readonly CopiedRecord[],
     offsets: readonly number[] | null,
   ): Promise<number> {
+    this.staging.rejectWrite(name)
     const encoded = encodeBatch(this.storable(records), copyLimits)
     const location = await this.find(name, partition)
     if (offsets !== null && (this.options.metadata()?.level ?? 1) < featureLevels.exactCopies) {
@@ -484,6 +496,7 @@ export class Streams implements StreamService {
   }
 
   async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
+    this.staging.rejectWrite(name)
     const encoded = encodeBatch(this.storable(records))
     checkKeys(await this.names.find(name), hasKeys(records))
     return { command: 'STREAM.APPEND', args: [...argsOf(await this.find(name, partition)), ...encoded] }
@@ -594,7 +607,7 @@ export class Streams implements StreamService {
   /** Throws NO_SUCH_STREAM if the stream was deleted, even if a new stream has its name. */
   private checkStreamExists({ stream, id }: PartitionLocation): void {
     const metadata = this.options.metadata()
-    if (metadata === null || id >= metadata.nextStream || metadata.streams.get(stream)?.id === id) return
+    if (metadata === null || metadata.streams.get(stream)?.id === id || isUnseen(metadata, stream, id)) return
     throw new RoundhouseError('NO_SUCH_STREAM', { stream })
   }
 

@@ -1,7 +1,7 @@
 import { isImageEntry } from '../../commands/machine/envelope.ts'
 import { decodeImageEntry } from '../../commands/machine/image-entry.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
-import { type Image, type ImageLoad, imageParts } from '../../keyspace/rows/image.ts'
+import { type AwaitedLoad, type Image, imageParts } from '../../keyspace/rows/image.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Entry, Message } from '../../raft/types.ts'
 import { damagedPart, downloadPart, type Source } from '../../transfer/download.ts'
@@ -182,6 +182,7 @@ export class Images {
       if (!(await downloadPart(source, part, chunkBytes, write))) throw damagedPart(source, part.name)
     }
     await this.store.seal(image.id)
+    if (image.kind === 'partitions') await this.store.index(image)
   }
 
   /** An image must not take the space that the node's other writes rely on. Throws NO_SPACE. */
@@ -250,8 +251,8 @@ export class Images {
     return index > replica.appliedIndex && index <= replica.raft.lastIndex
   }
 
-  /** Replaces the replica's rows with those after the entry that it is applying. It is retried while the disk is full. */
-  load(replica: Replica, load: ImageLoad, entry: Entry): void {
+  /** Performs the load of the entry that the replica is applying. It is retried while the disk is full. */
+  load(replica: Replica, load: AwaitedLoad, entry: Entry): void {
     const { clock, log, onFatal } = this.options
     // A snapshot may have superseded the entry.
     const isWanted = () =>

@@ -1,6 +1,8 @@
 import { encodeImageEntry, hasLoaded } from '../../commands/machine/image-entry.ts'
 import type { StateMachine } from '../../commands/machine/machine.ts'
-import type { Image, ImageLoad } from '../../keyspace/rows/image.ts'
+import { Keys } from '../../keyspace/keys.ts'
+import type { AwaitedLoad, Image } from '../../keyspace/rows/image.ts'
+import { PartitionLoads } from '../../keyspace/streams/partition-loads.ts'
 
 import type { ApplyQueue } from './apply-queue.ts'
 import type { ReplicaView } from './replica-view.ts'
@@ -28,6 +30,7 @@ export class ImageEntries {
 
   /** What the applied entries say about an image. */
   outcomeOf(image: Image): 'installed' | 'occupied' | 'vacant' {
+    if (image.kind === 'partitions') return new PartitionLoads(new Keys(this.replica.state)).outcomeOf(image)
     if (hasLoaded(this.replica.state, image)) return 'installed'
     const stampMs = this.replica.stampMs()
     if (stampMs === null) throw this.replica.clockUnknown()
@@ -35,7 +38,7 @@ export class ImageEntries {
   }
 
   /** The load without which the entry that is partly applied cannot continue, or null. */
-  get awaitedLoad(): ImageLoad | null {
+  get awaitedLoad(): AwaitedLoad | null {
     return this.replica.isPartial ? this.machine.awaitedLoad : null
   }
 

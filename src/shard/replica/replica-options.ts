@@ -1,5 +1,5 @@
 import type { CommandTable } from '../../commands/command.ts'
-import type { ImageLoad } from '../../keyspace/rows/image.ts'
+import type { AwaitedLoad } from '../../keyspace/rows/image.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import type { Random } from '../../lib/prng.ts'
@@ -34,7 +34,7 @@ export interface ReplicaOptions<Replica> {
   /** Returns a snapshot for replica `to`, or null while one is being prepared. */
   readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
   /** Starts the load that an image entry waits for. `ImageEntries.loaded` reports its end. */
-  readonly loadImage: (replica: Replica, load: ImageLoad, entry: Entry) => void
+  readonly loadImage: (replica: Replica, load: AwaitedLoad, entry: Entry) => void
   /** Called when the replica halts. A lasting halt must survive restarts. */
   readonly onHalt: (replica: Replica, reason: string, isPermanent: boolean) => void
   /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */

@@ -22,6 +22,9 @@ const headerCode = prefixes.header.charCodeAt(0)
 export const imagesDirectory = 'images'
 export const imageDirectory = (id: string) => `${imagesDirectory}/${id}`
 
+/** Where the image's record files are linked as logs, with their indexes. No part has a capital letter in its name. */
+export const checkedLogs = ({ id }: Image) => `${imageDirectory(id)}/Logs`
+
 export function blockHead(block: Bytes): Bytes {
   const head = Buffer.alloc(lengthBytes)
   head.writeUInt32LE(block.length)

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import type { Image } from '../../keyspace/rows/image.ts'
+import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { disposable } from '../../lib/disposable.ts'
 import type { Disk } from '../../log/ports.ts'
 import type { ImageStore, ImageUpload } from '../../shard/ports.ts'
@@ -19,6 +20,13 @@ export class ImageFiles implements ImageStore {
 
   upload(id: string): ImageUpload {
     return new CheckedUpload(id, this, this.checkRecords)
+  }
+
+  index(image: Image): Promise<void> {
+    return this.checkRecords(
+      image,
+      (image.partitions ?? []).map(([row, value]) => [row, fromLatin1(value)]),
+    )
   }
 
   list(): readonly string[] {

@@ -1,7 +1,14 @@
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
 import { databaseMax } from '../../keyspace/rows/database-rows.ts'
-import { databaseAt, type Image, imageParts, isImageRow, namespaceAt } from '../../keyspace/rows/image.ts'
+import {
+  databaseAt,
+  type Image,
+  type ImageKind,
+  imageParts,
+  isImageRow,
+  namespaceAt,
+} from '../../keyspace/rows/image.ts'
 import { prefixes } from '../../keyspace/rows/rows.ts'
 import { decodePartition, partitionIdOf } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -10,8 +17,8 @@ import type { ImageStore, ImageUpload } from '../../shard/ports.ts'
 import { parseRecordPartName } from '../records/record-logs.ts'
 import { bufferOf, headBytes, keyBytesMax, rowChecksum, unpackRows } from '../state/row-codec.ts'
 import { blockHead, headerBytesMin } from './image-blocks.ts'
+import { describePartitions, type PartitionRows } from './image-partitions.ts'
 
-export type PartitionRows = readonly (readonly [row: string, value: Bytes])[]
 /** Rejects with CORRUPT unless the image's files have all records of these partitions. */
 export type CheckRecords = (image: Image, partitions: PartitionRows) => Promise<void>
 
@@ -30,6 +37,7 @@ export class CheckedUpload implements ImageUpload {
   /** By database; -1 for one without rows. */
   private readonly keys = new Float64Array(databaseMax + 1).fill(-1)
   private readonly partitions = new Map<string, Bytes>()
+  private hasOtherPatches = false
   private lastKey: Bytes = new Uint8Array(0)
 
   constructor(id: string, store: ImageStore, checkRecords: CheckRecords) {
@@ -53,9 +61,10 @@ export class CheckedUpload implements ImageUpload {
     part.bytes += head.length + chunk.length
   }
 
-  async finish(revision: number): Promise<Image> {
+  async finish(revision: number, kind?: ImageKind): Promise<Image> {
     const partitions = [...this.partitions]
-    const image: Image = {
+    const described: Image = {
+      ...(kind === undefined ? {} : { kind }),
       id: this.id,
       parts: [...this.parts.values()],
       revision,
@@ -63,9 +72,15 @@ export class CheckedUpload implements ImageUpload {
       streams: [...new Set(partitions.map(([row]) => partitionIdOf(row).stream))],
       lastRecordMs: partitions.reduce((ms, [, value]) => Math.max(ms, decodePartition(value).timestampMs), 0),
     }
+    const image = kind === 'partitions' ? this.ofPartitions(described, partitions) : described
     await this.store.seal(this.id)
     if (partitions.length > 0) await this.checkRecords(image, partitions)
     return image
+  }
+
+  private ofPartitions(image: Image, partitions: PartitionRows): Image {
+    if (this.parts.has(imageParts.rows) || this.hasOtherPatches) throw corrupt('it has more than partitions')
+    return { ...image, keys: [], partitions: describePartitions(partitions, image.parts) }
   }
 
   /** Creates no string or object for a row. */
@@ -103,6 +118,7 @@ export class CheckedUpload implements ImageUpload {
         throw misplaced(name, 0, name.length)
       if (!deleted && rowChecksum(key, value) !== checksum) throw corrupt('row checksum mismatch')
       this.count(databaseAt(name, 0), 0)
+      this.hasOtherPatches ||= name[0] !== partitionCode
       if (name[0] !== partitionCode) continue
       if (deleted) this.partitions.delete(key)
       else this.partitions.set(key, Uint8Array.from(value))

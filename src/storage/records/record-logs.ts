@@ -13,7 +13,7 @@ import { Slices } from '../../lib/slices.ts'
 import type { MapFile } from '../../log/mapped-file.ts'
 import type { Disk, HasFile } from '../../log/ports.ts'
 import { overheadBytes, RecordBlock, recordHeaderBytes } from '../../log/record-block.ts'
-import { SegmentedLog } from '../../log/segmented-log.ts'
+import { ancestorsOf, SegmentedLog } from '../../log/segmented-log.ts'
 import type { WarmSegments } from '../../log/warm-segments.ts'
 import { isNoSpace } from '../no-space.ts'
 
@@ -97,6 +97,8 @@ export class RecordLogs implements RecordStore {
    * because the next one must still sync them.
    */
   private readonly unsyncedDirectories = new Set<string>()
+  /** Those of adopted logs. They wait for the next checkpoint, because one in progress may have synced them too early. */
+  private readonly adoptedDirectories: string[] = []
 
   constructor(context: RecordContext, directory: string) {
     this.context = context
@@ -106,6 +108,23 @@ export class RecordLogs implements RecordStore {
   /** Opens a log with the bounds from a durable checkpoint. Throws CORRUPT if records are missing. */
   resume(log: string, start: number, end: number): void {
     this.add(log, start === end ? null : this.openSegments(log, start, end), start)
+  }
+
+  /** Adds a log whose files are durable elsewhere, by linking them. A failed call can be repeated. Throws CORRUPT. */
+  adopt(
+    log: string,
+    files: readonly { readonly name: string; readonly path: string }[],
+    start: number,
+    end: number,
+  ): void {
+    if (this.logs.has(log)) return
+    const { disk } = this.context
+    const directory = `${this.directory}/${log}`
+    disk.removeTree(directory)
+    disk.makeDirectory(directory)
+    for (const { name, path } of files) disk.link(path, `${directory}/${name}`)
+    this.resume(log, start, end)
+    this.adoptedDirectories.push(...ancestorsOf(directory))
   }
 
   private openSegments(log: string, start: number, end: number): SegmentedLog {
@@ -321,6 +340,7 @@ export class RecordLogs implements RecordStore {
     this.isFrozen = false
     for (const log of this.logs.values()) this.trimLog(log)
     this.isFrozen = true
+    for (const directory of this.adoptedDirectories.splice(0)) this.unsyncedDirectories.add(directory)
     const isDue = ({ unwritten, segments }: OpenLog) => unwritten.length > 0 || segments?.needsSync === true
     return {
       starts: new Map([...this.logs].map(([name, log]) => [name, log.segments?.lowestOffset ?? log.base])),

@@ -1,5 +1,5 @@
 import { hasCode, isError } from '../../errors.ts'
-import type { Image, ImageLoad } from '../../keyspace/rows/image.ts'
+import type { AwaitedLoad, Image, ImageLoad } from '../../keyspace/rows/image.ts'
 import { allRows } from '../../keyspace/rows/image.ts'
 import type { RecordStore } from '../../keyspace/rows/row-store.ts'
 import { encodeHeader, endOf, prefixes } from '../../keyspace/rows/rows.ts'
@@ -18,7 +18,7 @@ import type {
   StateStore,
 } from '../../shard/ports.ts'
 import { ImageFiles } from '../images/image-files.ts'
-import type { PartitionRows } from '../images/image-upload.ts'
+import { adoptLogs, type PartitionRows } from '../images/image-partitions.ts'
 import {
   generationDirectory,
   openLogs,
@@ -450,10 +450,12 @@ class LayeredState implements ReplicaState {
     this.base.discardStaged(this.replica)
   }
 
-  load({ image, revision, rows: own }: ImageLoad, meta: CheckpointMeta): Promise<void> {
+  async load(load: AwaitedLoad, meta: CheckpointMeta): Promise<void> {
+    if ('logs' in load) return adoptLogs(this.base.recordContext!.disk, this.recordLogs, load)
+    const { image, revision, rows: own } = load
     const rows = new Memtable()
     for (const [key, value] of own.range(...allRows)) rows.set(key, value)
-    return this.install(meta, flipped =>
+    await this.install(meta, flipped =>
       this.base.load(this.replica, { image, revision, rows, meta }, flipped),
     )
   }

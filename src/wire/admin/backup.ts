@@ -1,8 +1,10 @@
 /** The calls that `backup` and `restore` make. */
+
 import type { Checks } from '../../auth/checks.ts'
 import { usedDatabasesOf } from '../../auth/databases.ts'
-import { keyObject } from '../../auth/rules/rights.ts'
+import { keyObject, objectOf } from '../../auth/rules/rights.ts'
 import { dispose } from '../../lib/disposable.ts'
+import { checkedPartitioner } from '../../metadata/streams.ts'
 import { type AdminCalls, invalid } from './call.ts'
 
 const jobIdMax = 64
@@ -12,6 +14,18 @@ function readsAll({ authorize }: Checks): void {
   authorize('consume', 'stream:*')
   for (const object of ['key:*', 'geo:*']) authorize('read', object)
 }
+
+function administersStreams(
+  { authorizeAppend }: Checks,
+  { streams }: { streams: readonly { name: string }[] },
+): void {
+  for (const { name } of streams) authorizeAppend('admin', objectOf('stream', name))
+}
+
+const namesOf = (streams: readonly { name: string }[]) =>
+  `stream ${streams.map(({ name }) => name).join(', ')}`
+const numberOr = <Absent>(value: bigint | undefined, absent: Absent) =>
+  value === undefined ? absent : Number(value)
 
 export const backupCalls = {
   cut: {
@@ -86,8 +100,10 @@ export const backupCalls = {
       const holds = holdsClients ? ', and client requests are rejected until it ends' : ''
       return { kind: 'restore', message: note === '' ? 'the restore ended' : `a restore started${holds}` }
     },
-    async run({ note, holdsClients, replacedStreams }, { copies }) {
-      const request = note === undefined ? null : { note: note || null, holdsClients, replacedStreams }
+    async run({ note, holdsClients, replacedStreams, restoreId }, { copies }) {
+      if (restoreId.length > jobIdMax) throw invalid('restore_id', `at most ${jobIdMax} characters`)
+      const id = restoreId || undefined
+      const request = note === undefined ? null : { note: note || null, holdsClients, replacedStreams, id }
       return { note: await copies.restore(request) }
     },
   },
@@ -107,17 +123,66 @@ export const backupCalls = {
       ({ outcome }) =>
         outcome === 'installed' && bytes > 0n ? `restore shard ${shardId}` : null,
     async run(
-      { imageId, shardId, bytes, revision },
+      { imageId, shardId, bytes, revision, kind },
       { images },
       { authorize, authorizeAppend, streamObject },
     ) {
-      const request = { id: imageId, shard: shardId, bytes: Number(bytes), revision: Number(revision) }
+      const request = {
+        id: imageId,
+        shard: shardId,
+        bytes: Number(bytes),
+        revision: Number(revision),
+        kind: kind || undefined,
+      }
       // These are the rights that writing the same data with commands would need.
       const outcome = await images.install(request, ({ keys, streams }) => {
         for (const [database] of keys) authorize('write', keyObject(database, '*'))
         for (const id of streams) authorizeAppend('admin', streamObject(id))
       })
       return { outcome }
+    },
+  },
+  stageStreams: {
+    need: 'admin',
+    authorize: administersStreams,
+    audit: ({ streams }) => `stage ${namesOf(streams)}`,
+    async run({ restoreId, leastId, streams: given }, { staging }) {
+      const streams = given.map(({ name, partitions, slots, ...settings }) => ({
+        name,
+        partitions,
+        slots,
+        compactAfterMs: numberOr(settings.compactAfterMs, undefined),
+        ...checkedPartitioner(settings.partitioner),
+        configs: settings.kafkaConfigs,
+        isReplacing: settings.replace,
+      }))
+      const staged = await staging.stage({ restoreId, leastId: Number(leastId), streams })
+      return {
+        streams: staged.map(({ id, slots, isPublished, replacedId }) => ({
+          id: BigInt(id),
+          slots: [...slots],
+          published: isPublished,
+          replacedId: BigInt(replacedId),
+        })),
+      }
+    },
+  },
+  publishStreams: {
+    need: 'admin',
+    authorize: administersStreams,
+    audit: ({ streams }) => `publish ${namesOf(streams)}`,
+    event: ({ streams }) => ({
+      kind: 'restore',
+      message: `a restore published ${namesOf(streams.slice(0, 1))}${streams.length > 1 ? ` and ${streams.length - 1} more` : ''}`,
+    }),
+    async run({ restoreId, streams: given }, { staging }) {
+      const streams = given.map(({ name, retentionMs, retentionBytes }) => ({
+        name,
+        retentionMs: numberOr(retentionMs, null),
+        retentionBytes: numberOr(retentionBytes, null),
+      }))
+      await staging.publish({ restoreId, streams })
+      return {}
     },
   },
 } satisfies Partial<AdminCalls>

@@ -358,7 +358,7 @@ describe('a restore', () => {
     const note = JSON.stringify({ backup, choice, shards: '', hasStreams: true })
     const admin = new AdminClient(to.addresses[0]!, credentials.createInsecure())
     const call = promisify(admin.restore.bind(admin) as (request: RestoreRequest, done: () => void) => void)
-    await call({ note, holdsClients: true, replacedStreams: [] })
+    await call({ note, holdsClients: true, replacedStreams: [], restoreId: '' })
     admin.close()
     await assert.rejects(target.with({ timeout: 300 }).get('key:1'), /a backup is being restored/)
     assert.match(await run(to, 'status'), /while a backup is being restored/)

@@ -118,6 +118,7 @@ export class FakeService implements NodeService {
   readonly tracking: NodeService['tracking'] = {
     open: () => ({ ready: Promise.resolve(), track() {}, untrack() {}, trackPrefix() {}, close() {} }),
   }
+  readonly staging: NodeService['staging'] = { stage: async () => [], publish: async () => {} }
   readonly images: NodeService['images'] = {
     write: async () => {},
     install: async ({ id }, authorize) => {

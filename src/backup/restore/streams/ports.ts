@@ -1,6 +1,6 @@
 /** What the restore of streams needs and returns. It needs feature level 7. */
 import type { Bytes } from '../../../lib/bytes.ts'
-import type { StreamToPublish, StreamToStage } from '../../../metadata/staged-streams.ts'
+import type { StagedStream, StreamToPublish, StreamToStage } from '../../../metadata/staged-streams.ts'
 import type { ImageService } from '../../../node/backup/ports.ts'
 import type { Manifest, ShardEntry, StreamEntry } from '../../format/manifest.ts'
 
@@ -44,15 +44,6 @@ export interface Deviation {
   /** For example `group "billing", orders/3`. */
   readonly what: string
   readonly why: string
-}
-
-export interface StagedStream {
-  readonly id: number
-  readonly slots: readonly number[]
-  /** An earlier run has finished it. */
-  readonly isPublished: boolean
-  /** The ID of the stream that it will replace, or 0. */
-  readonly replacedId: number
 }
 
 /** The cluster. Every call can be repeated, and is retried after a transient failure. */

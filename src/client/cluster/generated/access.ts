@@ -25,5 +25,7 @@ export const adminAccess = {
   restore: 'write',
   writeImage: 'write',
   installImage: 'write',
+  stageStreams: 'write',
+  publishStreams: 'write',
   listUsers: 'read',
 } as const

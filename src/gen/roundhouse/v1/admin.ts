@@ -575,11 +575,67 @@ export interface RestoreRequest {
   holdsClients: boolean;
   /** The streams that the restore will replace. The call fails if a fence writes to one of them. */
   replacedStreams: string[];
+  /** Identifies the restore. A note with another ID, or the end of the restore, discards the streams that it has staged. */
+  restoreId: string;
 }
 
 export interface RestoreResponse {
   /** The recorded progress, or empty if no restore is in progress. */
   note: string;
+}
+
+export interface StageStreamsRequest {
+  restoreId: string;
+  /** The lowest ID to assign. */
+  leastId: bigint;
+  /** At most 200. */
+  streams: StreamToStage[];
+}
+
+export interface StreamToStage {
+  name: string;
+  partitions: number;
+  /** The slot of each partition. If empty, the node chooses them. */
+  slots: number[];
+  compactAfterMs?: bigint | undefined;
+  partitioner?: string | undefined;
+  kafkaConfigs: { [key: string]: string };
+  /** If false, the call fails if a stream has this name. */
+  replace: boolean;
+}
+
+export interface StreamToStage_KafkaConfigsEntry {
+  key: string;
+  value: string;
+}
+
+export interface StageStreamsResponse {
+  /** In the order of the request. */
+  streams: StagedStream[];
+}
+
+export interface StagedStream {
+  id: bigint;
+  slots: number[];
+  /** This restore has published it already. */
+  published: boolean;
+  /** The ID of the stream that it will replace, or 0. */
+  replacedId: bigint;
+}
+
+export interface PublishStreamsRequest {
+  restoreId: string;
+  /** At most 200. */
+  streams: StreamToPublish[];
+}
+
+export interface StreamToPublish {
+  name: string;
+  retentionMs?: bigint | undefined;
+  retentionBytes?: bigint | undefined;
+}
+
+export interface PublishStreamsResponse {
 }
 
 export interface WriteImageRequest {
@@ -603,6 +659,11 @@ export interface InstallImageRequest {
   bytes: bigint;
   /** The revision of the shard that the rows come from. The keys get a higher one. */
   revision: bigint;
+  /**
+   * `keys` fills a shard that has none, and `partitions` adds the partitions of staged streams to any shard. Both need
+   * feature level 7. If empty, the image can have keys and partitions, and the shard must have neither.
+   */
+  kind: string;
 }
 
 export interface InstallImageResponse {
@@ -6003,7 +6064,7 @@ export const DropCopyResponse: MessageFns<DropCopyResponse> = {
 };
 
 function createBaseRestoreRequest(): RestoreRequest {
-  return { note: undefined, holdsClients: false, replacedStreams: [] };
+  return { note: undefined, holdsClients: false, replacedStreams: [], restoreId: "" };
 }
 
 export const RestoreRequest: MessageFns<RestoreRequest> = {
@@ -6016,6 +6077,9 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
     }
     for (const v of message.replacedStreams) {
       writer.uint32(26).string(v!);
+    }
+    if (message.restoreId !== "") {
+      writer.uint32(34).string(message.restoreId);
     }
     return writer;
   },
@@ -6057,6 +6121,14 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
             message.replacedStreams.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6077,6 +6149,7 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
     message.note = object.note ?? undefined;
     message.holdsClients = object.holdsClients ?? false;
     message.replacedStreams = object.replacedStreams?.map((e) => e) || [];
+    message.restoreId = object.restoreId ?? "";
     return message;
   },
 };
@@ -6132,6 +6205,687 @@ export const RestoreResponse: MessageFns<RestoreResponse> = {
   fromPartial(object: DeepPartial<RestoreResponse>): RestoreResponse {
     const message = createBaseRestoreResponse();
     message.note = object.note ?? "";
+    return message;
+  },
+};
+
+function createBaseStageStreamsRequest(): StageStreamsRequest {
+  return { restoreId: "", leastId: 0n, streams: [] };
+}
+
+export const StageStreamsRequest: MessageFns<StageStreamsRequest> = {
+  encode(message: StageStreamsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoreId !== "") {
+      writer.uint32(10).string(message.restoreId);
+    }
+    if (message.leastId !== 0n) {
+      if (BigInt.asUintN(64, message.leastId) !== message.leastId) {
+        throw new globalThis.Error("value provided for field message.leastId of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.leastId);
+    }
+    for (const v of message.streams) {
+      StreamToStage.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StageStreamsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStageStreamsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.leastId = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.streams.push(StreamToStage.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StageStreamsRequest>): StageStreamsRequest {
+    return StageStreamsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StageStreamsRequest>): StageStreamsRequest {
+    const message = createBaseStageStreamsRequest();
+    message.restoreId = object.restoreId ?? "";
+    message.leastId = (object.leastId !== undefined && object.leastId !== null) ? BigInt(object.leastId) : 0n;
+    message.streams = object.streams?.map((e) => StreamToStage.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStreamToStage(): StreamToStage {
+  return {
+    name: "",
+    partitions: 0,
+    slots: [],
+    compactAfterMs: undefined,
+    partitioner: undefined,
+    kafkaConfigs: {},
+    replace: false,
+  };
+}
+
+export const StreamToStage: MessageFns<StreamToStage> = {
+  encode(message: StreamToStage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.partitions !== 0) {
+      writer.uint32(16).uint32(message.partitions);
+    }
+    if (message.slots.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.slots) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.compactAfterMs !== undefined) {
+      if (BigInt.asUintN(64, message.compactAfterMs) !== message.compactAfterMs) {
+        throw new globalThis.Error("value provided for field message.compactAfterMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.compactAfterMs);
+    }
+    if (message.partitioner !== undefined) {
+      writer.uint32(42).string(message.partitioner);
+    }
+    globalThis.Object.entries(message.kafkaConfigs).forEach(([key, value]: [string, string]) => {
+      StreamToStage_KafkaConfigsEntry.encode({ key: key as any, value }, writer.uint32(50).fork()).join();
+    });
+    if (message.replace !== false) {
+      writer.uint32(56).bool(message.replace);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StreamToStage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStreamToStage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.partitions = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.slots.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.slots.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.compactAfterMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.partitioner = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            const entry6 = StreamToStage_KafkaConfigsEntry.decode(reader, reader.uint32());
+            if (entry6.value !== undefined) {
+              message.kafkaConfigs[entry6.key] = entry6.value;
+            }
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.replace = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StreamToStage>): StreamToStage {
+    return StreamToStage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StreamToStage>): StreamToStage {
+    const message = createBaseStreamToStage();
+    message.name = object.name ?? "";
+    message.partitions = object.partitions ?? 0;
+    message.slots = object.slots?.map((e) => e) || [];
+    message.compactAfterMs = (object.compactAfterMs !== undefined && object.compactAfterMs !== null)
+      ? BigInt(object.compactAfterMs)
+      : undefined;
+    message.partitioner = object.partitioner ?? undefined;
+    message.kafkaConfigs = (globalThis.Object.entries(object.kafkaConfigs ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.replace = object.replace ?? false;
+    return message;
+  },
+};
+
+function createBaseStreamToStage_KafkaConfigsEntry(): StreamToStage_KafkaConfigsEntry {
+  return { key: "", value: "" };
+}
+
+export const StreamToStage_KafkaConfigsEntry: MessageFns<StreamToStage_KafkaConfigsEntry> = {
+  encode(message: StreamToStage_KafkaConfigsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StreamToStage_KafkaConfigsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStreamToStage_KafkaConfigsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StreamToStage_KafkaConfigsEntry>): StreamToStage_KafkaConfigsEntry {
+    return StreamToStage_KafkaConfigsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StreamToStage_KafkaConfigsEntry>): StreamToStage_KafkaConfigsEntry {
+    const message = createBaseStreamToStage_KafkaConfigsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
+function createBaseStageStreamsResponse(): StageStreamsResponse {
+  return { streams: [] };
+}
+
+export const StageStreamsResponse: MessageFns<StageStreamsResponse> = {
+  encode(message: StageStreamsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.streams) {
+      StagedStream.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StageStreamsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStageStreamsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.streams.push(StagedStream.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StageStreamsResponse>): StageStreamsResponse {
+    return StageStreamsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StageStreamsResponse>): StageStreamsResponse {
+    const message = createBaseStageStreamsResponse();
+    message.streams = object.streams?.map((e) => StagedStream.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStagedStream(): StagedStream {
+  return { id: 0n, slots: [], published: false, replacedId: 0n };
+}
+
+export const StagedStream: MessageFns<StagedStream> = {
+  encode(message: StagedStream, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0n) {
+      if (BigInt.asUintN(64, message.id) !== message.id) {
+        throw new globalThis.Error("value provided for field message.id of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.id);
+    }
+    if (message.slots.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.slots) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.published !== false) {
+      writer.uint32(24).bool(message.published);
+    }
+    if (message.replacedId !== 0n) {
+      if (BigInt.asUintN(64, message.replacedId) !== message.replacedId) {
+        throw new globalThis.Error("value provided for field message.replacedId of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.replacedId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StagedStream {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStagedStream();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.slots.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.slots.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.published = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.replacedId = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StagedStream>): StagedStream {
+    return StagedStream.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StagedStream>): StagedStream {
+    const message = createBaseStagedStream();
+    message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : 0n;
+    message.slots = object.slots?.map((e) => e) || [];
+    message.published = object.published ?? false;
+    message.replacedId = (object.replacedId !== undefined && object.replacedId !== null)
+      ? BigInt(object.replacedId)
+      : 0n;
+    return message;
+  },
+};
+
+function createBasePublishStreamsRequest(): PublishStreamsRequest {
+  return { restoreId: "", streams: [] };
+}
+
+export const PublishStreamsRequest: MessageFns<PublishStreamsRequest> = {
+  encode(message: PublishStreamsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoreId !== "") {
+      writer.uint32(10).string(message.restoreId);
+    }
+    for (const v of message.streams) {
+      StreamToPublish.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PublishStreamsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePublishStreamsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.streams.push(StreamToPublish.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PublishStreamsRequest>): PublishStreamsRequest {
+    return PublishStreamsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PublishStreamsRequest>): PublishStreamsRequest {
+    const message = createBasePublishStreamsRequest();
+    message.restoreId = object.restoreId ?? "";
+    message.streams = object.streams?.map((e) => StreamToPublish.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStreamToPublish(): StreamToPublish {
+  return { name: "", retentionMs: undefined, retentionBytes: undefined };
+}
+
+export const StreamToPublish: MessageFns<StreamToPublish> = {
+  encode(message: StreamToPublish, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.retentionMs !== undefined) {
+      if (BigInt.asUintN(64, message.retentionMs) !== message.retentionMs) {
+        throw new globalThis.Error("value provided for field message.retentionMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.retentionMs);
+    }
+    if (message.retentionBytes !== undefined) {
+      if (BigInt.asUintN(64, message.retentionBytes) !== message.retentionBytes) {
+        throw new globalThis.Error("value provided for field message.retentionBytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.retentionBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StreamToPublish {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStreamToPublish();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.retentionMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.retentionBytes = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StreamToPublish>): StreamToPublish {
+    return StreamToPublish.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StreamToPublish>): StreamToPublish {
+    const message = createBaseStreamToPublish();
+    message.name = object.name ?? "";
+    message.retentionMs = (object.retentionMs !== undefined && object.retentionMs !== null)
+      ? BigInt(object.retentionMs)
+      : undefined;
+    message.retentionBytes = (object.retentionBytes !== undefined && object.retentionBytes !== null)
+      ? BigInt(object.retentionBytes)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePublishStreamsResponse(): PublishStreamsResponse {
+  return {};
+}
+
+export const PublishStreamsResponse: MessageFns<PublishStreamsResponse> = {
+  encode(_: PublishStreamsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PublishStreamsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePublishStreamsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PublishStreamsResponse>): PublishStreamsResponse {
+    return PublishStreamsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<PublishStreamsResponse>): PublishStreamsResponse {
+    const message = createBasePublishStreamsResponse();
     return message;
   },
 };
@@ -6286,7 +7040,7 @@ export const WriteImageResponse: MessageFns<WriteImageResponse> = {
 };
 
 function createBaseInstallImageRequest(): InstallImageRequest {
-  return { imageId: "", shardId: 0, bytes: 0n, revision: 0n };
+  return { imageId: "", shardId: 0, bytes: 0n, revision: 0n, kind: "" };
 }
 
 export const InstallImageRequest: MessageFns<InstallImageRequest> = {
@@ -6308,6 +7062,9 @@ export const InstallImageRequest: MessageFns<InstallImageRequest> = {
         throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
       }
       writer.uint32(32).uint64(message.revision);
+    }
+    if (message.kind !== "") {
+      writer.uint32(42).string(message.kind);
     }
     return writer;
   },
@@ -6357,6 +7114,14 @@ export const InstallImageRequest: MessageFns<InstallImageRequest> = {
             message.revision = reader.uint64() as bigint;
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.kind = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6378,6 +7143,7 @@ export const InstallImageRequest: MessageFns<InstallImageRequest> = {
     message.shardId = object.shardId ?? 0;
     message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
     message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    message.kind = object.kind ?? "";
     return message;
   },
 };
@@ -7267,6 +8033,32 @@ export const AdminService = {
       Buffer.from(InstallImageResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): InstallImageResponse => InstallImageResponse.decode(value),
   },
+  /**
+   * Creates streams that are invisible until they are published, for the restore in progress. Meanwhile, writes to their
+   * names fail with STREAM_RESTORING. It can be repeated, and needs feature level 7.
+   */
+  stageStreams: {
+    path: "/roundhouse.v1.Admin/StageStreams" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: StageStreamsRequest): Buffer => Buffer.from(StageStreamsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): StageStreamsRequest => StageStreamsRequest.decode(value),
+    responseSerialize: (value: StageStreamsResponse): Buffer =>
+      Buffer.from(StageStreamsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): StageStreamsResponse => StageStreamsResponse.decode(value),
+  },
+  /** Makes staged streams visible at once, in place of any streams with their names. It can be repeated. */
+  publishStreams: {
+    path: "/roundhouse.v1.Admin/PublishStreams" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PublishStreamsRequest): Buffer =>
+      Buffer.from(PublishStreamsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PublishStreamsRequest => PublishStreamsRequest.decode(value),
+    responseSerialize: (value: PublishStreamsResponse): Buffer =>
+      Buffer.from(PublishStreamsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PublishStreamsResponse => PublishStreamsResponse.decode(value),
+  },
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
@@ -7338,6 +8130,13 @@ export interface AdminServer extends UntypedServiceImplementation {
   writeImage: handleUnaryCall<WriteImageRequest, WriteImageResponse>;
   /** Installs an uploaded image in a shard that has no keys and no partitions. Repeat the call while it is pending. */
   installImage: handleUnaryCall<InstallImageRequest, InstallImageResponse>;
+  /**
+   * Creates streams that are invisible until they are published, for the restore in progress. Meanwhile, writes to their
+   * names fail with STREAM_RESTORING. It can be repeated, and needs feature level 7.
+   */
+  stageStreams: handleUnaryCall<StageStreamsRequest, StageStreamsResponse>;
+  /** Makes staged streams visible at once, in place of any streams with their names. It can be repeated. */
+  publishStreams: handleUnaryCall<PublishStreamsRequest, PublishStreamsResponse>;
 }
 
 export interface AdminClient extends Client {
@@ -7752,6 +8551,41 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: InstallImageResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Creates streams that are invisible until they are published, for the restore in progress. Meanwhile, writes to their
+   * names fail with STREAM_RESTORING. It can be repeated, and needs feature level 7.
+   */
+  stageStreams(
+    request: StageStreamsRequest,
+    callback: (error: ServiceError | null, response: StageStreamsResponse) => void,
+  ): ClientUnaryCall;
+  stageStreams(
+    request: StageStreamsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: StageStreamsResponse) => void,
+  ): ClientUnaryCall;
+  stageStreams(
+    request: StageStreamsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: StageStreamsResponse) => void,
+  ): ClientUnaryCall;
+  /** Makes staged streams visible at once, in place of any streams with their names. It can be repeated. */
+  publishStreams(
+    request: PublishStreamsRequest,
+    callback: (error: ServiceError | null, response: PublishStreamsResponse) => void,
+  ): ClientUnaryCall;
+  publishStreams(
+    request: PublishStreamsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PublishStreamsResponse) => void,
+  ): ClientUnaryCall;
+  publishStreams(
+    request: PublishStreamsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PublishStreamsResponse) => void,
   ): ClientUnaryCall;
 }
 

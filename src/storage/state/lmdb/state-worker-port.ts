@@ -5,7 +5,7 @@ import { type Deferred, deferred } from '../../../lib/deferred.ts'
 import { startThread } from '../../../lib/thread.ts'
 import type { CheckpointMeta } from '../../../shard/ports.ts'
 import type { Part } from '../../../transfer/parts.ts'
-import type { PartitionRows } from '../../images/image-upload.ts'
+import type { PartitionRows } from '../../images/image-partitions.ts'
 import type { SourceFiles } from '../../records/record-reuse.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
 

@@ -22,12 +22,13 @@ import { dispose } from '../../../lib/disposable.ts'
 import { systemRandom } from '../../../lib/prng.ts'
 import { FileDisk } from '../../../log/file-disk.ts'
 import { heapMapper } from '../../../log/mapped-file.ts'
+import type { File } from '../../../log/ports.ts'
 import { indexSuffix, segmentName, storeSuffix } from '../../../log/segment-context.ts'
 import { WarmSegments } from '../../../log/warm-segments.ts'
 import type { CheckpointMeta } from '../../../shard/ports.ts'
 import { freeBytes } from '../../../system/free-bytes.ts'
 import type { Part } from '../../../transfer/parts.ts'
-import { damagedImage, imageDirectory, readPatch, readRows } from '../../images/image-blocks.ts'
+import { checkedLogs, damagedImage, imageDirectory, readPatch, readRows } from '../../images/image-blocks.ts'
 import { isNoSpace } from '../../no-space.ts'
 import { generationDirectory, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
 import { reuseRecords } from '../../records/record-reuse.ts'
@@ -315,16 +316,28 @@ function filesOf(image: Image, dataDir: string): StagedFile[] {
   })
 }
 
-/** No part has a capital letter in its name. */
-const checkedLogs = ({ id }: Image) => `${imageDirectory(id)}/Logs`
-
 /** Opens the image's logs as a load would, in a directory that is deleted with the image. */
 function checkRecords({
   image,
   partitions,
   dataDir,
 }: Extract<WorkerRequest, { kind: 'checkRecords' }>): void {
-  installRecords(dataDir, checkedLogs(image), filesOf(image, dataDir), partitions)
+  installRecords(
+    dataDir,
+    checkedLogs(image),
+    filesOf(image, dataDir),
+    partitions,
+    null,
+    new UntruncatedDisk(dataDir),
+  )
+}
+
+/** Closing a log removes the records past its end, but other nodes must still download each file of an image whole. */
+class UntruncatedDisk extends FileDisk {
+  override open(...call: Parameters<FileDisk['open']>): File {
+    const file = super.open(...call)
+    return call[0].endsWith(storeSuffix) ? Object.assign(file, { truncate: () => {} }) : file
+  }
 }
 
 /** Hard-links the files into the snapshot's directory, so that they outlive their original names. */
@@ -365,8 +378,8 @@ function installRecords(
   files: readonly StagedFile[],
   partitions: readonly (readonly [row: string, value: Uint8Array])[],
   indexed: string | null = null,
+  disk = new FileDisk(dataDir),
 ): void {
-  const disk = new FileDisk(dataDir)
   // Remove what an earlier attempt left under the same generation.
   disk.removeTree(records)
   const parts = files.flatMap(({ name, path }) => {

@@ -1,0 +1,171 @@
+/** Moves partitions from a backup into the shards of their staged streams, and checks what the shards hold afterward. */
+import { createHash } from 'node:crypto'
+import { loadedItemsMax } from '../../../commands/streams/stream-load.ts'
+import { hasCode, RoundhouseError } from '../../../errors.ts'
+import { imageParts } from '../../../keyspace/rows/image.ts'
+import { withFile, withItem } from '../../../keyspace/streams/partition-loads.ts'
+import {
+  encodePartition,
+  logStart,
+  partitionLog,
+  partitionRow,
+} from '../../../keyspace/streams/partitions.ts'
+import type { Bytes } from '../../../lib/bytes.ts'
+import { inParallel } from '../../../lib/in-parallel.ts'
+import { pack } from '../../../lib/packed.ts'
+import { argsOf, type PartitionLocation } from '../../../metadata/partition-slots.ts'
+import { recordPartName } from '../../../storage/records/record-logs.ts'
+import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
+import type { ShardEntry } from '../../format/manifest.ts'
+import { freeing, readPart } from '../../format/snapshot-file.ts'
+import { ImageUpload } from '../image-upload.ts'
+import type { StreamsOptions, StreamsSource, StreamsTarget } from './ports.ts'
+import { type SavedPartition, StreamsReader } from './read-streams.ts'
+
+export interface Transfer extends SavedPartition {
+  readonly to: PartitionLocation
+  /** False if an earlier run has loaded it, and in a dry run. */
+  isWanted: boolean
+  /** What has been read from the backup so far. */
+  compactedRecords: number
+  checksum: number
+}
+
+export const recordsOf = (each: Transfer) => each.end - logStart(each) + each.compactedRecords
+
+export const callsAtOnce = 64
+export const shardsAtOnce = 8
+const loadBytesMax = 1024 * 1024
+/** An image is closed at this size, so that an interruption loses little. A partition is never split. */
+const imageBytes = 1024 * 1024 * 1024
+/** An upload starts over if its node has restarted or is gone. */
+const attemptsMax = 5
+
+export class PartitionLoader {
+  private readonly source: StreamsSource
+  private readonly target: StreamsTarget
+  private readonly options: StreamsOptions
+
+  constructor(source: StreamsSource, target: StreamsTarget, options: StreamsOptions) {
+    this.source = source
+    this.target = target
+    this.options = options
+  }
+
+  /** The start, end, number of records and checksum, as the partition's shard has them. */
+  async held({ to }: Transfer): Promise<number[]> {
+    return ((await this.target.run('STREAM.LOADED', argsOf(to))) as unknown[]).map(each =>
+      Number(String(each)),
+    )
+  }
+
+  /** Sends the rows of the partitions that come from one shard, and sums up those of all. */
+  async loadRows(shard: ShardEntry, transfers: readonly Transfer[]): Promise<void> {
+    const send = async (transfer: Transfer, records: readonly Bytes[], times: readonly Bytes[]) => {
+      for (const item of [...records, ...times]) transfer.checksum = withItem(transfer.checksum, item)
+      transfer.compactedRecords += records.length
+      if (transfer.isWanted)
+        await this.target.run('STREAM.LOAD', [...argsOf(transfer.to), pack(records).bytes, pack(times).bytes])
+    }
+    await inParallel(transfers, callsAtOnce / shardsAtOnce, async transfer => {
+      for (let at = 0; at < transfer.times.length; at += loadedItemsMax)
+        await send(transfer, [], transfer.times.slice(at, at + loadedItemsMax))
+    })
+    let open = null as { readonly transfer: Transfer; readonly items: Bytes[]; bytes: number } | null
+    const reader = new StreamsReader(this.source, this.options.signal)
+    for await (const found of reader.compactedOf(shard, transfers))
+      for (const [transfer, item] of found) {
+        const isFull =
+          open !== null && (open.items.length === loadedItemsMax || open.bytes + item.length > loadBytesMax)
+        if (open === null || open.transfer !== transfer || isFull) {
+          if (open !== null) await send(open.transfer, open.items, [])
+          open = { transfer, items: [], bytes: 0 }
+        }
+        open.items.push(item)
+        open.bytes += item.length
+      }
+    if (open !== null) await send(open.transfer, open.items, [])
+  }
+
+  /** Completes the partitions that go to one shard. Their rows must be loaded. */
+  async loadFiles(shard: number, transfers: readonly Transfer[]): Promise<void> {
+    let image: Transfer[] = []
+    let bytes = 0
+    let files = 0
+    for (const [i, transfer] of transfers.entries()) {
+      image.push(transfer)
+      files += transfer.files.length
+      for (const file of transfer.files) bytes += file.bytes
+      const next = transfers[i + 1]
+      const hasSpace = image.length < imageParts.partitionsMax && bytes < imageBytes
+      if (next !== undefined && hasSpace && files + next.files.length < imageParts.countMax) continue
+      await this.install(shard, image)
+      image = []
+      bytes = files = 0
+    }
+  }
+
+  private async install(shard: number, transfers: readonly Transfer[]): Promise<void> {
+    let reportedBytes = 0
+    for (let attempt = 1; ; attempt++)
+      try {
+        let readBytes = 0
+        return await this.upload(shard, transfers, (from, bytes) => {
+          readBytes += bytes
+          if (readBytes > reportedBytes) this.options.onRead(from, readBytes - reportedBytes)
+          reportedBytes = Math.max(reportedBytes, readBytes)
+        })
+      } catch (error) {
+        if (hasCode(error, 'NO_SPACE'))
+          throw this.failure(`shard ${shard}: ${error.message}: free some and repeat the command`)
+        if (attempt === attemptsMax || !hasCode(error, 'NO_SUCH_TRANSFER', 'UNREACHABLE')) throw error
+      }
+  }
+
+  private async upload(shard: number, transfers: readonly Transfer[], onRead: StreamsOptions['onRead']) {
+    const { restoreId, signal } = this.options
+    const idPrefix = createHash('sha256').update(restoreId).digest('hex').slice(0, 16)
+    const upload = new ImageUpload(await this.target.nodeFor(shard), idPrefix)
+    for (const transfer of transfers) {
+      const { to, compacted, compactedRecords: records } = transfer
+      const id = { stream: to.id, partition: to.partition }
+      const row = partitionRow(id)
+      const value = encodePartition({
+        ...transfer,
+        key: to.key,
+        compacted: compacted && { ...compacted, records },
+      })
+      const packed = Buffer.allocUnsafe(packedBytes(row, value))
+      packRow(packed, 0, row, value)
+      await upload.add(imageParts.patch, [packed])
+      for (const file of transfer.files) {
+        const name = recordPartName({ log: partitionLog(id, transfer.birth), baseOffset: file.baseOffset })
+        for await (const chunk of freeing(readPart(this.source.directory, transfer.shard, file), signal)) {
+          await upload.add(name, [chunk])
+          onRead(transfer.shard, chunk.length)
+        }
+        await upload.send(name)
+      }
+    }
+    // If the shard does not accept a partition, `check` names it.
+    await upload.install(shard, 0, 'partitions')
+  }
+
+  /** Throws BACKUP unless the shard has what the backup has. */
+  async check(transfer: Transfer): Promise<void> {
+    const { start, end, files, to } = transfer
+    const checksum = files.reduce((sum, file) => withFile(sum, file.baseOffset, file), transfer.checksum)
+    const [saved, held] = [[start, end, recordsOf(transfer), checksum], await this.held(transfer)].map(
+      ([from, until, records, sum]) =>
+        `${records} records at offsets ${from} to ${until} with checksum ${sum}`,
+    )
+    if (saved === held) return
+    throw this.failure(
+      `${to.stream}/${to.partition} has ${held} in the cluster, but ${saved} in the backup; the stream was not published: run restore with --give-up, and then again`,
+    )
+  }
+
+  private failure(why: string): RoundhouseError {
+    return new RoundhouseError('BACKUP', { directory: this.source.directory, why })
+  }
+}

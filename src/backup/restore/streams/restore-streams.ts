@@ -1,0 +1,239 @@
+/**
+ * Restores streams exactly: it stages them (metadata/staged-streams.ts), loads and checks their partitions, writes the
+ * offsets of their groups, and only then publishes them. Every step can be repeated, and the cluster says which are done.
+ */
+import { shardOfSlot, slotOf } from '../../../api/slot.ts'
+import { hasCode } from '../../../errors.ts'
+import { fromLatin1, quote } from '../../../lib/bytes.ts'
+import { inParallel } from '../../../lib/in-parallel.ts'
+import { partitionKey, slotsByName } from '../../../metadata/partition-slots.ts'
+import { type StagedStream, type StreamToStage, stagedPerCallMax } from '../../../metadata/staged-streams.ts'
+import { withCompression } from '../../../metadata/topic-configs.ts'
+import type { Manifest, StreamEntry } from '../../format/manifest.ts'
+import { callsAtOnce, PartitionLoader, recordsOf, shardsAtOnce, type Transfer } from './load-partitions.ts'
+import type {
+  ChosenStream,
+  Deviation,
+  StreamsOptions,
+  StreamsResult,
+  StreamsSource,
+  StreamsTarget,
+} from './ports.ts'
+import { type SavedOffset, StreamsReader } from './read-streams.ts'
+
+/** By their IDs in the backup. */
+type Streams = ReadonlyMap<number, ChosenStream & StagedStream>
+
+/** This many offsets fit into one call, even if each has the longest metadata. */
+const offsetsPerCallMax = 250
+/** How far this machine's clock may be behind the clock that timed the backup. */
+const clocksApartS = 86_400
+
+export async function restoreStreams(
+  source: StreamsSource,
+  target: StreamsTarget,
+  options: StreamsOptions,
+): Promise<StreamsResult> {
+  const { manifest } = source
+  const { restoreId, isDryRun, signal } = options
+  const shardCount = await target.shardCount()
+  const streams = await stage(manifest, target, options, shardCount)
+  const isPending = (id: number) => !isDryRun && !streams.get(id)!.isPublished
+  const { shards, deviations } = shardsFor(manifest, options.streams)
+
+  const reader = new StreamsReader(source, signal)
+  const catalogs = await inParallel(shards, shardsAtOnce, shard => reader.catalogOf(shard, streams))
+  const transfers = catalogs.flatMap(({ partitions }) =>
+    partitions.map((saved): Transfer => {
+      const { name, id, slots } = streams.get(saved.stream)!
+      const key = partitionKey({ name, slots }, saved.partition)
+      const to = {
+        stream: name,
+        id,
+        partition: saved.partition,
+        key,
+        shard: shardOfSlot(slotOf(key), shardCount),
+      }
+      return { ...saved, to, isWanted: false, compactedRecords: 0, checksum: 0 }
+    }),
+  )
+  const pending = transfers.filter(({ stream }) => isPending(stream))
+  const loader = new PartitionLoader(source, target, options)
+  await inParallel(pending, callsAtOnce, async transfer => {
+    const [, end] = await loader.held(transfer)
+    transfer.isWanted = end === 0
+  })
+  for (const { isWanted, shard, files } of transfers)
+    if (!isWanted) for (const { bytes } of files) options.onRead(shard, bytes)
+  await inParallel([...grouped(transfers, each => each.shard)], shardsAtOnce, each =>
+    loader.loadRows(...each),
+  )
+  const wanted = transfers.filter(({ isWanted }) => isWanted)
+  await inParallel([...grouped(wanted, ({ to }) => to.shard)], shardsAtOnce, each =>
+    loader.loadFiles(...each),
+  ).finally(() => target.close())
+  await inParallel(pending, callsAtOnce, transfer => loader.check(transfer))
+
+  const offsets = lowered(
+    catalogs.flatMap(each => each.offsets),
+    transfers,
+    streams,
+    deviations,
+  )
+  const unwritten = grouped(
+    offsets.filter(({ stream }) => isPending(stream)),
+    each => each.group,
+  )
+  await inParallel([...unwritten], callsAtOnce, async ([group, own]) => {
+    for (const some of batchesOf(own, offsetsPerCallMax)) {
+      const args = some.flatMap(({ stream, partition, offset, metadata = '' }) =>
+        [streams.get(stream)!.id, partition, offset, metadata].map(String),
+      )
+      await target.run('GROUP.LOAD', [fromLatin1(group), ...args])
+    }
+  })
+  const unpublished = options.streams.filter(({ entry }) => isPending(entry.id))
+  for (const some of batchesOf(unpublished, stagedPerCallMax)) {
+    signal.throwIfAborted()
+    const retentionOf = (entry: StreamEntry) =>
+      options.keepsRetention(entry)
+        ? { retentionMs: entry.retention_ms, retentionBytes: entry.retention_bytes }
+        : { retentionMs: null, retentionBytes: null }
+    await target.publish(
+      restoreId,
+      some.map(({ entry, name }) => ({ name, ...retentionOf(entry) })),
+    )
+  }
+  await inParallel([...unwritten], callsAtOnce, each => evictReaders(target, streams, deviations, ...each))
+  return {
+    streams: streams.size,
+    partitions: options.streams.reduce((sum, { entry }) => sum + entry.partitions, 0),
+    records: transfers.reduce((sum, each) => sum + recordsOf(each), 0),
+    groups: new Set(offsets.map(({ group }) => group)).size,
+    deviations,
+  }
+}
+
+const slotsOf = ({ name, partitions, slots }: StreamEntry) => slots ?? slotsByName(name, partitions)
+
+async function stage(
+  manifest: Manifest,
+  target: StreamsTarget,
+  { streams, restoreId, isDryRun, signal }: StreamsOptions,
+  shardCount: number,
+): Promise<Streams> {
+  // The lost cluster kept running after the backup. It is assumed to have created at most one stream per second.
+  const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
+  const leastId = manifest.streams.reduce((highest, { id }) => Math.max(highest, id), 0) + seconds
+  const staged = new Map<number, ChosenStream & StagedStream>()
+  for (const some of batchesOf(streams, stagedPerCallMax)) {
+    signal.throwIfAborted()
+    const request = some.map(({ entry, name, isReplacing }): StreamToStage => {
+      const { partitions, partitioner, compression, kafka_configs: configs = {} } = entry
+      return {
+        name,
+        partitions,
+        partitioner,
+        compactAfterMs: entry.compact_after_ms ?? undefined,
+        configs:
+          compression === undefined || 'compression.type' in configs
+            ? configs
+            : withCompression({ configs }, compression),
+        // The stream of a fence needs its partition in every shard, and a new name may have another hash tag.
+        slots: name === entry.name && shardCount === manifest.shard_count ? slotsOf(entry) : [],
+        isReplacing,
+      }
+    })
+    const results = isDryRun ? [] : await target.stage(restoreId, leastId, request)
+    for (const [i, chosen] of some.entries())
+      staged.set(chosen.entry.id, {
+        id: 0,
+        slots: [],
+        isPublished: false,
+        replacedId: 0,
+        ...chosen,
+        ...results[i],
+      })
+  }
+  return staged
+}
+
+/** Returns the shards that can have partitions or offsets of the streams, and names the partitions of missing shards. */
+function shardsFor(manifest: Manifest, streams: readonly ChosenStream[]) {
+  const present = new Set(manifest.shards.map(({ shard }) => shard))
+  const used = new Set<number>()
+  const deviations: Deviation[] = []
+  for (const { entry, name } of streams)
+    for (const [partition, slot] of slotsOf(entry).entries()) {
+      const shard = shardOfSlot(slot, manifest.shard_count)
+      used.add(shard)
+      if (!present.has(shard))
+        deviations.push({
+          what: `${name}/${partition}`,
+          why: `it is empty, because shard ${shard} of the backup was skipped`,
+        })
+    }
+  // A partition whose records are all gone counts none, but still has its offsets.
+  const shards = manifest.shards.filter(each => used.has(each.shard) || each.records + each.groups > 0)
+  return { shards: streams.length === 0 ? [] : shards, deviations }
+}
+
+/**
+ * A group and its partitions were copied at different moments. An offset beyond a partition's end is lowered to the end,
+ * because the next records would otherwise be skipped silently.
+ */
+function lowered(
+  offsets: readonly SavedOffset[],
+  transfers: readonly Transfer[],
+  streams: Streams,
+  deviations: Deviation[],
+): SavedOffset[] {
+  const ends = new Map(transfers.map(({ stream, partition, end }) => [`${stream}/${partition}`, end]))
+  return offsets.map(saved => {
+    const { group, stream, partition, offset } = saved
+    const end = ends.get(`${stream}/${partition}`) ?? 0
+    if (offset <= end) return saved
+    const what = `group ${quote(fromLatin1(group))} in ${streams.get(stream)!.name}/${partition}`
+    deviations.push({ what, why: `its offset ${offset} was lowered to ${end}, the end of the partition` })
+    return { ...saved, offset: end }
+  })
+}
+
+/** Kafka consumers know a topic by its name. They would keep their positions in a replaced one unless they must rejoin. */
+async function evictReaders(
+  target: StreamsTarget,
+  streams: Streams,
+  deviations: Deviation[],
+  group: string,
+  offsets: readonly SavedOffset[],
+): Promise<void> {
+  const replaced = new Set(
+    offsets.map(({ stream }) => streams.get(stream)!.replacedId).filter(id => id !== 0),
+  )
+  try {
+    for (const some of batchesOf([...replaced], offsetsPerCallMax))
+      await target.run('GROUP.RESET', [
+        fromLatin1(group),
+        'FORCE',
+        ...some.flatMap(id => [String(id), '0', 'NONE']),
+      ])
+  } catch (error) {
+    if (!hasCode(error, 'DENIED')) throw error
+    const why = `its running consumers keep their positions until they restart: ${error.message}`
+    deviations.push({ what: `group ${quote(fromLatin1(group))}`, why })
+  }
+}
+
+function grouped<Key, Item>(items: readonly Item[], keyOf: (item: Item) => Key): Map<Key, Item[]> {
+  const groups = new Map<Key, Item[]>()
+  for (const item of items) {
+    const key = keyOf(item)
+    if (!groups.has(key)) groups.set(key, [])
+    groups.get(key)!.push(item)
+  }
+  return groups
+}
+
+function* batchesOf<Item>(items: readonly Item[], countMax: number): Generator<readonly Item[]> {
+  for (let at = 0; at < items.length; at += countMax) yield items.slice(at, at + countMax)
+}

@@ -1,0 +1,38 @@
+import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { type Bytes, toUtf8 } from '../../lib/bytes.ts'
+import { write } from '../command.ts'
+import { groupStreams } from '../rights.ts'
+import { checkGroup, parseOffset, parseOffsets } from '../shared/groups.ts'
+import { done } from '../shared/replies.ts'
+
+export const groupLoad = write({
+  name: 'GROUP.LOAD',
+  summary: 'Restores the offsets of a consumer group, with their metadata, in partitions that have none',
+  usage: 'group stream partition offset metadata [stream partition offset metadata …]',
+  since: featureLevels.stagedStreams,
+  rights: args => groupStreams(args, 1, 4),
+  mayBeAtomic: false,
+  check([group, ...args]) {
+    checkGroup(groupLoad, group!)
+    offsetsOf(args)
+  },
+  run(keyspace, [group, ...args]) {
+    keyspace.groups.load(group!, offsetsOf(args))
+    return done
+  },
+})
+
+/** Throws WRONG_ARITY, TOO_LARGE, INVALID_ARGUMENT. */
+function offsetsOf(args: readonly Bytes[]) {
+  const { name: command, usage } = groupLoad
+  if (args.length % 4 !== 0) throw new RoundhouseError('WRONG_ARITY', { command, usage })
+  const numbers = args.filter((_, i) => i % 4 !== 3)
+  return parseOffsets(groupLoad, numbers, parseOffset).map((each, i) => {
+    const metadata = toUtf8(args[4 * i + 3]!)
+    const max = limits.offsetMetadataBytesMax
+    if (metadata.length <= max) return { ...each, metadata }
+    throw new RoundhouseError('TOO_LARGE', { what: 'metadata of an offset', bytes: metadata.length, max })
+  })
+}

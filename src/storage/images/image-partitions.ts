@@ -1,0 +1,87 @@
+/** The partitions of an image of that kind (keyspace/streams/partition-loads.ts). */
+
+import { RoundhouseError } from '../../errors.ts'
+import { imageParts, type LogsLoad } from '../../keyspace/rows/image.ts'
+import { type ImagePartition, imagePartitionOf, withFile } from '../../keyspace/streams/partition-loads.ts'
+import {
+  decodePartition,
+  encodePartition,
+  logStart,
+  partitionIdOf,
+  partitionLog,
+  partitionRow,
+} from '../../keyspace/streams/partitions.ts'
+import { type Bytes, equalBytes } from '../../lib/bytes.ts'
+import type { Disk } from '../../log/ports.ts'
+import { indexSuffix, segmentName, storeSuffix } from '../../log/segment-context.ts'
+import type { Part } from '../../transfer/parts.ts'
+import { isNoSpace } from '../no-space.ts'
+import { parseRecordPartName, type RecordLogs } from '../records/record-logs.ts'
+import { checkedLogs, damagedImage, imageDirectory } from './image-blocks.ts'
+
+export type PartitionRows = readonly (readonly [row: string, value: Bytes])[]
+
+/** Like the limit of a copy, this leaves room for as many appends again. */
+const offsetMax = 2 ** 52
+
+/** Returns the record files of each log, with their base offsets. */
+export function filesByLog<Named extends Part>(
+  parts: readonly Named[],
+): Map<string, (Named & { readonly baseOffset: number })[]> {
+  const logs = new Map<string, (Named & { readonly baseOffset: number })[]>()
+  for (const part of parts) {
+    const file = parseRecordPartName(part.name)
+    if (file === null) continue
+    if (!logs.has(file.log)) logs.set(file.log, [])
+    logs.get(file.log)!.push({ ...part, baseOffset: file.baseOffset })
+  }
+  return logs
+}
+
+/** Checks the rows that a client has sent, and adds the checksums of the files that have arrived. Throws CORRUPT. */
+export function describePartitions(rows: PartitionRows, parts: readonly Part[]): ImagePartition[] {
+  const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: 'the upload of a restore', what })
+  if (rows.length > imageParts.partitionsMax) throw corrupt(`it has ${rows.length} partitions`)
+  const files = filesByLog(parts)
+  return rows.map(([row, value]) => {
+    const partition = { ...partitionIdOf(row), ...decodePartition(value) }
+    const { stream, start, end, timestampMs, birth, compacted } = partition
+    const isValid =
+      [stream, partition.partition, timestampMs, birth].every(Number.isSafeInteger) &&
+      partitionRow(partition) === row &&
+      equalBytes(encodePartition(partition), value) &&
+      start <= logStart(partition) &&
+      logStart(partition) <= end &&
+      end > 0 &&
+      end <= offsetMax &&
+      // A read below the end always returns a record.
+      (compacted === null || compacted.records > 0 || compacted.to < end || start === end)
+    if (!isValid) throw corrupt(`the row of partition ${partition.partition} of stream ${stream} is invalid`)
+    const own = files.get(partitionLog(partition, birth)) ?? []
+    const chain = own.reduce((sum, file) => withFile(sum, file.baseOffset, file), 0)
+    return imagePartitionOf({ ...partition, chain })
+  })
+}
+
+/** Links the image's files, and the indexes that have been built for them, into new logs. Throws NO_SPACE, CORRUPT. */
+export function adoptLogs(disk: Disk, target: RecordLogs, { image, logs }: LogsLoad): void {
+  const files = filesByLog(image.parts)
+  try {
+    for (const { from, to, start, end } of logs) {
+      const links = (files.get(from) ?? []).flatMap(({ name, baseOffset }) => {
+        const index = segmentName(baseOffset) + indexSuffix
+        const indexPath = `${checkedLogs(image)}/${from}/${index}`
+        const store = {
+          name: segmentName(baseOffset) + storeSuffix,
+          path: `${imageDirectory(image.id)}/${name}`,
+        }
+        return disk.exists(indexPath) ? [store, { name: index, path: indexPath }] : [store]
+      })
+      target.adopt(to, links, start, end)
+    }
+  } catch (error) {
+    const { code, message: why } = error as NodeJS.ErrnoException
+    if (isNoSpace(error)) throw new RoundhouseError('NO_SPACE', { what: 'the data of a restore', why })
+    throw code === 'ENOENT' ? damagedImage(image, why) : error
+  }
+}
