@@ -111,4 +111,6 @@ export const featureLevels = {
   imageKinds: 7,
   /** A restore has an ID, and fills streams before it publishes them. */
   stagedStreams: 7,
+  /** IMAGE.*, and entries that load the keys of an open image. */
+  openImages: 7,
 } as const

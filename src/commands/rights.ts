@@ -34,6 +34,13 @@ export type Rights =
   /** The reply lists keys, geo namespaces or databases, and omits those that the caller may not read. */
   | { readonly kind: 'names'; readonly of: 'key' | 'geo' | 'database' }
   | { readonly kind: 'cluster-admin' }
+  /** Admin access to the cluster, and an action on the keys and geo namespaces in a slice of an image. */
+  | {
+      readonly kind: 'image'
+      readonly action: KeyAction
+      readonly keys: readonly (readonly [database: number, key: Bytes])[]
+      readonly namespaces: readonly Bytes[]
+    }
   /** None in advance. Each command that a script calls is authorized (scripts/grants.ts). */
   | { readonly kind: 'script' }
 

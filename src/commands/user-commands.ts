@@ -21,7 +21,7 @@ const buildingBlocks = new Set([
   ],
 ])
 /** Users reach streams by name through the Log and Streams services, and Kafka groups through the Kafka protocol. */
-const buildingBlockPrefixes = ['STREAM.', 'GROUP.KAFKA.']
+const buildingBlockPrefixes = ['STREAM.', 'GROUP.KAFKA.', 'IMAGE.']
 
 export const userCommands: readonly Command[] = [...commands.values()].filter(
   ({ name, isInternal }) =>

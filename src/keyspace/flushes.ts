@@ -19,7 +19,7 @@ const headerCode = prefixes.header.charCodeAt(0)
 const cursorRow = (database: number) => systemRows.flushed + String.fromCharCode(database)
 
 /** Returns the revision below which the headers of a database are flushed, given the row `systemRows.flushed`. */
-function flushedBefore(value: Bytes | undefined, database: number): number {
+export function flushedBefore(value: Bytes | undefined, database: number): number {
   return value === undefined ? 0 : readNumber(value, 8 * database)
 }
 

@@ -25,7 +25,7 @@ export const reportedKeysMax = 200
 /** The number of keys that one entry deletes one by one. Their elements are left to the sweep. */
 const keysAtOnce = 2_000
 
-function partsOf(keys: Keys) {
+function partsOf(keys: Keys, shardRows: RowStore) {
   const sessions = new SessionTable(keys.rows)
   const hashes = new Hashes(keys)
   const partitions = new Partitions(keys)
@@ -43,7 +43,7 @@ function partsOf(keys: Keys) {
     groups,
     fences,
     geoObjects,
-    sweeper: new Sweeper(keys, hashes, sessions, groups, geoObjects, fences),
+    sweeper: new Sweeper(keys, hashes, sessions, groups, geoObjects, fences, shardRows),
   }
 }
 
@@ -81,7 +81,7 @@ export class Keyspace {
 
   /** They are created on first use, because each dry run of a transaction has a keyspace, and most use only strings. */
   private get parts(): Parts {
-    this.createdParts ??= partsOf(this.keys)
+    this.createdParts ??= partsOf(this.keys, this.root.rows)
     return this.createdParts
   }
 

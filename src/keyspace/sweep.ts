@@ -5,7 +5,9 @@ import type { GeoObjects } from './geo/objects.ts'
 import type { Groups } from './groups/groups.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
+import { findOpenImage } from './open-image.ts'
 import { Stream } from './redis-streams/stream.ts'
+import type { RowStore } from './rows/row-store.ts'
 import {
   dueRange,
   elementPrefixes,
@@ -35,6 +37,9 @@ export class Sweeper {
   private readonly groups: Groups
   private readonly geoObjects: GeoObjects
   private readonly fences: Fences
+  private readonly shardRows: RowStore
+  /** Set by `nextGarbage` if it has passed over the rows of an open image. */
+  private sparedUntilMs: number | null = null
 
   constructor(
     keys: Keys,
@@ -43,6 +48,7 @@ export class Sweeper {
     groups: Groups,
     geoObjects: GeoObjects,
     fences: Fences,
+    shardRows: RowStore,
   ) {
     this.keys = keys
     this.hashes = hashes
@@ -50,17 +56,19 @@ export class Sweeper {
     this.groups = groups
     this.geoObjects = geoObjects
     this.fences = fences
+    this.shardRows = shardRows
   }
 
   /** Returns the log time at which a sweep next has work, which may be in the past, or null if nothing will expire. Locked keys do not count. */
   nextDueMs(): number | null {
     const { rows } = this.keys
     if (this.fences.unfinished().some(({ namespace }) => !this.fences.isLocked(namespace))) return 0
+    this.sparedUntilMs = null
     if (this.keys.flushedBefore > 0 || this.nextGarbage(prefixes.garbage, true) !== undefined) return 0
-    const receiptMs = this.sessions.receipts.nextDueMs()
+    const otherMs = earlier(this.sessions.receipts.nextDueMs(), this.sparedUntilMs)
     for (const [row] of rows.range(prefixes.due, endOf(prefixes.due), true))
-      if (!this.isLocked(row)) return Math.min(readNumberKey(row, 1), receiptMs ?? Number.POSITIVE_INFINITY)
-    return receiptMs
+      if (!this.isLocked(row)) return earlier(readNumberKey(row, 1), otherMs)
+    return otherMs
   }
 
   /**
@@ -161,8 +169,15 @@ export class Sweeper {
     // The rows remember one drained range per namespace. A later start would replace it, and every sweep would then pass
     // over the tombstones of all earlier ones.
     const isDraining = from === prefixes.garbage
-    for (const garbage of this.keys.rows.range(from, endOf(prefixes.garbage), isDraining))
+    for (const garbage of this.keys.rows.range(from, endOf(prefixes.garbage), isDraining)) {
+      const image = findOpenImage(this.shardRows, this.keys.logNowMs)
+      if (image !== null && garbage[0].startsWith(numberKey(image.revision), 1)) {
+        // The headers of these elements are still to come.
+        this.sparedUntilMs = image.dueMs
+        return this.nextGarbage(prefixes.garbage + numberKey(image.revision + 1), skipsLocked)
+      }
       if (!skipsLocked || !this.keys.isLocked(toLatin1(garbage[1]))) return garbage
+    }
     return undefined
   }
 
@@ -222,3 +237,5 @@ export class Sweeper {
     ]
   }
 }
+
+const earlier = (a: number | null, b: number | null) => (a === null || b === null ? (a ?? b) : Math.min(a, b))

@@ -69,6 +69,11 @@ export function crc32Latin1(text: string, seed = 0): number {
   return ~crc >>> 0
 }
 
+/** The checksum of a row. It is seeded with the key's length, so that it also covers the boundary between key and value. */
+export function rowChecksum(key: string, value: Bytes): number {
+  return crc32(value, crc32Latin1(key, key.length))
+}
+
 /**
  * Computes the CRC of two concatenated byte strings from their CRCs, like zlib's crc32_combine. `second` covers `bytes`
  * bytes and has seed 0. Appending them multiplies the first CRC, as a polynomial over GF(2), by x^(8·bytes).

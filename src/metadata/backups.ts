@@ -96,6 +96,12 @@ const findRestore = define<object>(
 const restoreCommands: ReadonlySet<string> = new Set([
   'KEY.LOAD',
   'KEY.RAISE',
+  'IMAGE.OPEN',
+  'IMAGE.MERGE',
+  'IMAGE.CLOSE',
+  'IMAGE.EXISTING',
+  'GEO.LIST',
+  'SCAN',
   'GEO.SAVE',
   'GEO.LIST',
   'GEO.FENCE.CREATE',

@@ -2,7 +2,7 @@
 
 import { isError, type RoundhouseError } from '../../src/errors.ts'
 import { type Bytes, equalBytes, fromUtf8 } from '../../src/lib/bytes.ts'
-import { crc32 } from '../../src/lib/crc.ts'
+import { crc32, rowChecksum } from '../../src/lib/crc.ts'
 import { Durations } from '../../src/lib/durations.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
@@ -17,7 +17,7 @@ import type { Replica } from '../../src/shard/replica/replica.ts'
 import { parseIdentity } from '../../src/storage/data-directory.ts'
 import { sealAfterMs } from '../../src/storage/journal/journal.ts'
 import { decodeRecord, encodeRecord } from '../../src/storage/state/lmdb/checkpoint-record.ts'
-import { packedBytes, packRow, rowChecksum, unpackRows } from '../../src/storage/state/row-codec.ts'
+import { packedBytes, packRow, unpackRows } from '../../src/storage/state/row-codec.ts'
 import {
   readPartBlocks,
   readPartTotals,

@@ -8,6 +8,7 @@ import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/entry-result.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import { supportedLevel } from '../../src/feature-levels.ts'
+import { allRows } from '../../src/keyspace/rows/image.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { Overlay } from '../../src/keyspace/rows/overlay.ts'
 import { Malformed } from '../../src/lib/byte-reader.ts'
@@ -22,6 +23,8 @@ import {
   encodeConfiguration,
   initialConfiguration,
 } from '../../src/shard/replica/configuration.ts'
+import { packedRows } from '../backup/rows-part.ts'
+import { Shard } from '../commands/shard.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { decodes, type Family, settles } from './family.ts'
 import { damagedJson, Mutator } from './mutate.ts'
@@ -308,6 +311,35 @@ const peerQueries: Family = {
   },
 }
 
+/** Whatever a shard accepts as a slice, it must be able to apply and to sweep. */
+const imageSlices: Family = {
+  name: 'image-slice',
+  rejects: 'INVALID_ARGUMENT',
+  share: 1,
+  open: async () => {
+    const source = new Shard()
+    source.level = supportedLevel
+    // All collections get the first revision, which is also that of the open image.
+    const writes = ['SET {a}1 v PX 5', 'HSET {a}2 f v', 'RPUSH {a}3 v', 'ZADD {a}4 1 m', 'XADD {a}5 1-1 f v']
+    source.applyOperations(writes.map(line => source.operation(...(line.split(' ') as [string]))))
+    source.call('GEO.SAVE', 'cars', 'a', '1', '2')
+    const rows = [...source.rows.range(...allRows)].filter(([row]) => /^[afklny]/.test(row))
+    const mutator = new Mutator(rows.map(row => packedRows([row])))
+    return {
+      run: each =>
+        decodes(['INVALID_ARGUMENT'], () => {
+          const shard = new Shard()
+          shard.level = supportedLevel
+          const revision = String(shard.call('IMAGE.OPEN', 'a'))
+          shard.call('IMAGE.MERGE', 'a', revision, 'OVERWRITE', mutator.next(each))
+          shard.call('IMAGE.CLOSE', 'a', revision)
+          shard.nowMs += 10
+          shard.sweep()
+        }),
+    }
+  },
+}
+
 export const stateFamilies: readonly Family[] = [
   envelopes,
   effects,
@@ -315,4 +347,5 @@ export const stateFamilies: readonly Family[] = [
   configurations,
   metaRequests,
   peerQueries,
+  imageSlices,
 ]

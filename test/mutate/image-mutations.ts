@@ -32,6 +32,20 @@ export const imageMutations: readonly Mutation[] = [
     replace: 'void 0',
   },
   {
+    name: 'open-image-swept',
+    reason: 'A sweep removes the elements of an image before their header has arrived.',
+    file: 'src/keyspace/sweep.ts',
+    find: 'image !== null && garbage[0].startsWith(numberKey(image.revision), 1)',
+    replace: 'image !== null && false',
+  },
+  {
+    name: 'merged-collection-swept',
+    reason: 'A merged collection stays marked as garbage, and loses its elements once the image is closed.',
+    file: 'src/commands/keys/image-commands.ts',
+    find: 'rows.delete(prefixes.garbage + header.generation)',
+    replace: 'void 0',
+  },
+  {
     name: 'image-keeps-revisions-low',
     reason: 'After an image, a shard issues revisions that name collections of the image.',
     file: 'src/commands/machine/machine.ts',

@@ -1,20 +1,22 @@
 /**
  * Restores every shard of a new cluster from an image, while nodes crash, lose their connections, fill their disks, join, and
- * pass on leadership. A client saves a geo object in each shard meanwhile, and sometimes a key. Each shard then gets
+ * pass on leadership. A client saves a geo object in each shard meanwhile, and sometimes a key. The restore is that of this
+ * release, which loads or merges keys, or that of release 0.6, whose image also has a partition. Each shard then gets
  * another partition from a second image (partition-images.ts).
  *
  * - A replica whose log has an image entry has the image's files, and a majority has them when the restore reports success.
  * - A shard has all of its image or, if it was occupied, nothing. It keeps what the client wrote, and its revisions rise.
  * - No replica halts, all end up equal, and every image is deleted.
  */
-import { ImageFilter } from '../../src/backup/restore/image-filter.ts'
+import { Filter } from '../../src/backup/restore/filter.ts'
 import { ImageUpload } from '../../src/backup/restore/image-upload.ts'
+import { type KeyTarget, restoreKeys } from '../../src/backup/restore/keys/restore-keys.ts'
 import { encodeEnvelope, isImageEntry } from '../../src/commands/machine/envelope.ts'
 import { decodeImageEntry } from '../../src/commands/machine/image-entry.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
 import { hasCode } from '../../src/errors.ts'
-import { type Image, imageParts } from '../../src/keyspace/rows/image.ts'
+import { allRows, type Image, imageParts, isImageRow } from '../../src/keyspace/rows/image.ts'
 import { decodeHeader, prefixes } from '../../src/keyspace/rows/rows.ts'
 import { encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, emptyBytes, fromUtf8 } from '../../src/lib/bytes.ts'
@@ -26,8 +28,11 @@ import { plainCall } from '../../src/node/ports.ts'
 import type { ReplicaState, Snapshot } from '../../src/shard/ports.ts'
 import type { Replica } from '../../src/shard/replica/replica.ts'
 import { imageDirectory, imagesDirectory } from '../../src/storage/images/image-blocks.ts'
-import { isRowsPart, readPartBlocks } from '../../src/storage/state/snapshots/snapshot-format.ts'
+import { isRowsPart } from '../../src/storage/state/snapshots/snapshot-format.ts'
 import { linesOf } from '../backup/one-shard.ts'
+import { sourceOf } from '../backup/restore/keys/shards.ts'
+import { packedRows } from '../backup/rows-part.ts'
+import { plain, toBytes } from '../commands/shard.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
 import { withinTime } from './backups.ts'
@@ -65,9 +70,11 @@ class Scene {
   private readonly extended = new Set<number>()
   private readonly proposed = new Set<string>()
   private isCalm = false
+  private readonly isOfLevel6: boolean
 
   constructor(seed: number) {
     this.random = new Prng(seed)
+    this.isOfLevel6 = this.random.next() < 0.4
     this.cluster = new SimCluster(seed, { isWatched: true, shardCount, streamSegmentBytes: 600 })
   }
 
@@ -87,8 +94,8 @@ class Scene {
     for (const machine of machines) machine.diskBytesPerSecond = random.next() < 0.5 ? 20_000 : 1e9
     // This node misses the distribution, and meets the entry in an append.
     if (random.next() < 0.7) this.pick(machines).crash()
-    for (const [shard, source] of sources.entries()) {
-      world.at(random.below(1_500), () => void this.restore(shard, source))
+    for (const shard of sources.keys()) {
+      world.at(random.below(1_500), () => void this.restore(shard, sources))
       world.at(random.below(1_500), () => void this.intrude(shard))
     }
     const untilMs = world.nowMs + chaosMsMax
@@ -148,14 +155,13 @@ class Scene {
       const record = encodeRecord({ value: random.bytes(200), key: null, headers: [], type: 0 })
       apply(0, 'STREAM.APPEND', `${tag}s`, '1', '98', record)
     }
-    apply(2, 'MSET', `${tag}other`, 'x')
+    apply(2 + shard, 'MSET', `${tag}other`, 'x')
     await state.checkpoint({ index, term: 1, configuration: emptyBytes })
     return { state, snapshot: await state.takeSnapshot() }
   }
 
   /** Starts over after every failure, like an operator who runs `restore` again. */
-  private async restore(shard: number, source: Source): Promise<void> {
-    const { snapshot } = source
+  private async restore(shard: number, sources: readonly Source[]): Promise<void> {
     for (;;) {
       await this.pause(50)
       const { node } = this.pick(this.cluster.machines)
@@ -172,34 +178,76 @@ class Scene {
             }
         },
       }
-      const upload = new ImageUpload(service, restoreId)
+      const run: KeyTarget['run'] = async (command, args) => {
+        await this.pause(this.random.below(100))
+        return plain(
+          (await withinTime(this.cluster, node.execute(plainCall(command, args.map(toBytes), 3_000)))).reply,
+        )
+      }
       try {
         if (this.outcomes.has(shard)) {
-          const execute = (command: string, args: readonly Bytes[]) =>
-            withinTime(this.cluster, node.execute(plainCall(command, args, 3_000)))
-          if (!(await addPartition(shard, source, { upload, execute })))
+          const upload = new ImageUpload(service, restoreId)
+          if (!(await addPartition(shard, sources[shard]!, { upload, execute: run })))
             this.cluster.violations.push(`shard ${shard} has rejected a partition`)
           this.extended.add(shard)
           return
         }
-        const filter = new ImageFilter(new Map([[1, 1]]), 0)
-        for (const { name, bytes } of snapshot.manifest.parts) {
-          const read = (position: number, length: number) => snapshot.read(name, position, length)
-          if (!isRowsPart(name)) await upload.add(name, [read(0, bytes)])
-          else
-            for (const block of readPartBlocks(name, read)) {
-              const { rows, patch } = filter.add(Buffer.from(block))
-              await upload.add(imageParts.rows, rows)
-              await upload.add(imageParts.patch, patch)
-            }
-        }
-        this.outcomes.set(shard, await upload.install(shard, sourceRevision))
-        this.checkDurable(shard)
+        if (this.isOfLevel6) await this.restoreAtLevel6(shard, sources[shard]!, service)
+        else await this.restoreKeys(shard, sources, service, run)
       } catch (error) {
         const isExpected = hasCode(error) ? error.code !== 'CORRUPT' : (error as Error).name === 'Error'
         if (!isExpected) this.cluster.violations.push(String((error as Error).stack))
       }
     }
+  }
+
+  private async restoreAtLevel6(
+    shard: number,
+    { state, snapshot }: Source,
+    service: ImageService,
+  ): Promise<void> {
+    const upload = new ImageUpload(service, restoreId)
+    for (const row of state.range(...allRows)) {
+      const part = row[0].startsWith(prefixes.partition) ? imageParts.patch : imageParts.rows
+      if (isImageRow(Buffer.from(row[0], 'latin1'), 0, row[0].length))
+        await upload.add(part, [packedRows([row])])
+    }
+    for (const { name, bytes } of snapshot.manifest.parts)
+      if (!isRowsPart(name)) await upload.add(name, [snapshot.read(name, 0, bytes)])
+    this.outcomes.set(shard, await upload.install(shard, sourceRevision))
+    this.checkDurable(shard)
+  }
+
+  private async restoreKeys(
+    shard: number,
+    sources: readonly Source[],
+    service: ImageService,
+    run: KeyTarget['run'],
+  ): Promise<void> {
+    await run('KEY.RAISE', [String(sourceRevision)])
+    const images = {
+      describe: async () => ({ shardCount, timeMs: 0 }),
+      // A shard that has a key rejects the image, and the restore then merges it.
+      isVacant: async () => true,
+      nodeFor: async () => service,
+      close: () => {},
+    }
+    await restoreKeys(
+      { images, run },
+      {
+        sources: sources.map(({ state }, number) => sourceOf(state, number)),
+        sourceCount: shardCount,
+        filter: new Filter({ prefixes: [], streams: [], as: null }),
+        overwrite: true,
+        isDryRun: false,
+        done: new Set([1 - shard]),
+        onDone: async (_shard, { loaded }) => {
+          this.outcomes.set(shard, 'installed')
+          if (loaded === 1) this.checkDurable(shard)
+        },
+        onProgress: () => {},
+      },
+    )
   }
 
   private async intrude(shard: number): Promise<void> {
@@ -211,7 +259,7 @@ class Scene {
       )
     if (node === null) return
     if (await succeeds('GEO.SAVE', 'cars', tagOf(shard), '1', '2')) this.geoSaved.add(shard)
-    if (this.random.next() < 0.8) return
+    if (this.random.next() < (this.isOfLevel6 ? 0.8 : 0.6)) return
     this.intruded.set(shard, false)
     this.intruded.set(shard, await succeeds('SET', `${tagOf(shard)}own`, 'x'))
   }
@@ -294,7 +342,8 @@ class Scene {
     const restored = lines.filter(line => !isOwn(line)).join()
     if (this.outcomes.get(group) === 'occupied')
       return this.intruded.has(group) && restored === '' ? null : `was called occupied, and has ${restored}`
-    if (restored !== linesOf(source.state).join()) return 'differs from its image'
+    const saved = linesOf(source.state).filter(line => this.isOfLevel6 || !line.startsWith('{"stream"'))
+    if (restored !== saved.join()) return 'differs from its image'
     const { revision } = decodeHeader(state.get(`${prefixes.header}${tagOf(group)}list`)!)
     return revision > sourceRevision && replica.revision >= revision
       ? null

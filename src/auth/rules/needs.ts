@@ -91,6 +91,12 @@ function translate(rights: Rights, command: Command, args: readonly Bytes[], dat
       return rights
     case 'cluster-admin':
       return objects(on(['admin'], 'cluster'))
+    case 'image':
+      return objects([
+        ...on(['admin'], 'cluster'),
+        ...rights.keys.flatMap(([its, key]) => on([rights.action], keyObject(its, key))),
+        ...rights.namespaces.flatMap(namespace => on([rights.action], objectOf('geo', namespace))),
+      ])
   }
 }
 

@@ -20,7 +20,6 @@ import {
   readCount,
   readNumber,
   systemRows,
-  typeOfHeader,
 } from '../../keyspace/rows/rows.ts'
 import type { Partition, PartitionId } from '../../keyspace/streams/partitions.ts'
 import { decodeStored, type StoredRecord } from '../../keyspace/streams/record.ts'
@@ -61,7 +60,7 @@ export function revisionOf(rows: RowStore): number {
 }
 
 /** Whether the key is neither flushed nor expired. */
-export function isDumped({ revision, expiresAtMs }: Header, nowMs: number, flushedBefore: number): boolean {
+function isDumped({ revision, expiresAtMs }: Header, nowMs: number, flushedBefore: number): boolean {
   return revision >= flushedBefore && (expiresAtMs === null || expiresAtMs > nowMs)
 }
 
@@ -71,8 +70,6 @@ export interface DumpChoice {
   readonly hasOthers: boolean
   /** Receives the error of each damaged key, which is then skipped. Without it, the dump throws DAMAGED_KEY. */
   readonly onDamaged?: (error: Error) => void
-  /** Omits the strings, or all keys, because the caller has read them in another way. */
-  readonly skips?: 'strings' | 'keys'
 }
 
 export const everything: DumpChoice = { hasKey: () => true, hasOthers: true }
@@ -93,11 +90,10 @@ export function* dump(
   keyspace.startRead(0, nowMs, null)
   const isLive = (expiresAtMs: number | null) => expiresAtMs === null || expiresAtMs > nowMs
 
-  for (const { database, rows: own, keys } of choice.skips === 'keys' ? [] : keyspace.everyDatabase()) {
+  for (const { database, rows: own, keys } of keyspace.everyDatabase()) {
     const before = counts.keys
     const { flushedBefore } = keys
     for (const [row, bytes] of own.range(prefixes.header, endOf(prefixes.header))) {
-      if (choice.skips === 'strings' && typeOfHeader(bytes) === 'string') continue
       const header = decodeHeader(bytes)
       const name = fromLatin1(row.slice(prefixes.header.length))
       if (!isDumped(header, nowMs, flushedBefore) || !choice.hasKey(name, database)) continue

@@ -53,9 +53,13 @@ export class RowCursor {
     return this.block.subarray(this.namespaceAt + 1, this.keyEnd)
   }
 
+  get valueAt(): number {
+    return this.keyEnd + checksumBytes
+  }
+
   /** A view of the value. */
   get value(): Bytes {
-    return this.block.subarray(this.keyEnd + checksumBytes, this.end)
+    return this.block.subarray(this.valueAt, this.end)
   }
 
   /** Compares the row keys, like a comparator of `sort`. */

@@ -7,11 +7,8 @@ import { type DumpChoice, dump } from '../dump/dump.ts'
 import { Puller, type ReadCopy } from '../dump/pull.ts'
 import type { ShardEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
-import { RowCursor } from '../format/row-cursor.ts'
 import { readLines } from '../format/shard-file.ts'
-import { readPart, readRowBlocks } from '../format/snapshot-file.ts'
-import { type StringKey, StringScan } from './string-scan.ts'
-import type { WriteBack } from './write-back.ts'
+import { readPart } from '../format/snapshot-file.ts'
 
 /** Reads the shards of a backup without a cluster. Those of a physical backup are installed into a temporary state store. */
 export class BackupReader {
@@ -37,40 +34,6 @@ export class BackupReader {
     if (shard.snapshot === undefined) return use(this.interruptible(readLines(this.directory, shard.file)))
     const counts = { keys: 0, places: 0, records: 0, groups: 0 }
     return this.withRows(shard, rows => use(this.interruptible(dump(rows, streams, counts, choice))))
-  }
-
-  /** Like `withLines`, but the strings of a physical backup do not become lines. `onRead` gets the bytes read so far. */
-  async writeBack(
-    shard: ShardEntry,
-    streams: ReadonlyMap<number, string>,
-    choice: DumpChoice,
-    writer: WriteBack,
-    onRead: (bytes: number) => void,
-  ): Promise<void> {
-    if (shard.snapshot === undefined)
-      return await this.withLines(shard, streams, choice, lines => writer.write(lines))
-    const scan = new StringScan(streams, choice)
-    await writer.write(this.stringsOf(shard, scan, onRead))
-    if (!scan.hasCollections && !scan.hasOthers) return
-    const rest = { ...choice, skips: scan.hasCollections ? 'strings' : 'keys' } as const
-    await this.withLines(shard, streams, rest, lines => writer.write(lines))
-  }
-
-  private async *stringsOf(
-    shard: ShardEntry,
-    scan: StringScan,
-    onRead: (bytes: number) => void,
-  ): AsyncGenerator<readonly StringKey[]> {
-    let readBytes = 0
-    for await (const block of readRowBlocks(this.directory, shard)) {
-      this.signal.throwIfAborted()
-      const strings = scan.stringsIn(new RowCursor(block, join(this.directory, shard.file)))
-      yield strings
-      // Rows of other kinds are not written yet.
-      if (strings.length === 0) continue
-      readBytes += block.length
-      onRead(readBytes)
-    }
   }
 
   private async *interruptible(lines: AsyncIterable<string> | Iterable<string>): AsyncGenerator<string> {

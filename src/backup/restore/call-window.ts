@@ -1,5 +1,4 @@
 const callsMax = 256
-const callBytesMax = 4 * 1024 * 1024
 
 /**
  * Runs a bounded number of concurrent calls to a cluster. The caller numbers its items, such as lines, and can query the
@@ -11,6 +10,12 @@ export class CallWindow {
   private readonly calls = new Set<Promise<void>>()
   private bytes = 0
   private readonly unwritten = new Set<number>()
+
+  private readonly bytesMax: number
+
+  constructor(bytesMax = 4 * 1024 * 1024) {
+    this.bytesMax = bytesMax
+  }
 
   /** Marks an item as not yet written. */
   hold(number: number): void {
@@ -28,7 +33,7 @@ export class CallWindow {
 
   /** Resolves once the call has started. It waits while the window is full. */
   async start(work: () => Promise<void>, bytes: number, number: number): Promise<void> {
-    while (this.calls.size >= callsMax || (this.calls.size > 0 && this.bytes + bytes > callBytesMax))
+    while (this.calls.size >= callsMax || (this.calls.size > 0 && this.bytes + bytes > this.bytesMax))
       await Promise.race(this.calls)
     this.bytes += bytes
     this.hold(number)

@@ -7,8 +7,17 @@ import type { ImageService, InstallOutcome } from '../../node/backup/ports.ts'
 
 /** The size at which the pieces of a part are sent. */
 const chunkBytes = 1024 * 1024
-/** A longer row would not fit in a request. */
-export const rowBytesMax = 12 * 1024 * 1024
+
+export interface InstallTarget {
+  /** The shard count and the time of the cluster. If that is unknown, it is 0, and sweeps remove the expired keys later. */
+  describe(): Promise<{ readonly shardCount: number; readonly timeMs: number }>
+  /** Whether the shard could load an image of keys. */
+  isVacant(shard: number): Promise<boolean>
+  /** Chooses the node for an upload. Its calls throw UNREACHABLE at once if the connection fails. */
+  nodeFor(shard: number): Promise<ImageService>
+  /** Closes the connections of uploads. */
+  close(): void
+}
 
 /** Sends an image to one node. The next chunk is gathered while the last one is in flight. */
 export class ImageUpload {
@@ -53,7 +62,14 @@ export class ImageUpload {
     this.sending.catch(() => {})
   }
 
-  /** `revision` is that of the shard from which the rows come. */
+  /** Keeps the node from discarding an upload that has nothing to send. It ignores a chunk that it has already. */
+  keepAlive(): void {
+    const chunk = { id: this.id, position: 0, part: '', data: new Uint8Array(0), crc: 0 }
+    // A failure also fails the next chunk.
+    if (this.position > 0) this.sending.then(() => this.node.write(chunk)).catch(() => {})
+  }
+
+  /** See `Image.revision`. */
   async install(shard: number, revision: number, kind?: ImageKind): Promise<InstallOutcome> {
     for (const part of [...this.gathered.keys()]) await this.send(part)
     await this.sending

@@ -26,6 +26,10 @@ export type Existing = 'new' | 'replace'
 
 export type KeyOutcome = 'keys' | 'kept' | 'expired'
 
+/** Decodes the reply of KEY.LOAD. */
+export const outcomesOf = (letters: string): KeyOutcome[] =>
+  Array.from(letters, letter => (letter === 'w' ? 'keys' : letter === 'k' ? 'kept' : 'expired'))
+
 /**
  * A key, or a part of a key that is too large for one call. The parts of a key are consecutive. A staged key gets the
  * expiry of its last part.
@@ -81,7 +85,7 @@ export class KeyWriter {
   }
 
   /** Adds a key for which no other write is pending. Unless the result is null, the caller must wait for it. */
-  addWhole(
+  private addWhole(
     { key, type, expiresAtMs, elements, bytes }: Omit<KeyPart, 'isFirst' | 'isLast'>,
     number: number,
   ): Promise<void> | null {

@@ -18,7 +18,6 @@ import {
 } from '../format/lines.ts'
 import { CallWindow } from './call-window.ts'
 import { type Existing, type KeyTarget, KeyWriter } from './key-writer.ts'
-import type { StringKey } from './string-scan.ts'
 
 /** The cluster that lines are written to. It retries calls and applies each one once. */
 export interface WriteTarget extends KeyTarget {
@@ -35,6 +34,8 @@ export interface WriteTarget extends KeyTarget {
     records: readonly TimedRecord[],
     offsets: readonly number[] | null,
   ): Promise<void>
+  /** Set if a copy with offsets cannot follow one without. A partition that may have gaps then lists all of them. */
+  readonly needsOffsets?: true
   /** Removes the records before the offset. */
   truncate(stream: string, partition: number, before: number): Promise<void>
   /** Appends in the order of the calls. If `partition` is null, the record's key selects it. */
@@ -126,9 +127,8 @@ export class WriteBack {
     return this.calls.firstUnwritten(this.line + 1)
   }
 
-  /** A list of strings stands for their lines, and counts as one. No key may occur twice in such lists. */
   async write(
-    lines: AsyncIterable<string | readonly StringKey[]>,
+    lines: AsyncIterable<string>,
     onIgnored?: OnIgnoredField,
     numbering: Numbering = 'line',
   ): Promise<void> {
@@ -138,8 +138,7 @@ export class WriteBack {
       for await (const text of lines) {
         if (this.calls.failure !== null) break
         const number = this.line + 1
-        if (typeof text !== 'string') await this.strings(text, number)
-        else if (text.trim() !== '')
+        if (text.trim() !== '')
           await this.one(lineOf(text, number, onIgnored, numbering), number, text.length)
         this.line++
       }
@@ -192,23 +191,6 @@ export class WriteBack {
       isLast: line.more !== true,
     }
     await (this.writers.get(database) ?? (await this.openWriter(database, number))).add(part, number)
-  }
-
-  private async strings(strings: readonly StringKey[], number: number): Promise<void> {
-    for (const { database, key: name, value, expiresAtMs } of strings) {
-      const key = this.selection.key(name, database)
-      if (key === null) continue
-      const writer = this.writers.get(database) ?? (await this.openWriter(database, number))
-      const part = {
-        key,
-        type: 'string',
-        elements: [value],
-        expiresAtMs,
-        bytes: key.length + value.length,
-      } as const
-      const sending = writer.addWhole(part, number)
-      if (sending !== null) await sending
-    }
   }
 
   private async openWriter(database: number, number: number): Promise<KeyWriter> {
@@ -326,7 +308,7 @@ export class WriteBack {
     if (partition === null || partition.waiting.length === 0) return
     const { name, waiting, offsets, next, line } = partition
     const end = offsets.at(-1)! + 1
-    const hasGaps = end - next > waiting.length
+    const hasGaps = end - next > waiting.length || (partition.hasGaps && this.target.needsOffsets === true)
     // The next lines are read while this append is in flight.
     await this.appending
     if (this.calls.failure !== null) return

@@ -12,7 +12,7 @@ import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
-import { targetOf } from './restore.ts'
+import { targetOf } from './write-target.ts'
 
 const scheme = /^(redis|valkey)(s?):\/\//i
 const portDefault = 6379

@@ -2,7 +2,8 @@
 import { createReadStream } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
 import { recognize } from '../../backup/redis-import/rdb-file.ts'
-import { restoreFences, restoreGroup } from '../../backup/restore/restore.ts'
+import { restoreGroup } from '../../backup/restore/by-commands.ts'
+import { restoreFences } from '../../backup/restore/fences.ts'
 import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -21,7 +22,7 @@ import { integerOf } from '../streams/streams.ts'
 import { importRdb } from './import-rdb.ts'
 import { importRedis, isRedisUrl } from './import-redis.ts'
 import { jsonTextsOf } from './json-objects.ts'
-import { targetOf } from './restore.ts'
+import { targetOf } from './write-target.ts'
 
 const stepMs = 60_000
 /** Fits the largest value even if JSON needs six characters for each byte. */
@@ -173,7 +174,7 @@ async function importLines(
     throw error
   }
   for (const group of writer.groups) await restoreGroup(group, target, created, writer.ends)
-  await restoreFences(writer.fences, target, overwrite)
+  await restoreFences(writer.fences, target, overwrite ? 'replace' : 'fail')
   const { keys, places: geoObjects, records, expired, kept: retained } = counts
   const retainedText = retained > 0 ? `; kept ${retained} that already existed` : ''
   const expiredText = expired > 0 ? `; ${expired} had expired` : ''

@@ -1,11 +1,16 @@
+import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { setTimeout as pause } from 'node:timers/promises'
 import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
-import type { InstallTarget } from '../../backup/restore/install.ts'
+import type { InstallTarget } from '../../backup/restore/image-upload.ts'
 import type { Attempt } from '../../client/core/failure.ts'
-import { hasCode, isErrorCode, RemoteError } from '../../errors.ts'
-import { AdminClient, AdminService, WriteImageRequest } from '../../gen/roundhouse/v1/admin.ts'
-import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { isErrorCode, RemoteError } from '../../errors.ts'
+import {
+  AdminClient,
+  AdminService,
+  InstallImageRequest,
+  WriteImageRequest,
+} from '../../gen/roundhouse/v1/admin.ts'
 import type { InstallOutcome } from '../../node/backup/ports.ts'
 import type { Nodes } from '../core/connection.ts'
 import { BulkConnections } from './bulk-connection.ts'
@@ -46,26 +51,12 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
         await pause(retryMs)
       }
     },
-    placementOf: async name => {
-      const { streams } = await nodes.call('read', StreamsClient, each => each.list, {
-        name,
-        allowStale: false,
-      })
-      const { slots = [], partitions = 0 } = streams[0] ?? {}
-      return { name, partitions, ...(slots.length === 0 ? {} : { slots }) }
-    },
-    probe: async (shardId, restoreId) => {
-      const request = { imageId: restoreId.padEnd(32, '0'), shardId, bytes: 0n, revision: 0n, kind: '' }
-      try {
-        for (;;) {
-          const { outcome } = await nodes.call('read', AdminClient, admin => admin.installImage, request)
-          if (outcome !== 'pending') return outcome as InstallOutcome
-          await pause(retryMs)
-        }
-      } catch (error) {
-        // A node of an earlier release does not know the method.
-        if (hasCode(error, 'LEVEL_TOO_LOW', 'INVALID_ARGUMENT')) return null
-        throw error
+    isVacant: async shardId => {
+      const request = InstallImageRequest.create({ imageId: randomBytes(16).toString('hex'), shardId })
+      for (;;) {
+        const { outcome } = await nodes.call('read', AdminClient, admin => admin.installImage, request)
+        if (outcome !== 'pending') return outcome === 'vacant'
+        await pause(retryMs)
       }
     },
     nodeFor: async shard => {

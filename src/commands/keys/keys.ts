@@ -11,6 +11,7 @@ import { parseAmount, parseSafeInteger, revisionOf } from '../shared/integer.ts'
 import { count, done } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { checkSort, parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
+import { imageCommands } from './image-commands.ts'
 import { load } from './load.ts'
 import { keys } from './match-keys.ts'
 import { memory } from './memory.ts'
@@ -294,6 +295,7 @@ const sortRo = read({
 })
 
 export const keyCommands = [
+  ...imageCommands,
   del,
   delex,
   exists,

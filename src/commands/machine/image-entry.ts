@@ -8,15 +8,17 @@
  * ```
  */
 import { RoundhouseError } from '../../errors.ts'
+import { decodeGroup, groupKeys } from '../../keyspace/groups/rows.ts'
+import { findOpenImage, openImageIdleMs, storeOpenImage } from '../../keyspace/open-image.ts'
 import {
   DatabaseRows,
   databasePrefix,
   markDatabaseUsed,
   usedDatabases,
 } from '../../keyspace/rows/database-rows.ts'
-import { allRows, type Image, imagePrefixes } from '../../keyspace/rows/image.ts'
+import { addToDigest, allRows, type Image, imagePrefixes } from '../../keyspace/rows/image.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import { endOf, prefixes, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
+import { endOf, prefixes, readNumberKey, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { imageHeader } from './envelope.ts'
 
@@ -71,9 +73,26 @@ export function isVacant(rows: RowStore): boolean {
   return true
 }
 
+/**
+ * An image of feature level 6 keeps the generations of its old shard, and `isVacant` does not see that of a consumer group
+ * without offsets. Released entries must apply as they did, so the leader checks this before it proposes one. A group that is
+ * created later is safe, because every client raises the shard's revision above the image's first.
+ */
+export function mayShareGeneration(rows: RowStore, { kind, revision }: Image): boolean {
+  for (const [, group] of kind === undefined ? rows.range(groupKeys.groups, endOf(groupKeys.groups)) : [])
+    if (readNumberKey(decodeGroup(group).incarnation, 0) <= revision) return true
+  return false
+}
+
 /** Writes the rows that a shard maintains about the keys of an image. */
-export function countImage(rows: RowStore, { id, keys }: Image): void {
+export function countImage(rows: RowStore, { id, keys, kind, digest }: Image, nowMs: number): void {
   rows.put(systemRows.image, fromUtf8(id))
+  if (kind === 'keys') {
+    const open = findOpenImage(rows, nowMs)!
+    addToDigest(open, digest!.checksum, digest!.rows)
+    for (const [, count] of keys) open.keys += count
+    storeOpenImage(rows, { ...open, dueMs: nowMs + openImageIdleMs })
+  }
   for (const [database, count] of keys) {
     if (database !== 0) markDatabaseUsed(rows, database)
     writeCount(new DatabaseRows(rows, database), systemRows.keys, count)

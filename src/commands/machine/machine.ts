@@ -3,6 +3,7 @@ import { featureLevels } from '../../feature-levels.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
+import { findOpenImage } from '../../keyspace/open-image.ts'
 import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
 import { type AwaitedLoad, allRows, type Image } from '../../keyspace/rows/image.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
@@ -254,6 +255,8 @@ export class StateMachine {
       !image.streams.some(stream => this.keyspace.partitions.isGone(stream)) &&
       // A second entry for a restore must not bring back keys that were deleted after the first.
       !hasLoaded(this.base, image) &&
+      (image.kind !== 'keys' ||
+        findOpenImage(this.base, Math.max(this.clockMs, timestampMs))?.revision === image.revision) &&
       isVacant(this.base)
     )
   }
@@ -274,7 +277,7 @@ export class StateMachine {
     const revision = Math.max(index + this.raised, image.revision + 1)
     const rows = new MemoryRows()
     for (const [key, value] of this.base.range(...allRows)) rows.put(key, value)
-    countImage(rows, image)
+    countImage(rows, image, Math.max(this.clockMs, timestampMs))
     writeCount(rows, systemRows.raised, revision - index)
     rows.put(systemRows.clock, clockRow(Math.max(this.clockMs, timestampMs), index))
     this.awaitedLoad = { image, revision, rows }
@@ -449,6 +452,7 @@ export class StateMachine {
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (namespace === partitionCode) this.keyspace.partitions.changed.note(row)
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
+    if (row === systemRows.openImage) this.knownExpiry = undefined
     if (row === systemRows.flushed) {
       this.keyspace.flushes.reload()
       this.knownExpiry = undefined

@@ -4,11 +4,11 @@
  * It may hold keys with their elements and expiries, and stream partitions. All other rows belong to the shard that they are
  * in, such as its sessions, locks and group members.
  */
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import type { Part } from '../../transfer/parts.ts'
 import { databaseMax, databasePrefixLength } from './database-rows.ts'
 import type { RowStore } from './row-store.ts'
-import { dueKey, elementPrefixes, prefixes } from './rows.ts'
+import { dueKey, elementPrefixes, emptyRow, type Header, prefixes } from './rows.ts'
 
 /**
  * What an entry of feature level 7 does with an image: `keys` fills a shard that has none, and `partitions` adds stream
@@ -24,13 +24,15 @@ export interface Image {
   /** 32 hexadecimal digits. The first half identifies the restore, and the second is random. */
   readonly id: string
   readonly parts: readonly Part[]
-  /** No generation or partition in the rows was created above this revision. */
+  /** No generation or partition in the rows was created above it. With the kind `keys`, it is that of an open image. */
   readonly revision: number
   /** The number of keys of each database that has rows. */
   readonly keys: readonly (readonly [database: number, count: number])[]
   /** The IDs of the streams that have partitions in it, and the latest timestamp of their records. */
   readonly streams: readonly number[]
   readonly lastRecordMs: number
+  /** With the kind `keys`: that of the part `rows`. */
+  readonly digest?: ImageDigest
   /** With the kind `partitions`: their rows, in latin1. The chain of each is the checksum of its record files. */
   readonly partitions?: readonly (readonly [row: string, value: string])[]
 }
@@ -73,8 +75,37 @@ export const imageParts = {
 /** Every row key is in this range. */
 export const allRows = ['\x00', '\xff'] as const
 
+/** The namespaces in which a generation starts the row key. */
+export const generationPrefixes: readonly string[] = [...elementPrefixes, prefixes.garbage]
+
+export const isGenerationCode = Array.from({ length: 256 }, (_, code) =>
+  generationPrefixes.includes(String.fromCharCode(code)),
+)
+
+/** The number of an image's rows, and the sum of their checksums. It does not depend on their order. */
+export interface ImageDigest {
+  rows: number
+  checksum: number
+}
+
+export function addToDigest(digest: ImageDigest, checksum: number, rows = 1): void {
+  digest.rows += rows
+  digest.checksum = (digest.checksum + checksum) >>> 0
+}
+
+/** The rows that follow from a key's header, and tell the sweep about it. They are in no digest. */
+export function rowsBesideHeader(name: string, header: Header): (readonly [row: string, value: Bytes])[] {
+  const rows: (readonly [string, Bytes])[] = []
+  if (header.expiresAtMs !== null) rows.push([dueKey(header.expiresAtMs, 'key', name), emptyRow])
+  if (header.type === 'hash' && header.fieldsDueMs !== 0)
+    rows.push([dueKey(header.fieldsDueMs, 'fields', name), emptyRow])
+  if (header.type === 'stream' && header.trimmed > 0)
+    rows.push([prefixes.garbage + header.generation, fromLatin1(name)])
+  return rows
+}
+
 /** The namespaces that an image brings as a whole. It shares the due index with the shard's own rows. */
-export const imagePrefixes = [prefixes.header, ...elementPrefixes, prefixes.garbage, prefixes.partition]
+export const imagePrefixes = [prefixes.header, ...generationPrefixes, prefixes.partition]
 
 const codeOf = (text: string, at = 0) => text.charCodeAt(at)
 const databaseCode = codeOf(prefixes.database)

@@ -19,6 +19,7 @@ import type { RowStore } from './row-store.ts'
  *  'c' fences                      version of the fences, see geo/fences.ts
  *  'c' flushed …                   databases whose keys are deleted but not swept, see flushes.ts
  *  'c' image                       the ID of the last image that was loaded, see image.ts
+ *  'c' open                        the image that a restore is adding, see open-image.ts
  *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
  *  'c' settings stream(8)          the lowest revision of its settings that may delete records, see streams/partitions.ts
  *  'c' streams                     deleted streams, see streams/partitions.ts
@@ -125,6 +126,7 @@ export const systemRows = {
   transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',
   image: prefixes.clock + 'image',
+  openImage: prefixes.clock + 'open',
   chunks: prefixes.clock + 'pieces',
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',
@@ -292,7 +294,7 @@ export interface StreamHeader extends CollectionHeader {
 
 const flagExpires = 1
 const fixedBytes = 10
-const generationBytes = 12
+export const generationBytes = 12
 /** Size of the header fields after the generation. */
 const bodyBytes = { hash: 4 + 4 + 8, list: 8 + 8, set: 4, zset: 4 + 8 + 8, stream: 8 * 8 + 16 + 16 } as const
 
@@ -445,6 +447,11 @@ export function revisionOfHeader(bytes: Bytes): number {
 /** Whether the header that starts at `at` has an expiry. */
 export function hasExpiryAt(bytes: Bytes, at: number): boolean {
   return (bytes[at + 1]! & flagExpires) !== 0
+}
+
+/** The position of the generation in the collection's header that starts at `at`. */
+export function generationAt(bytes: Bytes, at: number): number {
+  return at + fixedBytes + (hasExpiryAt(bytes, at) ? 8 : 0)
 }
 
 export function expiryOfHeader(bytes: Bytes): number | null {

@@ -1,4 +1,4 @@
-import { encodeImageEntry, hasLoaded } from '../../commands/machine/image-entry.ts'
+import { encodeImageEntry, hasLoaded, mayShareGeneration } from '../../commands/machine/image-entry.ts'
 import type { StateMachine } from '../../commands/machine/machine.ts'
 import { Keys } from '../../keyspace/keys.ts'
 import type { AwaitedLoad, Image } from '../../keyspace/rows/image.ts'
@@ -32,6 +32,7 @@ export class ImageEntries {
   outcomeOf(image: Image): 'installed' | 'occupied' | 'vacant' {
     if (image.kind === 'partitions') return new PartitionLoads(new Keys(this.replica.state)).outcomeOf(image)
     if (hasLoaded(this.replica.state, image)) return 'installed'
+    if (mayShareGeneration(this.replica.state, image)) return 'occupied'
     const stampMs = this.replica.stampMs()
     if (stampMs === null) throw this.replica.clockUnknown()
     return this.machine.accepts(image, stampMs) ? 'vacant' : 'occupied'

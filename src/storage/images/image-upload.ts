@@ -2,20 +2,22 @@ import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
 import { databaseMax } from '../../keyspace/rows/database-rows.ts'
 import {
+  addToDigest,
   databaseAt,
   type Image,
   type ImageKind,
   imageParts,
+  isGenerationCode,
   isImageRow,
   namespaceAt,
 } from '../../keyspace/rows/image.ts'
-import { prefixes } from '../../keyspace/rows/rows.ts'
+import { generationAt, prefixes, readNumber, typeBytes } from '../../keyspace/rows/rows.ts'
 import { decodePartition, partitionIdOf } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32Combined, crc32OfView } from '../../lib/crc.ts'
+import { crc32Combined, crc32OfView, rowChecksum } from '../../lib/crc.ts'
 import type { ImageStore, ImageUpload } from '../../shard/ports.ts'
 import { parseRecordPartName } from '../records/record-logs.ts'
-import { bufferOf, headBytes, keyBytesMax, rowChecksum, unpackRows } from '../state/row-codec.ts'
+import { bufferOf, headBytes, keyBytesMax, unpackRows } from '../state/row-codec.ts'
 import { blockHead, headerBytesMin } from './image-blocks.ts'
 import { describePartitions, type PartitionRows } from './image-partitions.ts'
 
@@ -38,6 +40,9 @@ export class CheckedUpload implements ImageUpload {
   private readonly keys = new Float64Array(databaseMax + 1).fill(-1)
   private readonly partitions = new Map<string, Bytes>()
   private hasOtherPatches = false
+  private readonly digest = { rows: 0, checksum: 0 }
+  /** The revision of all generations in the rows, or NaN if they have several. */
+  private birthRevision: number | null = null
   private lastKey: Bytes = new Uint8Array(0)
 
   constructor(id: string, store: ImageStore, checkRecords: CheckRecords) {
@@ -72,10 +77,23 @@ export class CheckedUpload implements ImageUpload {
       streams: [...new Set(partitions.map(([row]) => partitionIdOf(row).stream))],
       lastRecordMs: partitions.reduce((ms, [, value]) => Math.max(ms, decodePartition(value).timestampMs), 0),
     }
-    const image = kind === 'partitions' ? this.ofPartitions(described, partitions) : described
+    const image =
+      kind === 'partitions'
+        ? this.ofPartitions(described, partitions)
+        : kind === 'keys'
+          ? this.ofKeys(described)
+          : described
     await this.store.seal(this.id)
     if (partitions.length > 0) await this.checkRecords(image, partitions)
     return image
+  }
+
+  private ofKeys(image: Image): Image {
+    if (this.partitions.size > 0 || image.parts.some(({ name }) => parseRecordPartName(name) !== null))
+      throw corrupt('it has more than keys')
+    if ((this.birthRevision ?? image.revision) !== image.revision)
+      throw corrupt('it has a collection that is not of its revision')
+    return { ...image, digest: this.digest }
   }
 
   private ofPartitions(image: Image, partitions: PartitionRows): Image {
@@ -99,10 +117,17 @@ export class CheckedUpload implements ImageUpload {
       const checksum = crc32OfView(view, valueAt, at, crc32OfView(view, keyAt, keyEnd, keyEnd - keyAt))
       if (checksum !== view.getUint32(keyEnd, true)) throw corrupt('row checksum mismatch')
       if (!precedes(last, lastAt, lastEnd, block, keyAt, keyEnd)) throw corrupt('rows are out of order')
-      const code = block[namespaceAt(block, keyAt)]
+      const codeAt = namespaceAt(block, keyAt)
+      const code = block[codeAt]!
       if (!isImageRow(block, keyAt, keyEnd) || code === partitionCode) throw misplaced(block, keyAt, keyEnd)
       if (code === headerCode && at - valueAt < headerBytesMin) throw corrupt('truncated header of a key')
       this.count(databaseAt(block, keyAt), code === headerCode ? 1 : 0)
+      addToDigest(this.digest, checksum)
+      const isCollection = code === headerCode && block[valueAt] !== typeBytes.string
+      if (isCollection || isGenerationCode[code]) {
+        const revision = readNumber(block, isCollection ? generationAt(block, valueAt) : codeAt + 1)
+        this.birthRevision = (this.birthRevision ?? revision) === revision ? revision : Number.NaN
+      }
       last = block
       lastAt = keyAt
       lastEnd = keyEnd

@@ -1,5 +1,5 @@
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32, crc32Latin1 } from '../../lib/crc.ts'
+import { rowChecksum } from '../../lib/crc.ts'
 
 /**
  * The encoding, checksums and digest of rows.
@@ -8,8 +8,7 @@ import { crc32, crc32Latin1 } from '../../lib/crc.ts'
  *
  *     keyLength u32 | valueLength u32 (0xffffffff = deleted) | key | checksum u32 | value     (deleted: ends after the key)
  *
- * The checksum is a CRC-32 of key and value, seeded with the key length so that it also covers the boundary between
- * them. LMDB has no page checksums, so this one is stored before the value and verified on every read.
+ * The checksum is `rowChecksum`. LMDB has no page checksums, so it is stored before the value and verified on every read.
  */
 const tombstone = 0xffff_ffff
 export const headBytes = 8
@@ -24,10 +23,6 @@ interface LatinBuffer extends Buffer {
 
 export function bufferOf(bytes: Bytes): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
-}
-
-export function rowChecksum(key: string, value: Bytes): number {
-  return crc32(value, crc32Latin1(key, key.length))
 }
 
 export function packedBytes(key: string, value: Bytes | null): number {

@@ -88,7 +88,7 @@ describe('a backup of databases', () => {
     await send(to, 'SELECT 9; SET x 1')
     assert.match((await attempt(to, 'restore', path('full'))).err, /the cluster has 1 keys/)
     await send(to, 'FLUSHALL')
-    assert.equal(await run(to, 'restore', path('full')), 'restored: 5 keys, 0 records\n')
+    assert.match(await run(to, 'restore', path('full')), /^restored: 5 keys, 0 records\n/)
     assert.deepEqual(await exported(to), await exported(from))
     assert.deepEqual(await send(to, 'GET a; SELECT 1; GET a; LLEN long; SELECT 3; HGET a f; XLEN s'), [
       'zero',

@@ -6,10 +6,13 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
 import { finishedManifest } from '../../../src/backup/format/manifest.ts'
+import type { Report } from '../../../src/backup/restore/report.ts'
 import { type RestoreTarget, restore } from '../../../src/backup/restore/restore.ts'
+import type { Rule } from '../../../src/backup/restore/run.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/cli/backup/export.ts'
-import { restoreSubcommand, targetOf } from '../../../src/cli/backup/restore.ts'
+import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
+import { restoreTargetOf } from '../../../src/cli/backup/restore-target.ts'
 import { verifySubcommand } from '../../../src/cli/cluster/verify.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { Nodes } from '../../../src/cli/core/connection.ts'
@@ -76,7 +79,7 @@ describe('a restore into as many shards', () => {
     await rm(directory, { recursive: true, force: true })
   })
 
-  /** Provides a new cluster, and a way to restore into it that reports the shards that got an image. */
+  /** Provides a new cluster, and a way to restore into it. */
   async function withCluster(
     options: Parameters<typeof startCluster>[0],
     test: (to: Cluster, client: Client, restoreWith: RestoreWith) => Promise<void>,
@@ -87,31 +90,25 @@ describe('a restore into as many shards', () => {
     const nodes = new Nodes(to.addresses, 20_000, signal)
     const restoreWith: RestoreWith = async ({
       change = (chunk: ImageChunk) => chunk,
-      overwrite = false,
-      onInstalled,
+      rule = 'reject',
       path,
     } = {}) => {
-      const target = targetOf(nodes, await nodes.connected())
-      const installed: number[] = []
-      const images: RestoreTarget['images'] = {
-        ...target.images,
-        nodeFor: async shard => {
-          const node = await target.images.nodeFor(shard)
-          return {
-            write: async chunk => node.write(await change(chunk)),
-            install: async request => {
-              const outcome = await node.install(request)
-              if (outcome === 'installed') installed.push(shard)
-              if (outcome === 'installed') onInstalled?.()
-              return outcome
-            },
-          }
-        },
+      const target = restoreTargetOf(nodes, await nodes.connected(), false)
+      const watched =
+        (nodeFor: RestoreTarget['images']['nodeFor']): typeof nodeFor =>
+        async shard => {
+          const node = await nodeFor(shard)
+          return { write: async chunk => node.write(await change(chunk)), install: node.install }
+        }
+      const changed: RestoreTarget = {
+        ...target,
+        images: { ...target.images, nodeFor: watched(target.images.nodeFor) },
+        staged: { ...target.staged, nodeFor: watched(target.staged.nodeFor) },
       }
-      const options = { prefixes: [], streams: [], as: null, overwrite, signal, onProgress: () => {} }
+      const choice = { prefixes: [], streams: [], as: null }
       const backup = path ?? directory
-      const counts = await restore(backup, await finishedManifest(backup), { ...target, images }, options)
-      return { counts, installed: installed.sort() }
+      const options = { ...choice, rule, isDryRun: false, signal, onProgress: () => {} }
+      return await restore(backup, await finishedManifest(backup), changed, options)
     }
     try {
       await test(to, client, restoreWith)
@@ -125,16 +122,9 @@ describe('a restore into as many shards', () => {
   it('installs every shard at all replicas, also at one that was down', () =>
     withCluster({ nodes: 3 }, async (to, client, restoreWith) => {
       await to.nodes[2]!.stop()
-      let saving: Promise<unknown> | undefined
-      const { counts, installed } = await restoreWith({
-        change: async chunk => {
-          saving ??= client.geo.save('cars', 'a', { latitude: 7, longitude: 8 })
-          await saving
-          return chunk
-        },
-      })
-      assert.deepEqual(installed, [0, 1, 2, 3])
-      assert.deepEqual(counts, { keys: 207, places: 1, kept: 1, records: 60, expired: 3 })
+      await client.geo.save('cars', 'a', { latitude: 7, longitude: 8 })
+      const { keys, places, kept, records, expired, loaded } = await restoreWith({ rule: 'keep' })
+      assert.deepEqual([keys, places, kept, records, expired, loaded], [207, 1, 1, 60, 3, shardCount])
       assert.equal(await client.run('DBSIZE'), 206)
       assert.deepEqual(await client.geo.get('cars', 'a'), { latitude: 7, longitude: 8 })
       const isOther = (line: string) => !line.includes('"place":"a"')
@@ -157,7 +147,7 @@ describe('a restore into as many shards', () => {
     }))
 
   it('rejects a damaged upload, and resumes without installing a shard twice', () =>
-    withCluster({ nodes: 1 }, async (to, client, restoreWith) => {
+    withCluster({ nodes: 1 }, async (to, _, restoreWith) => {
       const flip = (part: RegExp, isCrcFixed: boolean) => (chunk: ImageChunk) => {
         if (!part.test(chunk.part)) return chunk
         const data = Buffer.from(chunk.data)
@@ -166,11 +156,15 @@ describe('a restore into as many shards', () => {
       }
       await assert.rejects(restoreWith({ change: flip(/rows/, false) }), /checksum mismatch in rows/)
       await assert.rejects(restoreWith({ change: flip(/rows/, true) }), /row checksum mismatch/)
-      assert.equal(await client.run('DBSIZE'), 0)
+      assert.match(
+        await run(to, 'restore', directory, '--dry-run'),
+        /^would restore: 207 keys[^\n]*records; 3 had/,
+      )
       await assert.rejects(restoreWith({ change: flip(/^log/, true) }), /records \d+ to \d+ are missing/)
-      const interrupt = () => assert.fail('interrupted')
-      await assert.rejects(restoreWith({ onInstalled: interrupt }), /interrupted/)
-      assert.deepEqual((await restoreWith()).installed, [])
+      const report = await restoreWith({
+        change: chunk => (chunk.part === 'rows' ? assert.fail('a second upload') : chunk),
+      })
+      assert.deepEqual([report.keys, report.records], [207, 60])
       assert.deepEqual(await contentOf(to), expected)
     }))
 
@@ -211,17 +205,48 @@ describe('a restore into as many shards', () => {
     }
   })
 
-  it('uses commands for a shard that has keys', () =>
+  it('merges into a shard that has keys, and replaces a stream that has never had a record', () =>
     withCluster({ nodes: 1 }, async (to, client, restoreWith) => {
       await client.run('SET', 'own', 'kept')
-      assert.equal((await restoreWith({ overwrite: true })).installed.length, shardCount - 1)
+      await client.run('GEO.FENCE.CREATE', 'cars', 'depot', 'events', 'CIRCLE', 1, 1, 1, 'SPREAD')
+      const { merged, replacedStreams } = await restoreWith({ rule: 'keep' })
+      assert.deepEqual([merged, replacedStreams], [1, ['events']])
       assert.equal(await client.run('GETDEL', 'own'), 'kept')
       assert.deepEqual(await contentOf(to), expected)
     }))
 
-  it('uses commands below feature level 6', () =>
-    withCluster({ nodes: 1, settings: { feature_level_max: '5' } }, async (to, _, restoreWith) => {
-      assert.deepEqual((await restoreWith()).installed, [])
+  it('undoes a FLUSHALL beside clients, which notice the restored keys', () =>
+    withCluster({ nodes: 1 }, async (to, client) => {
+      await client.streams.create('orders', { partitions: 1 })
+      await client.run('SET', 'key:1', 'later')
+      const popped = client.run('BLPOP', '{list}', 30)
+      const undo = ['restore', directory, '--keys', '--keep-existing']
+      assert.match(await run(to, ...undo, '--dry-run'), /^would restore: 206 keys.*would keep 1 that/)
+      assert.equal(await client.run('DBSIZE'), 1)
+      assert.match(
+        await run(to, ...undo),
+        /^restored: 206 keys, 2 geo objects, 0 records; kept 1 .*3 loaded whole, 1 merged/s,
+      )
+      assert.deepEqual(await popped, ['{list}', 'a'])
+      assert.deepEqual([await client.get('key:1'), await client.get('key:2')], ['later', 'value 2'])
+      assert.deepEqual(
+        (await client.streams.list()).map(({ name }) => name),
+        ['orders'],
+      )
+    }))
+
+  it('restores JSON lines through the same images', () =>
+    withCluster({ nodes: 1, shardCount: 2 }, async to => {
+      const lines = join(directory, 'lines')
+      await run(from, 'backup', lines, '--format', 'jsonl', '--full-speed')
+      assert.match(await run(to, 'restore', lines), /207 keys, 2 geo objects, 60 records.*2 loaded whole/s)
+      // An export lists a fence once per shard.
+      assert.deepEqual(new Set(await contentOf(to)), new Set(expected))
+    }))
+
+  it('uses commands below feature level 7', () =>
+    withCluster({ nodes: 1, settings: { feature_level_max: '6' } }, async to => {
+      assert.match(await run(to, 'restore', directory), /207 keys.*\nnot checked: below feature level 7/s)
       assert.deepEqual(await contentOf(to), expected)
     }))
 
@@ -247,10 +272,9 @@ describe('a restore into as many shards', () => {
 
 type RestoreWith = (options?: {
   readonly change?: (chunk: ImageChunk) => ImageChunk | Promise<ImageChunk>
-  readonly overwrite?: boolean
-  readonly onInstalled?: () => void
+  readonly rule?: Rule
   readonly path?: string
-}) => Promise<{ readonly counts: object; readonly installed: readonly number[] }>
+}) => Promise<Report>
 
 async function fill(client: Client, { addresses }: Cluster): Promise<void> {
   await Promise.all(Array.from({ length: 200 }, (_, i) => client.run('SET', `key:${i}`, `value ${i}`)))

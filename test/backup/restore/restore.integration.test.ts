@@ -200,7 +200,7 @@ describe('a restore', () => {
   it('adds selected keys and streams to the existing data', async () => {
     assert.equal(
       await run(to, 'restore', directory, '--prefix', 'key:', '--as', 'old:'),
-      'restored: 50 keys, 0 records\n',
+      'restored: 50 keys, 0 records\nchecked: counts and checksums match the backup (shards: 8 merged)\n',
     )
     assert.equal(await target.get('old:49'), 'value 49')
     await run(to, 'restore', directory, '--stream', 'orders', '--as', 'orders-then')
@@ -350,7 +350,7 @@ describe('a restore', () => {
   it('resumes after an interruption and reaches the same result', async () => {
     await clear(target)
     const manifest = (await readManifest(directory, 'manifest.json'))!
-    // Simulates a process that died in the middle of a list and of a partition.
+    // Simulates a process of release 0.6 that died in the middle of a list and of a partition.
     await target.run('RPUSH', 'list', '0', '1', '2')
     await target.streams.create('orders', { partitions: 2 })
     const choice = createHash('sha256').update('[[],[],null]').digest('hex').slice(0, 16)

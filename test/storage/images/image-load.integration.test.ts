@@ -9,10 +9,10 @@ import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { decodeHeader, dueKey, emptyRow, encodeHeader } from '../../../src/keyspace/rows/rows.ts'
 import { encodeRecord } from '../../../src/keyspace/streams/record.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
-import { crc32 } from '../../../src/lib/crc.ts'
+import { crc32, rowChecksum } from '../../../src/lib/crc.ts'
 import { pack } from '../../../src/lib/packed.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
-import { RowDigest, rowChecksum } from '../../../src/storage/state/row-codec.ts'
+import { RowDigest } from '../../../src/storage/state/row-codec.ts'
 import { packedRows } from '../../backup/rows-part.ts'
 
 const id = 'a'.repeat(32)

@@ -2,7 +2,7 @@ import sortedBtree from 'sorted-btree'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { assert } from '../../../src/lib/assert.ts'
 import type { Bytes } from '../../../src/lib/bytes.ts'
-import { crc32 } from '../../../src/lib/crc.ts'
+import { crc32, rowChecksum } from '../../../src/lib/crc.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import type { Random } from '../../../src/lib/prng.ts'
 import type { Disk } from '../../../src/log/ports.ts'
@@ -26,7 +26,7 @@ import { filesOfLog, reuseRecords, type SourceFiles } from '../../../src/storage
 import type { CheckpointRecord } from '../../../src/storage/state/lmdb/checkpoint-record.ts'
 import { compareKeys, type Memtable } from '../../../src/storage/state/memtable.ts'
 import type { BaseCache } from '../../../src/storage/state/pages/probed-rows.ts'
-import { RowDigest, rowChecksum, unpackRows } from '../../../src/storage/state/row-codec.ts'
+import { RowDigest, unpackRows } from '../../../src/storage/state/row-codec.ts'
 import {
   isRowsPart,
   partBytesDefault,

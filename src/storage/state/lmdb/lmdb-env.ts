@@ -3,9 +3,9 @@ import { RoundhouseError } from '../../../errors.ts'
 import type { Arena } from '../../../lib/arena.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
 import { latin1Of, tailOf, toLatin1, writeLatin1 } from '../../../lib/bytes.ts'
-import { crc32 } from '../../../lib/crc.ts'
+import { crc32, rowChecksum } from '../../../lib/crc.ts'
 import { libc } from '../../../system/libc.ts'
-import { keyBytesMax, rowChecksum } from '../row-codec.ts'
+import { keyBytesMax } from '../row-codec.ts'
 import { chooseMapBytes } from './map-size.ts'
 
 /**

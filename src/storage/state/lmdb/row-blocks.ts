@@ -151,8 +151,8 @@ export class BlockAppender {
     this.rows = root.openDB(name, { encoding: 'binary', keyEncoder, cache: false } as DatabaseOptions)
   }
 
-  /** Verifies each row and adds it to `digest`. Salts the checksums in `block`, which cannot be used afterward. */
-  append(block: Bytes, salt: number, digest: RowDigest, fail: Fail): void {
+  /** Adds each row to `digest`, and by default verifies it. Salts the checksums in `block`, which cannot be used afterward. */
+  append(block: Bytes, salt: number, digest: RowDigest, fail: Fail, verifies = true): void {
     const view = viewOf(block)
     // lmdb-js writes the range [start, end) of a value that has these fields, so a row needs no view of its own.
     const value = Object.assign(new Uint8Array(block.buffer), { start: 0, end: 0 })
@@ -176,7 +176,7 @@ export class BlockAppender {
       if (keyEnd === keyAt || keyEnd - keyAt > keyBytesMax || at > block.length)
         throw fail('invalid row length')
       const checksum = view.getUint32(keyEnd, true)
-      if (!isIntact(view, keyAt, keyEnd, at, checksum)) throw fail('row checksum mismatch')
+      if (verifies && !isIntact(view, keyAt, keyEnd, at, checksum)) throw fail('row checksum mismatch')
       view.setUint32(keyEnd, checksum ^ salt, true)
       // The padding is whatever follows the row in the block.
       const isPadded =

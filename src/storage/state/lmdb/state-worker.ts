@@ -18,6 +18,7 @@ import { crc32 } from '@node-rs/crc32'
 import { isError, RoundhouseError } from '../../../errors.ts'
 import type { Image } from '../../../keyspace/rows/image.ts'
 import { endOf, prefixes } from '../../../keyspace/rows/rows.ts'
+import { rowChecksum } from '../../../lib/crc.ts'
 import { dispose } from '../../../lib/disposable.ts'
 import { systemRandom } from '../../../lib/prng.ts'
 import { FileDisk } from '../../../log/file-disk.ts'
@@ -33,7 +34,7 @@ import { isNoSpace } from '../../no-space.ts'
 import { generationDirectory, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
 import { reuseRecords } from '../../records/record-reuse.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
-import { type PackedRow, RowDigest, rowChecksum, unpackRows } from '../row-codec.ts'
+import { type PackedRow, RowDigest, unpackRows } from '../row-codec.ts'
 import { copyFreeBytesMin } from '../snapshots/copy-space.ts'
 import {
   isRowsPart,
@@ -42,7 +43,7 @@ import {
   readPartTotals,
   SnapshotWriter,
 } from '../snapshots/snapshot-format.ts'
-import { readCheckpoint } from '../upkeep/checked-rows.ts'
+import { readCheckpoint, verifyRows } from '../upkeep/checked-rows.ts'
 import { reading, workerMarks } from '../upkeep/read-marks.ts'
 import { StateRepacker } from '../upkeep/state-repack.ts'
 import { StateSpace } from '../upkeep/state-space.ts'
@@ -250,7 +251,7 @@ class Writer {
     for (const blocks of inBatches(readRows(disk, image, request.revision))) {
       this.root.transactionSync(() => {
         const rows = new BlockAppender(this.root, rowsName(replica, generation))
-        for (const block of blocks) rows.append(block, salt, digest, fail)
+        for (const block of blocks) rows.append(block, salt, digest, fail, false)
       })
       for (const block of blocks) dispose(block)
     }
@@ -258,6 +259,12 @@ class Writer {
       this.root.transactionSync(() => this.update(replica, generation, sortedRows(packed, fail), digest))
     for (const blocks of inBatches(readPatch(disk, image))) update(blocks)
     update(request.rows)
+    // Each row is verified as it is stored, not as it came, so that a restore proves what the shard holds.
+    this.root.resetReadTxn()
+    verifyRows(this.root, { replica, generation, source: 'pages', fail }, () => ({
+      totals: digest,
+      visit: () => {},
+    }))
     const partitions = this.partitions(replica, generation, salt)
     installRecords(
       dataDir,

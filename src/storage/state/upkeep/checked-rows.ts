@@ -2,9 +2,10 @@ import { RoundhouseError } from '../../../errors.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
 import { type CheckpointRecord, decodeRecord } from '../lmdb/checkpoint-record.ts'
 import { directoryKey, type Root, type Rows, rowSalt, rowsName } from '../lmdb/lmdb-env.ts'
-import { BlockBuilder, RowCursor } from '../lmdb/row-blocks.ts'
+import { BlockBuilder, RowCursor, type Transaction } from '../lmdb/row-blocks.ts'
 import { copyPages } from '../pages/page-rows.ts'
 import { RowDigest } from '../row-codec.ts'
+import type { RowTotals } from '../snapshots/snapshot-format.ts'
 
 /** Called for every block of a checkpoint's packed rows, in key order. The block is valid only during the call. */
 export type BlockVisitor = (block: Bytes) => void
@@ -31,23 +32,40 @@ export function readCheckpoint(
   }
   root.resetReadTxn()
   const { generation } = recordBytes()
-  // Opening a database ends the read transaction, so the record is read again in the next one.
+  const fail = (what: string) => new RoundhouseError('CORRUPT', { where, what })
+  let record!: CheckpointRecord
+  verifyRows(root, { replica, generation, source, fail }, transaction => {
+    // Opening a database has ended the read transaction, so the record is read again in the new one.
+    record = decodeRecord(replica, directory.get(directoryKey(replica), { transaction })!)
+    return { totals: record, visit: start(record) }
+  })
+  return record
+}
+
+/** Reads a generation in one read transaction, and verifies each row and the totals that `start` returns. */
+export function verifyRows(
+  root: Root,
+  {
+    replica,
+    generation,
+    source,
+    fail,
+  }: { replica: number; generation: number; source: 'pages' | 'cursor'; fail: (what: string) => Error },
+  start: (transaction: Transaction) => { readonly totals: RowTotals; readonly visit: BlockVisitor },
+): void {
   const name = rowsName(replica, generation)
   const cursor = new RowCursor(root, name)
   const transaction = root.useReadTransaction()
   try {
-    const record = decodeRecord(replica, directory.get(directoryKey(replica), { transaction })!)
+    const { totals, visit } = start(transaction)
     const digest = new RowDigest()
-    const fail = (what: string) => new RoundhouseError('CORRUPT', { where, what })
-    const salt = rowSalt(replica, generation)
-    const blocks = new BlockBuilder(root, name, { salt, digest, fail, visit: start(record) })
+    const blocks = new BlockBuilder(root, name, { salt: rowSalt(replica, generation), digest, fail, visit })
     if (source === 'cursor' || !copyPages(root, name, transaction, blocks)) cursor.copy(transaction, blocks)
     blocks.flush()
-    if (!digest.equals(record)) {
-      const what = `found ${digest.count} rows, expected ${record.count}${digest.count === record.count ? ', but their digest differs' : ''}`
-      throw fail(what)
-    }
-    return record
+    if (digest.equals(totals)) return
+    throw fail(
+      `found ${digest.count} rows, expected ${totals.count}${digest.count === totals.count ? ', but their digest differs' : ''}`,
+    )
   } finally {
     transaction.done()
     root.resetReadTxn()

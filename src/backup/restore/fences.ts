@@ -1,0 +1,58 @@
+import { bytesOfJson } from '../../api/json/bytes.ts'
+import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import { prefixes, readCount, systemRows } from '../../keyspace/rows/rows.ts'
+import { dump } from '../dump/dump.ts'
+import type { FenceLine } from '../format/lines.ts'
+import type { ShardEntry } from '../format/manifest.ts'
+import { RowCursor } from '../format/row-cursor.ts'
+import { readRowBlocksIn } from '../format/row-ranges.ts'
+import type { Skipped } from './report.ts'
+import type { StreamsSource } from './streams/ports.ts'
+import type { WriteTarget } from './write-back.ts'
+
+/** Every shard has all fences, as of the moment at which it was copied. This returns the latest of those lists. */
+export async function fencesIn({ directory, manifest }: StreamsSource): Promise<FenceLine[]> {
+  const rows = new MemoryRows()
+  const copy = async (shard: ShardEntry, row: string) => {
+    for await (const block of readRowBlocksIn(directory, shard, [[row, `${row}\0`]]))
+      for (const cursor = new RowCursor(block, shard.file); cursor.next(); )
+        if (cursor.row === row) rows.put(row, Uint8Array.from(cursor.value))
+  }
+  let latest = 0
+  for (const shard of manifest.streams.length === 0 ? [] : manifest.shards) {
+    await copy(shard, systemRows.fences)
+    const version = readCount(rows, systemRows.fences)
+    if (version > latest) await copy(shard, prefixes.fence)
+    latest = Math.max(latest, version)
+  }
+  const names = new Map(manifest.streams.map(({ id, name }) => [id, name]))
+  return Array.from(dump(rows, names, { keys: 0, places: 0, records: 0, groups: 0 }), line =>
+    JSON.parse(line),
+  )
+}
+
+/**
+ * Runs after the geo objects are restored, so that a fence reports only later events. `onExisting` decides about an
+ * existing fence with the same name and another definition. Returns the fences that are left out for that reason.
+ */
+export async function restoreFences(
+  fences: readonly FenceLine[],
+  target: Pick<WriteTarget, 'run'>,
+  onExisting: 'replace' | 'keep' | 'fail',
+): Promise<Skipped[]> {
+  const skipped: Skipped[] = []
+  const distinct = new Map(fences.map(each => [JSON.stringify([each.namespace, each.fence]), each]))
+  for (const { fence, namespace, events, area, detect } of distinct.values()) {
+    const args = [bytesOfJson(namespace)!, fence, events, ...area, 'DETECT', detect.join(','), 'SPREAD']
+    await target.run('GEO.FENCE.CREATE', args).catch(async (error: { readonly code?: string }) => {
+      if (onExisting === 'fail' || error.code !== 'FENCE_EXISTS') throw error
+      if (onExisting === 'keep')
+        skipped.push({ what: `fence ${fence}`, why: 'it exists with another definition' })
+      else {
+        await target.run('GEO.FENCE.DELETE', args.slice(0, 2))
+        await target.run('GEO.FENCE.CREATE', args)
+      }
+    })
+  }
+  return skipped
+}

@@ -1,0 +1,276 @@
+/**
+ * Restores keys and geo objects: source → filter → sorted rows per shard of the cluster → image (docs/internals/images.md).
+ *
+ * Shard counts are powers of two and shards are ranges of slots, so a shard of the backup is kept, split, or merged with its
+ * neighbors. A *job* restores some adjacent shards of the cluster from the shards of the backup that can have their keys.
+ */
+import { randomBytes } from 'node:crypto'
+import { shardOfDatabase } from '../../../api/databases.ts'
+import { slotsOfShard, tagOfSlot } from '../../../api/slot.ts'
+import { hasCode, RoundhouseError } from '../../../errors.ts'
+import type { ImageOutcomes } from '../../../keyspace/open-image.ts'
+import { type ImageDigest, imageParts } from '../../../keyspace/rows/image.ts'
+import { firstWhere } from '../../../lib/bisect.ts'
+import type { Bytes } from '../../../lib/bytes.ts'
+import { inParallel } from '../../../lib/in-parallel.ts'
+import type { ShardEntry } from '../../format/manifest.ts'
+import { CallWindow } from '../call-window.ts'
+import type { Filter } from '../filter.ts'
+import { ImageUpload, type InstallTarget } from '../image-upload.ts'
+import type { Report } from '../report.ts'
+import { KeyImage } from './key-image.ts'
+import { type RowKind, SourceRows, type SourceShard } from './source-rows.ts'
+
+export type KeySource = SourceShard & Pick<ShardEntry, 'shard' | 'places' | 'databases'>
+
+export interface KeyTarget {
+  readonly images: InstallTarget
+  run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
+}
+
+export interface KeyOptions {
+  readonly sources: readonly KeySource[]
+  readonly sourceCount: number
+  readonly filter: Filter
+  readonly overwrite: boolean
+  readonly isDryRun: boolean
+  /** The shards of the cluster that an earlier run has restored and checked. */
+  readonly done: ReadonlySet<number>
+  /** Called once a shard of the cluster is restored and checked. */
+  readonly onDone: (shard: number, report: Partial<Report>) => Promise<void>
+  /** Called with each further number of bytes of the sources' rows that is done. A repeated attempt counts again. */
+  readonly onProgress: (bytes: number) => void
+}
+
+/** Each upload takes about 3 MiB, and a node accepts 64. */
+const uploadsMax = 32
+const jobsAtOnce = 8
+/** A load reads its sources side by side, at about 2 MiB each, and a split reads its source once per job. */
+const ratioMax = 256
+const sourcesAtOnce = 32
+const chunkBytes = 256 * 1024
+/** A client's write may wait for all slices that are in flight. A geo object can cause many events. */
+const slices = {
+  rowsMax: 1_000,
+  geoObjectsMax: 200,
+  bytesInFlightMax: 1024 * 1024,
+  gatheredBytesMax: 32 * 1024 * 1024,
+} as const
+/** A job starts over if its node has restarted or is gone. */
+const attemptsMax = 5
+/** A node discards an upload after a minute without a request. */
+const keepAliveMs = 15_000
+
+export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promise<void> {
+  const { shardCount } = await target.images.describe()
+  const ratio = shardCount / options.sourceCount
+  // A key's new name has any slot, so the sources of an image would be too many to sort.
+  const mayLoad = !options.filter.renamesKeys && Math.max(ratio, 1 / ratio) <= ratioMax && !options.isDryRun
+  const span = options.filter.renamesKeys ? shardCount : Math.max(1, ratio)
+  const width = mayLoad ? Math.min(span, uploadsMax) : span
+  const jobs = Array.from({ length: shardCount / width }, (_, i) => {
+    const shards = Array.from({ length: width }, (_, j) => i * width + j)
+    return new Job(target, options, shardCount, shards, width / span)
+  })
+  const atOnce = Math.max(
+    1,
+    Math.min(jobsAtOnce, uploadsMax / width, mayLoad ? sourcesAtOnce * ratio : jobsAtOnce),
+  )
+  await inParallel(jobs, atOnce, job => job.run(mayLoad))
+}
+
+class Job {
+  private readonly target: KeyTarget
+  private readonly options: KeyOptions
+  private readonly shardCount: number
+  private readonly left: Set<number>
+  /** The part of each source's rows that belongs to this job. */
+  private readonly share: number
+  private nowMs = 0
+
+  constructor(target: KeyTarget, options: KeyOptions, shardCount: number, shards: number[], share: number) {
+    this.target = target
+    this.options = options
+    this.shardCount = shardCount
+    this.left = new Set(shards.filter(shard => !options.done.has(shard)))
+    this.share = share
+  }
+
+  async run(mayLoad: boolean): Promise<void> {
+    for (let attempt = 1; this.left.size > 0; attempt++)
+      try {
+        this.nowMs = (await this.target.images.describe()).timeMs
+        if (mayLoad) await this.load()
+        if (this.left.size > 0) await this.merge()
+      } catch (error) {
+        if (attempt === attemptsMax || !hasCode(error, 'NO_SUCH_TRANSFER', 'UNREACHABLE')) throw error
+      }
+  }
+
+  /** A shard without keys takes its image as a whole. One that gets a key meanwhile stays unchanged, and is left to `merge`. */
+  private async load(): Promise<void> {
+    const { images: nodes } = this.target
+    const uploads = new Map<KeyImage, ImageUpload>()
+    await inParallel([...this.left], uploadsMax, async shard => {
+      if (!(await nodes.isVacant(shard))) return
+      const image = await this.open(shard)
+      const upload = new ImageUpload(await nodes.nodeFor(shard), randomBytes(8).toString('hex'))
+      image.sink = {
+        rowsMax: Number.POSITIVE_INFINITY,
+        bytesMax: chunkBytes,
+        rows: packed => upload.add(imageParts.rows, [packed]),
+        beside: packed => upload.add(imageParts.patch, [packed]),
+      }
+      uploads.set(image, upload)
+    })
+    const loaded: KeyImage[] = []
+    const timer = setInterval(() => {
+      for (const upload of uploads.values()) upload.keepAlive()
+    }, keepAliveMs)
+    try {
+      const images = [...uploads.keys()]
+      await pass([...this.readersFor(images)], 'keys', images)
+      await inParallel(images, uploadsMax, async image => {
+        // Loading needs the right to write all keys, whereas each slice of a merge needs only those to its own.
+        const outcome = await uploads
+          .get(image)!
+          .install(image.shard, image.revision, 'keys')
+          .catch((error: unknown) => (hasCode(error, 'DENIED') ? null : Promise.reject(error)))
+        if (outcome === 'installed') loaded.push(image)
+      })
+    } finally {
+      clearInterval(timer)
+    }
+    await this.finish(loaded, 'loaded')
+  }
+
+  /** Sends the images in slices, which the shards apply between the calls of their clients. */
+  private async merge(): Promise<void> {
+    const images = await inParallel([...this.left], uploadsMax, shard => this.open(shard))
+    for (const reader of this.readersFor(images)) {
+      // All elements of a collection must be applied before its header.
+      if (!this.options.isDryRun) await this.slice(reader, 'elements', images)
+      await this.slice(reader, 'headers', images)
+    }
+    await this.finish(images, 'merged')
+  }
+
+  private async finish(images: readonly KeyImage[], way: 'loaded' | 'merged'): Promise<void> {
+    for (const reader of this.options.filter.hasAllKeys ? this.readersFor(images, true) : [])
+      await this.slice(reader, 'geo objects', images)
+    await inParallel(images, uploadsMax, async image => {
+      const taken = this.options.isDryRun ? this.predict(image) : await this.close(image)
+      const { counts, skipped, shard } = image
+      await this.options.onDone(shard, {
+        ...taken,
+        expired: taken.expired + counts.expired,
+        skipped,
+        [way]: 1,
+      })
+      this.left.delete(shard)
+    })
+  }
+
+  private async open(shard: number): Promise<KeyImage> {
+    return new KeyImage(shard, this.options.isDryRun ? 0 : Number(await this.call('IMAGE.OPEN', shard)))
+  }
+
+  /** Compares what the shard has taken with what the backup has for it. */
+  private async close({ shard, revision, digest, counts }: KeyImage): Promise<ImageOutcomes> {
+    const reply = await this.call('IMAGE.CLOSE', shard, String(revision))
+    const { rows, checksum, ...taken }: ImageDigest & ImageOutcomes = JSON.parse(String(reply))
+    const text = (items: number, { rows, checksum }: ImageDigest) =>
+      `${items} keys and geo objects in ${rows} rows with checksum ${checksum.toString(16)}`
+    const found = text(taken.keys + taken.places + taken.kept + taken.expired, { rows, checksum })
+    const expected = text(counts.keys + counts.places, digest)
+    if (found === expected) return taken
+    const what = `it has taken ${found}, but the backup has ${expected} for it; repeat the command`
+    throw new RoundhouseError('CORRUPT', { where: `the restore of shard ${shard}`, what })
+  }
+
+  private predict({ counts: { keys, places }, existing }: KeyImage): ImageOutcomes {
+    const both = existing.keys + existing.places
+    return this.options.overwrite
+      ? { keys, places, replaced: both, kept: 0, expired: 0 }
+      : { keys: keys - existing.keys, places: places - existing.places, replaced: 0, kept: both, expired: 0 }
+  }
+
+  /** Each is created when it is needed, so that a merge holds the collections of only one source. */
+  private *readersFor(images: readonly KeyImage[], isForGeo = false): Generator<SourceRows> {
+    const { shardCount, nowMs } = this
+    const { sources: all, sourceCount, filter } = this.options
+    const ratio = shardCount / sourceCount
+    const byShard: KeyImage[] = []
+    for (const image of images) byShard[image.shard] = image
+    const feeds = ({ shard: own, databases = [] }: KeySource, { shard }: KeyImage) =>
+      filter.renamesKeys ||
+      (ratio > 1 ? Math.floor(shard / ratio) === own : Math.floor(own * ratio) === shard) ||
+      databases.some(
+        database => filter.hasKeysIn(database) && shardOfDatabase(database, shardCount) === shard,
+      )
+    const sources = all.filter(
+      source => source[isForGeo ? 'places' : 'keys'] > 0 && images.some(image => feeds(source, image)),
+    )
+    for (const [position, source] of sources.entries()) {
+      const onlyShard = ratio > 1 || filter.renamesKeys ? null : Math.floor(source.shard * ratio)
+      const onRead = (bytes: number) => this.options.onProgress(Math.floor(bytes * this.share))
+      const facts = { filter, shardCount, nowMs, position, sources: sources.length, onlyShard, onRead }
+      yield new SourceRows(source, { ...facts, images: byShard })
+    }
+  }
+
+  /** Returns once the shards have applied these rows. */
+  private async slice(reader: SourceRows, kind: RowKind, images: readonly KeyImage[]): Promise<void> {
+    const { overwrite, isDryRun } = this.options
+    const calls = new CallWindow(slices.bytesInFlightMax)
+    const isGeo = kind === 'geo objects'
+    for (const image of images) {
+      const send = async (slice: Buffer) => {
+        const { shard, revision } = image
+        if (!isDryRun)
+          await this.call('IMAGE.MERGE', shard, String(revision), overwrite ? 'OVERWRITE' : 'KEEP', slice)
+        else {
+          const count = Number(await this.call('IMAGE.EXISTING', shard, slice))
+          image.existing[isGeo ? 'places' : 'keys'] += count
+        }
+      }
+      image.sink = {
+        rowsMax: isGeo ? slices.geoObjectsMax : slices.rowsMax,
+        bytesMax: Math.min(chunkBytes, slices.gatheredBytesMax / images.length),
+        rows: async packed => {
+          const slice = Buffer.from(packed)
+          await calls.start(() => send(slice), slice.length, 0)
+          if (calls.failure !== null) throw calls.failure
+        },
+      }
+    }
+    await pass([reader], kind, images).finally(() => calls.settled())
+    if (calls.failure !== null) throw calls.failure
+  }
+
+  private call(command: string, shard: number, ...args: (Bytes | string)[]): Promise<unknown> {
+    return this.target.run(command, [`{${tagOfSlot(slotsOfShard(shard, this.shardCount).from)}}`, ...args])
+  }
+}
+
+/** Adds the rows of all readers to their images, in key order. */
+async function pass(
+  readers: readonly SourceRows[],
+  kind: RowKind,
+  images: readonly KeyImage[],
+): Promise<void> {
+  /** The reader with the lowest row is last. */
+  const waiting: SourceRows[] = []
+  const insert = (reader: SourceRows) => {
+    const at = firstWhere(0, waiting.length, i => waiting[i]!.cursor.compare(reader.cursor) < 0)
+    waiting.splice(at, 0, reader)
+  }
+  for (const reader of readers) if (await reader.start(kind)) insert(reader)
+  for (let reader = waiting.pop(); reader !== undefined; reader = waiting.pop()) {
+    const full = reader.passUntil(waiting.at(-1)?.cursor ?? null)
+    if (full !== null) await full.flush()
+    if (!reader.hasRow) for (const image of images) image.release()
+    if (reader.hasRow || (await reader.resume())) insert(reader)
+  }
+  for (const image of images) await image.flush()
+}

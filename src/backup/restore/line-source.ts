@@ -1,0 +1,106 @@
+/** Makes a backup in JSON lines a source of the restore, by writing its lines to shards outside of any cluster. */
+
+import type { Reply } from '../../commands/command.ts'
+import { encodeEnvelope, prepareOperation } from '../../commands/machine/envelope.ts'
+import { parseCall } from '../../commands/table.ts'
+import { supportedLevel } from '../../feature-levels.ts'
+import { encodeRecord } from '../../keyspace/streams/record.ts'
+import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
+import type { WritableCodec } from '../../lib/compression/codecs.ts'
+import { systemRandom } from '../../lib/prng.ts'
+import type { FenceLine } from '../format/lines.ts'
+import { type ShardEntry, sizeOf } from '../format/manifest.ts'
+import { readLines } from '../format/shard-file.ts'
+import { restoreGroup } from './by-commands.ts'
+import { outcomesOf } from './key-writer.ts'
+import type { Run } from './run.ts'
+import type { StreamsSource } from './streams/ports.ts'
+import { type OfflineShard, withTemporaryBackup } from './temporary-backup.ts'
+import { WriteBack, type WriteTarget } from './write-back.ts'
+
+/** Compresses records as a node does. Each run of records with one timestamp becomes one item. */
+export type Compress = (
+  codec: WritableCodec,
+  records: readonly Bytes[],
+  timesMs: readonly number[],
+) => readonly (readonly [timeMs: number, packed: Bytes])[]
+
+export function withLinesAsRows(
+  run: Run,
+  compress: Compress,
+  use: (source: StreamsSource, fences: readonly FenceLine[]) => Promise<void>,
+): Promise<void> {
+  const { directory, manifest, filter, signal } = run
+  const ids = new Map(run.streams.map(({ entry }) => [entry.name, entry.id]))
+  const selection = {
+    // The filter renames the keys later.
+    key: (name: Buffer, database: number) => (filter.key(name, database) === null ? null : name),
+    stream: (name: string, id: number) => (ids.get(name) === id ? name : null),
+    hasGeoObjects: filter.hasAllKeys,
+    hasGroups: true,
+  }
+  let fences: readonly FenceLine[] = []
+  const fill = async (entry: ShardEntry, shard: OfflineShard) => {
+    const target = targetOf(shard, entry, run, compress, 0)
+    const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
+    const writer = new WriteBack(target, selection, 'replace', counts)
+    await writer.write(readLines(directory, entry.file))
+    // The offsets are limited to their partitions later, when all of them are known.
+    for (const group of writer.groups) await restoreGroup(group, target, ids, null)
+    if (writer.fences.length > fences.length) fences = writer.fences
+    run.report.expired += counts.expired
+    run.onProgress(sizeOf(entry))
+  }
+  return withTemporaryBackup(manifest, signal, fill, source => use(source, fences))
+}
+
+/** The shard's clock is that of the backup, so that nothing expires here that was alive in it. */
+function targetOf(
+  shard: OfflineShard,
+  entry: ShardEntry,
+  run: Run,
+  compress: Compress,
+  database: number,
+): WriteTarget {
+  const timestampMs = Date.parse(entry.time)
+  const streams = new Map(run.streams.map(({ entry }) => [entry.name, entry]))
+  const call = async (name: string, given: readonly (Bytes | string | number)[]): Promise<Reply> => {
+    run.signal.throwIfAborted()
+    await shard.checkpoint()
+    const args = given.map(arg => (typeof arg === 'object' ? arg : fromUtf8(String(arg))))
+    const { command } = parseCall(name, args)
+    const operations = [prepareOperation(command, args, { wallMs: timestampMs, random: systemRandom })]
+    const envelope = { timestampMs, session: null, level: supportedLevel, database, operations }
+    const applied = shard.machine.apply(++shard.index, encodeEnvelope(envelope))
+    if (applied.kind === 'rejected') throw applied.error
+    return applied.replies[0]!
+  }
+  const plainOf = (reply: Reply) => (reply.kind === 'value' ? Buffer.from(reply.value) : true)
+  const locate = (stream: string, partition: number) => [
+    `${stream}/${partition}`,
+    streams.get(stream)!.id,
+    partition,
+  ]
+  return {
+    inDatabase: async other => targetOf(shard, entry, run, compress, other),
+    run: async (command, args) => plainOf(await call(command, args)),
+    load: async keys => outcomesOf(String(plainOf(await call('KEY.LOAD', keys.flat())))),
+    rangeOf: async () => ({ start: 0, end: 0 }),
+    needsOffsets: true,
+    copy: async (stream, partition, offset, records, offsets) => {
+      const { compression: codec } = streams.get(stream)!
+      const encoded = records.map(record => encodeRecord({ ...record, key: record.key ?? null }))
+      const timesMs = records.map(record => record.timestampMs)
+      const [command, parts] =
+        offsets !== null
+          ? ['STREAM.PLACE', encoded.map((record, i) => [offsets[i]!, timesMs[i]!, record])]
+          : codec !== 'gzip' && codec !== 'snappy'
+            ? ['STREAM.COPY', encoded.map((record, i) => [timesMs[i]!, record])]
+            : ['STREAM.COPY.COMPRESSED', compress(codec, encoded, timesMs)]
+      await call(command, [...locate(stream, partition), offset, ...parts.flat()])
+    },
+    truncate: async (stream, partition, before) =>
+      void (await call('STREAM.TRIM', [...locate(stream, partition), before])),
+    produce: () => Promise.reject(new Error('a backup has no record without an offset')),
+  }
+}

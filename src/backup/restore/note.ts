@@ -1,0 +1,67 @@
+import { createHash, randomBytes } from 'node:crypto'
+import type { Manifest } from '../format/manifest.ts'
+import type { Choice } from './filter.ts'
+import type { Report } from './report.ts'
+
+/**
+ * The progress that the cluster stores during a restore. With it, an interrupted restore can resume from any machine, and
+ * the data it wrote is not mistaken for users' data. Earlier releases read and write the first four fields too.
+ */
+export interface Note {
+  readonly backup: string
+  readonly choice: string
+  /** The shards of the backup that commands have restored, as a bitmap. */
+  shards: string
+  /** Commands have created the streams, so existing streams with these names belong to this restore. */
+  hasStreams: boolean
+  /** Tells this restore from an earlier one of the same backup. */
+  readonly nonce: string
+  /** Present once images are used. */
+  images?: ImageProgress
+}
+
+export interface ImageProgress {
+  /** What the progress holds for: the rule, and the shards of the backup that were intact. */
+  readonly terms: string
+  /** The shards of the cluster whose keys are restored and checked, as a bitmap, and their counts. */
+  shards: string
+  counts: Partial<Report>
+  areStreamsPublished: boolean
+}
+
+export const digestOf = (value: unknown) =>
+  createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 16)
+
+export function newNote(manifest: Manifest, { prefixes, streams, as, database, hasKeys }: Choice): Note {
+  const rest = [...(database === undefined ? [] : [database]), ...(hasKeys === true ? ['keys'] : [])]
+  return {
+    backup: `${manifest.cluster_id} ${manifest.started}`,
+    choice: digestOf([prefixes, streams, as, ...rest]),
+    shards: '',
+    hasStreams: false,
+    nonce: randomBytes(8).toString('hex'),
+  }
+}
+
+export function parseNote(text: string): Partial<Note> | null {
+  if (text === '') return null
+  try {
+    return { ...JSON.parse(text) }
+  } catch {
+    return {}
+  }
+}
+
+/** One hexadecimal digit per four shards. */
+export function bitmapOf(shards: ReadonlySet<number>): string {
+  const digits = new Array<number>(Math.ceil((1 + Math.max(-1, ...shards)) / 4)).fill(0)
+  for (const shard of shards) digits[Math.floor(shard / 4)]! |= 1 << (shard % 4)
+  return digits.map(digit => digit.toString(16)).join('')
+}
+
+export function shardsIn(bitmap: string): Set<number> {
+  const fours = Array.from(bitmap, digit => Number.parseInt(digit, 16))
+  return new Set(
+    fours.flatMap((four, i) => [0, 1, 2, 3].filter(bit => four & (1 << bit)).map(bit => 4 * i + bit)),
+  )
+}

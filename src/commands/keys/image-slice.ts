@@ -1,0 +1,112 @@
+/** Decodes and validates the packed rows (storage/state/row-codec.ts) that IMAGE.MERGE carries. */
+import { RoundhouseError } from '../../errors.ts'
+import type { Position } from '../../geometry/cells.ts'
+import { decode } from '../../keyspace/geo/object-rows.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { databaseMax, databaseOfRow, rowInDatabase } from '../../keyspace/rows/database-rows.ts'
+import { generationPrefixes } from '../../keyspace/rows/image.ts'
+import {
+  decodeHeader,
+  generationBytes,
+  type Header,
+  isUndecodable,
+  numberKey,
+  prefixes,
+} from '../../keyspace/rows/rows.ts'
+import { type Bytes, latin1Of } from '../../lib/bytes.ts'
+
+export type SliceRow = { readonly row: string; readonly value: Bytes; readonly database: number } & (
+  | { readonly kind: 'element'; readonly name: string }
+  | {
+      readonly kind: 'key'
+      readonly name: string
+      readonly header: Header
+      readonly expiresAtMs: number | null
+    }
+  | {
+      readonly kind: 'geo object'
+      readonly namespace: string
+      readonly id: string
+      readonly position: Position
+      readonly expiresAtMs: number | null
+    }
+)
+
+/** The limit of every RowStore. */
+const rowKeyBytesMax = 1_900
+
+/** Every generation must belong to `revision`, unless that is null. Throws INVALID_ARGUMENT. */
+export function decodeSlice(slice: Bytes, revision: number | null): SliceRow[] {
+  const view = new DataView(slice.buffer, slice.byteOffset, slice.length)
+  const own = revision === null ? '' : numberKey(revision)
+  const rows: SliceRow[] = []
+  for (let at = 0; at < slice.length; ) {
+    const keyAt = at + 8
+    const keyEnd = keyAt > slice.length ? keyAt : keyAt + view.getUint32(at, true)
+    const end = keyEnd > slice.length ? keyEnd : keyEnd + 4 + view.getUint32(at + 4, true)
+    const isComplete = end <= slice.length && keyEnd - keyAt <= rowKeyBytesMax
+    const row = isComplete && decodeRow(latin1Of(slice, keyAt, keyEnd), slice.subarray(keyEnd + 4, end), own)
+    if (!row)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `row at byte ${at} of a slice`,
+        accepted: 'a key, an element or a geo object of the open image',
+      })
+    rows.push(row)
+    at = end
+  }
+  return rows
+}
+
+function decodeRow(row: string, value: Bytes, own: string): SliceRow | null {
+  const database = databaseOfRow(row)
+  const inDatabase = rowInDatabase(row)
+  const name = inDatabase.slice(1)
+  if (name === '' || (inDatabase !== row && !(database >= 1 && database <= databaseMax))) return null
+  if (inDatabase[0] === prefixes.header) {
+    const header = soundHeader(value)
+    if (header === null || name.length > limits.keyBytesMax) return null
+    if (header.type !== 'string' && !header.generation.startsWith(own)) return null
+    return { kind: 'key', row, value, database, name, header, expiresAtMs: header.expiresAtMs }
+  }
+  if (row[0] === prefixes.geoObject) return decodeGeoObject(row, value)
+  // Only a garbage row of a stream's part comes with an image. That of a whole generation belongs to the shard.
+  const isMarker = inDatabase[0] === prefixes.garbage && value.length > 0
+  const isElement = generationPrefixes.includes(inDatabase[0]!) && name.length >= generationBytes
+  return isElement && !isMarker && name.startsWith(own)
+    ? { kind: 'element', row, value, database, name: inDatabase }
+    : null
+}
+
+function decodeGeoObject(row: string, value: Bytes): SliceRow | null {
+  const idAt = 3 + (row.charCodeAt(1) << 8) + row.charCodeAt(2)
+  if (
+    !(idAt < row.length && row.length + 16 <= rowKeyBytesMax) ||
+    (value.length !== 24 && value.length !== 32)
+  )
+    return null
+  const { position, expiresAtMs } = decode(value)
+  const isOnEarth = Math.abs(position.latitude) <= 90 && Math.abs(position.longitude) <= 180
+  if (!isOnEarth || !Number.isSafeInteger(expiresAtMs ?? 0)) return null
+  const namespace = row.slice(3, idAt)
+  return {
+    kind: 'geo object',
+    row,
+    value,
+    database: 0,
+    namespace,
+    id: row.slice(idAt),
+    position,
+    expiresAtMs,
+  }
+}
+
+/** Returns null unless the header can be decoded and encoded again. */
+export function soundHeader(value: Bytes): Header | null {
+  const header = decodeHeader(value)
+  if (isUndecodable(header)) return null
+  const fields = [
+    ...Object.values(header),
+    ...(header.type === 'stream' ? Object.values(header.entries) : []),
+  ]
+  return fields.every(each => typeof each !== 'number' || Number.isSafeInteger(each)) ? header : null
+}

@@ -1,0 +1,261 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { shardOfDatabase } from '../../../../src/api/databases.ts'
+import { shardOfSlot, slotOf } from '../../../../src/api/slot.ts'
+import { dump } from '../../../../src/backup/dump/dump.ts'
+import { type Choice, Filter } from '../../../../src/backup/restore/filter.ts'
+import { type KeyTarget, restoreKeys } from '../../../../src/backup/restore/keys/restore-keys.ts'
+import { addToReport, emptyReport } from '../../../../src/backup/restore/report.ts'
+import { supportedLevel } from '../../../../src/feature-levels.ts'
+import { reportedKeysMax } from '../../../../src/keyspace/keyspace.ts'
+import { openImageIdleMs } from '../../../../src/keyspace/open-image.ts'
+import { databaseOfRow, rowInDatabase } from '../../../../src/keyspace/rows/database-rows.ts'
+import { allRows, generationPrefixes } from '../../../../src/keyspace/rows/image.ts'
+import type { RowStore } from '../../../../src/keyspace/rows/row-store.ts'
+import { systemRows } from '../../../../src/keyspace/rows/rows.ts'
+import { Prng } from '../../../../src/lib/prng.ts'
+import { Shard } from '../../../commands/shard.ts'
+import { sourceOf, targetOver } from './shards.ts'
+
+const shardOf = (key: string, database: number, count: number) =>
+  database === 0 ? shardOfSlot(slotOf(Buffer.from(key, 'latin1')), count) : shardOfDatabase(database, count)
+
+const linesOf = (rows: RowStore) => [...dump(rows, new Map(), { keys: 0, places: 0, records: 0, groups: 0 })]
+const keysOf = (rows: RowStore, namespace: string) =>
+  Array.from(rows.range(...allRows), ([row]) => row).filter(row => rowInDatabase(row)[0] === namespace)
+
+const many = Array.from({ length: 200 }, (_, i) => `${i} m${i}`).join(' ')
+/** Each kind of row: elements, trees, parts of streams, and the garbage of trims and deletions. */
+const histories = [
+  ['SET KEY value'],
+  ['HSET KEY a 1 b 2', 'HPEXPIRE KEY 9000000 FIELDS 1 a'],
+  [`RPUSH KEY ${many}`, 'LTRIM KEY 390 395'],
+  [`SADD KEY ${many}`, 'DEL KEY', 'SADD KEY again'],
+  [`ZADD KEY ${many}`],
+  [
+    'XADD KEY 1-1 f v',
+    'XADD KEY 2-1 f v',
+    'XGROUP CREATE KEY g 0',
+    'XREADGROUP GROUP g c COUNT 1 STREAMS KEY >',
+  ],
+  ['XADD KEY 1-1 f v', 'XGROUP CREATE KEY g 0', 'XGROUP DESTROY KEY g', 'XTRIM KEY MAXLEN 0'],
+]
+
+/** All shards have the same revisions, so that the generations of their collections collide. */
+function randomShard(random: Prng, number: number, count: number): Shard {
+  const shard = new Shard()
+  shard.level = supportedLevel
+  const names = Array.from({ length: 14 * count }, (_, i) => `key:${i}`).filter(
+    key => shardOf(key, 0, count) === number,
+  )
+  for (const database of [0, 3].filter(each => each === 0 || shardOfDatabase(each, count) === number)) {
+    shard.database = database
+    // A flush of many keys leaves their rows.
+    shard.call('MSET', ...Array.from({ length: reportedKeysMax }, (_, i) => [`{${names[0]}}${i}`, '']).flat())
+    shard.call('HSET', names[0]!, 'flushed', '1')
+    shard.call('FLUSHDB')
+    for (const name of names) {
+      for (const line of histories[random.below(histories.length)]!) {
+        const [command, ...args] = line.replaceAll('KEY', name).split(' ')
+        shard.call(command!, ...args)
+      }
+      if (random.below(4) === 0) shard.call('PEXPIRE', name, '8000000')
+    }
+  }
+  return shard
+}
+
+const emptyShards = (count: number) =>
+  Array.from({ length: count }, () => Object.assign(new Shard(), { level: supportedLevel }))
+const allLines = (shards: readonly Shard[]) => shards.flatMap(({ rows }) => linesOf(rows)).sort()
+const elementsOf = ({ rows }: Shard) => generationPrefixes.flatMap(prefix => keysOf(rows, prefix))
+
+function sweepAll(shards: readonly Shard[]): void {
+  for (const shard of shards)
+    while ((shard.machine.nextExpiry() ?? Number.POSITIVE_INFINITY) <= shard.nowMs) shard.sweep()
+}
+
+interface Given extends Partial<Choice> {
+  readonly overwrite?: boolean
+  readonly isDryRun?: boolean
+  readonly wrap?: (target: KeyTarget) => KeyTarget
+}
+
+async function restore(olds: readonly Shard[], news: readonly Shard[], given: Given = {}) {
+  const { overwrite = false, isDryRun = false, wrap = target => target, ...choice } = given
+  const report = emptyReport()
+  await restoreKeys(wrap(targetOver(news)), {
+    sources: olds.map(({ rows }, shard) => sourceOf(rows, shard)),
+    sourceCount: olds.length,
+    filter: new Filter({ prefixes: [], streams: [], as: null, ...choice }),
+    overwrite,
+    isDryRun,
+    done: new Set(),
+    onDone: async (_shard, part) => addToReport(report, part),
+    onProgress: () => {},
+  })
+  return report
+}
+
+const merging = (target: KeyTarget): KeyTarget => ({
+  ...target,
+  images: { ...target.images, isVacant: async () => false },
+})
+
+describe('the restore of keys', () => {
+  for (const way of ['loaded', 'merged'] as const)
+    for (const [from, to] of [
+      [1, 1],
+      [1, 64],
+      [2, 4],
+      [4, 2],
+    ] as const)
+      it(`has every live key of ${from} shards ${way} into its place among ${to}`, async () => {
+        const random = new Prng(from * to)
+        const olds = Array.from({ length: from }, (_, number) => randomShard(random, number, from))
+        assert.ok(olds.every(({ rows }) => rows.get(systemRows.flushed) !== undefined))
+        const news = emptyShards(to)
+        const report = await restore(olds, news, way === 'merged' ? { wrap: merging } : {})
+        const lines = allLines(olds)
+        assert.deepEqual(allLines(news), lines)
+        assert.deepEqual([report.keys, report[way]], [lines.length, to])
+        for (const [number, { rows }] of news.entries())
+          for (const row of keysOf(rows, 'k'))
+            assert.equal(shardOf(rowInDatabase(row).slice(1), databaseOfRow(row), to), number)
+
+        // The sweep finds everything that it would have found in the source, and nothing else.
+        for (const step of [0, 8_500_000, 1_000_000]) {
+          for (const shard of [...olds, ...news]) shard.nowMs += step
+          sweepAll([...olds, ...news])
+          assert.deepEqual(allLines(news), allLines(olds))
+          assert.equal(news.flatMap(elementsOf).length, olds.flatMap(elementsOf).length)
+        }
+      })
+
+  it('shares no rows with a consumer group that has the generation of a collection in the backup', async () => {
+    for (const given of [{}, { wrap: merging }]) {
+      const [old, young] = emptyShards(2) as [Shard, Shard]
+      old.call('HSET', 'user', 'name', 'Ada')
+      young.call('GROUP.RESET', 'billing', 'FORCE', '1', '0', '0')
+      young.call('GROUP.RESET', 'billing', 'FORCE', '1', '0', 'NONE')
+      await restore([old], [young], given)
+      young.call('GROUP.RESET', 'billing', 'FORCE', '1', '0', '7')
+      young.call('GROUP.DELETE', 'billing')
+      sweepAll([young])
+      assert.deepEqual(young.call('HGETALL', 'user'), [['name', 'Ada']])
+    }
+  })
+
+  for (const overwrite of [false, true])
+    it(`${overwrite ? 'replaces' : 'keeps'} what exists, as a dry run has predicted, and leaves no rows behind`, async () => {
+      const [old, young] = emptyShards(2) as [Shard, Shard]
+      for (const key of ['both', 'saved']) old.call('RPUSH', key, 'a', 'b')
+      for (const id of ['both', 'saved']) old.call('GEO.SAVE', 'cars', id, '1', '1')
+      for (const key of ['both', 'own']) young.call('SADD', key, 'x')
+      young.call('GEO.SAVE', 'cars', 'both', '2', '2')
+      const before = young.dump()
+      const predicted = await restore([old], [young], { overwrite, isDryRun: true })
+      assert.deepEqual(young.dump(), before)
+      const report = await restore([old], [young], { overwrite })
+      assert.deepEqual(predicted, report)
+      const { keys, places, kept, replaced } = report
+      assert.deepEqual([keys, places, kept, replaced], overwrite ? [2, 2, 0, 2] : [1, 1, 2, 0])
+      assert.deepEqual([young.call('TYPE', 'both'), young.call('DBSIZE')], [overwrite ? 'list' : 'set', 3])
+      young.call('FLUSHDB')
+      sweepAll([young])
+      assert.deepEqual(elementsOf(young), [])
+    })
+
+  it('renames selected keys into any shard, and lists those whose new name is invalid', async () => {
+    const olds = [0, 1].map(number => randomShard(new Prng(number), number, 2))
+    const news = emptyShards(4)
+    const report = await restore(olds, news, { prefixes: ['key:1'], as: '', database: 0 })
+    const selected = allLines(olds).filter(line => /^\{"key":"key:1\d/.test(line))
+    assert.deepEqual(allLines(news), selected.map(line => line.replace('key:1', '')).sort())
+    for (const [number, { rows }] of news.entries())
+      for (const row of keysOf(rows, 'k')) assert.equal(shardOf(row.slice(1), 0, 4), number)
+    assert.deepEqual(report.skipped, [{ what: 'key "key:1"', why: 'its new name would have 0 bytes' }])
+  })
+
+  it('counts the keys that have expired since the backup, and lists damaged ones', async () => {
+    const [old, young] = emptyShards(2) as [Shard, Shard]
+    for (const key of ['brief', 'cut', 'one', 'sound']) old.call('HSET', key, 'field', '1')
+    old.call('PEXPIRE', 'brief', '10')
+    old.call('SET', 'twin', '')
+    old.rows.put('kcut', old.rows.get('kcut')!.slice(0, -1))
+    old.rows.put('ktwin', old.rows.get('kone')!)
+    young.nowMs += 10
+    const { keys, expired, skipped } = await restore([old], [young])
+    assert.deepEqual([keys, expired, young.call('HGET', 'sound', 'field')], [1, 1, '1'])
+    assert.deepEqual(
+      skipped.map(({ what }) => what),
+      ['key "cut"', 'key "one"', 'key "twin"'],
+    )
+  })
+
+  for (const end of ['repeated', 'abandoned'])
+    it(`shows no part of a key when it is interrupted, and leaves no rows once it is ${end}`, async () => {
+      const [old, young] = emptyShards(2) as [Shard, Shard]
+      old.call('SADD', 'large', ...Array.from({ length: 2_500 }, (_, i) => String(i)))
+      young.call('SET', 'large', 'old')
+      let slices = 0
+      const interrupting = (target: KeyTarget): KeyTarget => ({
+        ...target,
+        run: async (command, args) => {
+          if (command === 'IMAGE.MERGE' && ++slices > 2) throw new Error('interrupted')
+          const reply = await target.run(command, args)
+          // The sweep must spare the elements whose header is still to come.
+          young.sweep()
+          return reply
+        },
+      })
+      await assert.rejects(restore([old], [young], { overwrite: true, wrap: interrupting }), /interrupted/)
+      assert.deepEqual([young.call('GET', 'large'), keysOf(young.rows, 'f').length], ['old', 2_000])
+      if (end === 'abandoned') young.nowMs += openImageIdleMs
+      else await restore([old], [young], { overwrite: true })
+      sweepAll([young])
+      assert.equal(elementsOf(young).length, end === 'abandoned' ? 0 : 2_500)
+    })
+
+  it('fails if a shard has not taken exactly the rows of the backup', async () => {
+    const changes = {
+      lost: () => null,
+      changed: (slice: Buffer) => Buffer.concat([slice.subarray(0, -1), Buffer.from('x')]),
+    }
+    for (const change of Object.values(changes)) {
+      const [old, young] = emptyShards(2) as [Shard, Shard]
+      old.call('SET', 'a', '1')
+      const wrap = (target: KeyTarget): KeyTarget => ({
+        ...merging(target),
+        run: async (command, args) => {
+          if (command !== 'IMAGE.MERGE') return await target.run(command, args)
+          const slice = change(args[3] as Buffer)
+          return slice === null ? true : await target.run(command, [...args.slice(0, 3), slice])
+        },
+      })
+      await assert.rejects(restore([old], [young], { wrap }), /shard 0.*but the backup has 1 keys/)
+    }
+  })
+
+  it('fails if the backup lacks a key that its shard has counted', async () => {
+    const [old, young] = emptyShards(2) as [Shard, Shard]
+    old.call('MSET', '{a}1', '1', '{a}2', '2')
+    old.rows.delete('k{a}1')
+    await assert.rejects(restore([old], [young]), /it has 1 of its 2 keys/)
+  })
+
+  it('merges into a shard that gets a key during the upload', async () => {
+    const [old, young] = emptyShards(2) as [Shard, Shard]
+    old.call('MSET', '{a}1', 'saved', '{a}2', 'saved')
+    const wrap = (target: KeyTarget): KeyTarget => {
+      const nodeFor = (shard: number) => {
+        young.call('SET', '{a}1', 'own')
+        return target.images.nodeFor(shard)
+      }
+      return { ...target, images: { ...target.images, nodeFor } }
+    }
+    const { keys, kept, merged } = await restore([old], [young], { wrap })
+    assert.deepEqual([keys, kept, merged], [1, 1, 1])
+    assert.deepEqual([young.call('GET', '{a}1'), young.call('GET', '{a}2')], ['own', 'saved'])
+  })
+})
