@@ -1,11 +1,19 @@
 /** The files of a physical backup: frames, the blocks of rows inside them, and the images that a restore uploads. */
+
 import assert from 'node:assert/strict'
 import { FactRows } from '../../src/backup/dump/shard-facts.ts'
 import { decodeFrame, FrameEncoder } from '../../src/backup/format/frames.ts'
+import { numberKey } from '../../src/keyspace/rows/rows.ts'
+import { encodePartition, partitionRow } from '../../src/keyspace/streams/partitions.ts'
+import { encodeRecord, keepRecord, recordStamp } from '../../src/keyspace/streams/record.ts'
+import { type Bytes, emptyBytes, fromLatin1, fromUtf8 } from '../../src/lib/bytes.ts'
 import { crc32 } from '../../src/lib/crc.ts'
+import { pack } from '../../src/lib/packed.ts'
 import type { ImageStore } from '../../src/shard/ports.ts'
+import { describePartitions } from '../../src/storage/images/image-partitions.ts'
 import { CheckedUpload } from '../../src/storage/images/image-upload.ts'
 import { packedRows, rowsPartOf } from '../backup/rows-part.ts'
+import { Shard } from '../commands/shard.ts'
 import { decodes, type Family, settles } from './family.ts'
 import { Mutator } from './mutate.ts'
 
@@ -77,4 +85,30 @@ const images: Family = {
   },
 }
 
-export const backupFamilies: readonly Family[] = [frames, blocks, images]
+const partitions: Family = {
+  name: 'restored-partitions',
+  rejects: 'CORRUPT, INVALID_ARGUMENT',
+  share: 0.2,
+  open: async () => {
+    const key = fromUtf8('s/0')
+    const dense = { start: 1, end: 9, timestampMs: 5, chain: 0, birth: 3, compacted: null, key }
+    const compacted = { generation: 'g'.repeat(12), to: 4, records: 1, bytes: 0 }
+    const rows = new Mutator([dense, { ...dense, compacted }].map(encodePartition))
+    const record = keepRecord(encodeRecord({ value: key, key, headers: [], type: 0 }), recordStamp(5, 1))
+    const itemsOf = (value: Bytes) =>
+      pack([1, 3].map(at => Buffer.concat([fromLatin1(numberKey(at)), value]))).bytes
+    const items = new Mutator([itemsOf(record), itemsOf(new Uint8Array(16))])
+    const row = partitionRow({ stream: 1, partition: 0 })
+    return {
+      run: random => {
+        if (random.below(2) === 0)
+          return decodes(['CORRUPT'], () => describePartitions([[row, rows.next(random)]], []))
+        const lists = [items.next(random), emptyBytes]
+        if (random.below(2) === 0) lists.reverse()
+        return decodes(['INVALID_ARGUMENT'], () => new Shard().call('STREAM.LOAD', key, '1', '0', ...lists))
+      },
+    }
+  },
+}
+
+export const backupFamilies: readonly Family[] = [frames, blocks, images, partitions]

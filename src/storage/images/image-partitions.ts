@@ -46,8 +46,11 @@ export function describePartitions(rows: PartitionRows, parts: readonly Part[]):
   return rows.map(([row, value]) => {
     const partition = { ...partitionIdOf(row), ...decodePartition(value) }
     const { stream, start, end, timestampMs, birth, compacted } = partition
+    const { to = 0, records = 0, bytes = 0 } = compacted ?? {}
     const isValid =
-      [stream, partition.partition, timestampMs, birth].every(Number.isSafeInteger) &&
+      [stream, partition.partition, start, end, timestampMs, birth, to, records, bytes].every(
+        Number.isSafeInteger,
+      ) &&
       partitionRow(partition) === row &&
       equalBytes(encodePartition(partition), value) &&
       start <= logStart(partition) &&
@@ -55,7 +58,7 @@ export function describePartitions(rows: PartitionRows, parts: readonly Part[]):
       end > 0 &&
       end <= offsetMax &&
       // A read below the end always returns a record.
-      (compacted === null || compacted.records > 0 || compacted.to < end || start === end)
+      (compacted === null || records > 0 || to < end || start === end)
     if (!isValid) throw corrupt(`the row of partition ${partition.partition} of stream ${stream} is invalid`)
     const own = files.get(partitionLog(partition, birth)) ?? []
     const chain = own.reduce((sum, file) => withFile(sum, file.baseOffset, file), 0)

@@ -1,0 +1,126 @@
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, statSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, it } from 'node:test'
+import { encodeEnvelope } from '../../../src/commands/machine/envelope.ts'
+import { encodeImageEntry } from '../../../src/commands/machine/image-entry.ts'
+import { StateMachine } from '../../../src/commands/machine/machine.ts'
+import { commands } from '../../../src/commands/table.ts'
+import { Keyspace } from '../../../src/keyspace/keyspace.ts'
+import type { Image } from '../../../src/keyspace/rows/image.ts'
+import { encodePartition, type Partition, partitionRow } from '../../../src/keyspace/streams/partitions.ts'
+import { decodeStored, encodeRecord } from '../../../src/keyspace/streams/record.ts'
+import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+import { crc32 } from '../../../src/lib/crc.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
+import { packedRows } from '../../backup/rows-part.ts'
+
+const id = { stream: 1, partition: 0 }
+const imageId = 'a'.repeat(32)
+const meta = (index: number) => ({ index, term: 1, configuration: emptyBytes })
+
+describe('an image of partitions', () => {
+  let directory: string
+  let store: LmdbStateStore
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'image-'))
+    store = new LmdbStateStore({ directory, replicasMax: 8 })
+  })
+  afterEach(async () => {
+    await store.close()
+    rmSync(directory, { recursive: true })
+  })
+
+  function replica(number: number, timestampMs: number) {
+    const state = store.open(number)
+    const machine = new StateMachine(state, commands)
+    const { partitions } = new Keyspace(state)
+    const run = (index: number, command: string, ...given: (string | Bytes)[]) => {
+      const args = given.map(each => (typeof each === 'string' ? fromUtf8(each) : each))
+      const operations = [{ command, args }]
+      machine.apply(index, encodeEnvelope({ timestampMs, session: null, level: 7, operations }))
+    }
+    return {
+      state,
+      partitions,
+      run,
+      append: (index: number, value: string) =>
+        run(
+          index,
+          'STREAM.APPEND',
+          's',
+          '1',
+          '0',
+          encodeRecord({ value: fromUtf8(value), key: null, headers: [], type: 0 }),
+        ),
+      async add(index: number, image: Image) {
+        const entry = encodeImageEntry({ timestampMs, image })
+        machine.applyEntry(index, entry, 1)
+        await state.load(machine.awaitedLoad!, meta(index))
+        machine.awaitedLoad = null
+        machine.apply(index, entry)
+      },
+      records: () =>
+        Array.from({ length: partitions.find(id)!.end }, (_, offset) =>
+          partitions.read(id, offset, 1, 0).records.view(0),
+        )
+          .map(decodeStored)
+          .map(each => `${toUtf8(each.value)}@${each.timestampMs}`),
+    }
+  }
+
+  /** The partition ends after two records, but its file has a third, as in the backup of a busy stream. */
+  async function upload(changed: Partial<Partition> = {}): Promise<Image> {
+    const source = replica(9, 5_000)
+    for (const [i, value] of ['a', 'b', 'late'].entries()) source.append(i + 1, value)
+    await source.state.checkpoint(meta(3))
+    const snapshot = await source.state.takeSnapshot()
+    const { name, bytes } = snapshot.manifest.parts.at(-1)!
+    const row = encodePartition({ ...source.partitions.find(id)!, end: 2, ...changed })
+    const parts = [
+      [name, snapshot.read(name, 0, bytes)],
+      ['patch', packedRows([[partitionRow(id), row]])],
+    ] as const
+    snapshot.release()
+    const files = store.images!.upload(imageId)
+    for (const [part, chunk] of parts) await files.write(part, chunk, crc32(chunk))
+    const image = await files.finish(0, 'partitions')
+    assert.equal(statSync(join(directory, 'images', imageId, name)).size, bytes)
+    return image
+  }
+
+  it('is added once to a shard with data, also on replay, and its timestamps never decrease', async () => {
+    const image = await upload()
+    for (const isReplay of [false, true]) {
+      const target = replica(1, 1_000)
+      if (!isReplay) {
+        target.run(1, 'MSET', 'own', 'x')
+        await target.state.checkpoint(meta(1))
+      }
+      await target.add(2, image)
+      target.append(3, 'c')
+      await target.add(4, image)
+      assert.deepEqual(target.records(), ['a@5000', 'b@5000', 'c@5000'])
+      if (isReplay) await target.state.checkpoint(meta(4))
+      await store.close()
+      store = new LmdbStateStore({ directory, replicasMax: 8 })
+    }
+    await store.images!.remove(imageId)
+    assert.equal(replica(1, 1_000).records().length, 3)
+    assert.notEqual(store.open(1).get('kown'), undefined)
+  })
+
+  it('does not bring back a discarded stream', async () => {
+    const target = replica(1, 1_000)
+    target.run(1, 'STREAM.DROP', '2')
+    await target.add(2, await upload())
+    assert.equal(target.partitions.find(id), null)
+  })
+
+  it('is rejected on arrival if its files lack records', () =>
+    assert.rejects(upload({ end: 4 }), /records 3 to 3 are missing/))
+
+  it('is rejected on arrival if a row is invalid', () =>
+    assert.rejects(upload({ start: 3 }), /the row of partition 0 of stream 1 is invalid/))
+})
