@@ -113,4 +113,6 @@ export const featureLevels = {
   stagedStreams: 7,
   /** IMAGE.*, and entries that load the keys of an open image. */
   openImages: 7,
+  /** The events `election` and `node_paused`. */
+  pauseEvents: 7,
 } as const

@@ -19,6 +19,7 @@ import { Verifier } from './cluster/verifier.ts'
 import { EventLog } from './event-log/event-log.ts'
 import { Observer } from './event-log/observer.ts'
 import { replicaEvent } from './event-log/replica-events.ts'
+import { SilentLeaders } from './event-log/silent-leaders.ts'
 import type { NodeOptions } from './node-options.ts'
 import { callPeer } from './peer-methods.ts'
 import type { Transfer } from './ports.ts'
@@ -43,6 +44,7 @@ export abstract class ClusterParts {
   readonly detector: Detector
   readonly eventLog: EventLog
   protected readonly observer: Observer
+  protected readonly silentLeaders: SilentLeaders
   /** They run from `start` until the node stops. */
   readonly intervals: Intervals
   protected readonly options: NodeOptions
@@ -116,6 +118,13 @@ export abstract class ClusterParts {
       disk: () => nodes.diskOf(nodeId),
       hasQuorum: group => this.view.hasQuorum(group),
     })
+    this.silentLeaders = new SilentLeaders({
+      node: options,
+      events: this.eventLog,
+      leadsOf: node => this.detector.view.member(node)?.leads ?? [],
+      termOf: shard => this.view.leaderOf(shard)?.term ?? 0,
+      downCause: node => this.observer.downCause(node),
+    })
     this.ticker = new Ticker({
       clock,
       tickMs: options.tickMs,
@@ -124,6 +133,7 @@ export abstract class ClusterParts {
       restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
       host: () => this.host,
       hasWork: () => this.hasCalls() || this.controller.hasOpenWork,
+      onPause: ms => this.isReady && this.observer.paused(ms),
     })
     const { memory } = options
     const host = new Host({
@@ -159,7 +169,10 @@ export abstract class ClusterParts {
         isOfUsers: group => group !== metaGroup,
       },
       onFatal: error => this.fail(error),
-      onNotice: notice => this.eventLog.note(replicaEvent(nodeId, notice)),
+      onNotice: notice =>
+        notice.kind === 'election'
+          ? this.silentLeaders.elected(notice)
+          : this.eventLog.note(replicaEvent(nodeId, notice)),
       onProgress: replicas => {
         for (const replica of replicas) {
           if (replica.group === metaGroup) this.controller.refresh()

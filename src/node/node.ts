@@ -90,7 +90,10 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     if (options.clusterId !== null) void membership.checkSeeds()
     this.ticker.start()
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
-    intervals.every(options.heartbeatIntervalMs, () => this.observer.check())
+    intervals.every(options.heartbeatIntervalMs, () => {
+      this.observer.check()
+      this.silentLeaders.check()
+    })
     intervals.every(pollIntervalMs, () => controller.tick())
     intervals.every(pollIntervalMs, () => this.router.shards.forwarded.review())
     intervals.every(pollIntervalMs, () => this.router.shards.gate.review())

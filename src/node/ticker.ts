@@ -19,6 +19,8 @@ export interface TickerOptions {
   readonly host: () => Pick<Host, 'tick' | 'skipTicks' | 'delays'>
   /** Whether something other than the host needs its periodic tasks on time. */
   readonly hasWork: () => boolean
+  /** Called once after each time for which the process did not run its timers. */
+  readonly onPause?: (ms: number) => void
 }
 
 export class Ticker implements TickSource {
@@ -36,7 +38,8 @@ export class Ticker implements TickSource {
     const { clock, tickMs, intervals, host } = this.options
     this.tickedMs = clock.now()
     intervals.every(tickMs, () => {
-      this.notePause()
+      const pausedMs = this.notePause()
+      if (pausedMs > 0) this.options.onPause?.(pausedMs)
       this.catchUp()
       this.ticksToSkip = 0
       const nowMs = clock.now()
@@ -45,13 +48,15 @@ export class Ticker implements TickSource {
     })
   }
 
-  /** A tick that is overdue shows that the process has not run its timers since, because it was busy or stopped. */
-  notePause(): void {
+  /** A tick that is overdue shows that the process has not run its timers since, because it was busy or stopped. Returns for how long. */
+  notePause(): number {
     const { clock, tickMs, host } = this.options
     const { delays } = host()
     const dueMs = this.tickedMs + (this.ticksToSkip + 1) * tickMs
     const nowMs = clock.now()
-    if (nowMs - dueMs > delays.floorMs) delays.share(spanOf('busy_node', null, dueMs, nowMs))
+    if (nowMs - dueMs <= delays.floorMs) return 0
+    delays.share(spanOf('busy_node', null, dueMs, nowMs))
+    return nowMs - dueMs
   }
 
   rest(quietTicks: number): void {

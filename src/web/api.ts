@@ -1,6 +1,7 @@
 /** Requests to the node that serves the web UI. */
 import { isDatabase } from '../api/databases.ts'
 import type { JsonBytes } from '../api/json/bytes.ts'
+import { viewHeader } from '../api/slow-calls.ts'
 
 export interface Problem {
   /** The HTTP status, or 0 if there was no response. */
@@ -27,9 +28,12 @@ export class Failure extends Error implements Problem {
 
 /** Throws a Failure with the node's error message. */
 export async function call(path: string, options: RequestInit = {}): Promise<Response> {
+  // A view loads with a signal, to stop when it is closed. What the user does, such as running a command, has none.
+  const headers = new Headers(options.headers)
+  if (options.signal != null) headers.set(viewHeader, '1')
   let response: Response
   try {
-    response = await fetch(path, options)
+    response = await fetch(path, { ...options, headers })
   } catch (error) {
     if (options.signal?.aborted) throw error
     throw new Failure(0, 'UNREACHABLE', 'The node is not responding.')

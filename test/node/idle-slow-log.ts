@@ -4,5 +4,12 @@ import { Delays } from '../../src/shard/loop/delays.ts'
 
 /** The slow log of a fake node, whose shards never report a wait. */
 export function idleSlowLog(clock: Clock = systemClock): SlowLog {
-  return new SlowLog({ nodeId: 'n1', clock, delays: new Delays(clock), level: () => 1, notePause: () => {} })
+  return new SlowLog({
+    nodeId: 'n1',
+    clock,
+    delays: new Delays(clock),
+    level: () => 1,
+    hasQuorum: () => true,
+    notePause: () => {},
+  })
 }

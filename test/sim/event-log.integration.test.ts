@@ -59,6 +59,41 @@ describe('the event log of a simulated cluster', () => {
     assert.deepEqual([down?.kind, down?.nodes, up?.kind, rest], ['node_down', [victim.nodeId], 'node_up', []])
     assert.ok(Math.abs(down!.atMs - crashMs) < 3_000)
     assert.match(up!.cause, /killed or crashed/)
+    const [election, ...more] = await events('election')
+    assert.deepEqual([election?.nodes, election?.cause, more], [[victim.nodeId], down!.cause, []])
+    await check()
+  })
+
+  it('has one event for the elections of each short silence, and tells a freeze from a partition', async () => {
+    const { cluster, machines, pass, metaLeader, nowMs, events, check } = await boot(3, { shardCount: 8 })
+    for (const fault of ['freeze', 'partition', 'freeze']) {
+      const [victim, fromMs] = [metaLeader(), nowMs()]
+      const led = [...victim.node!.host.all()].filter(({ isLeader }) => isLeader).length
+      if (fault === 'freeze') victim.clock.isPaused = true
+      else cluster.network.isolate(victim.address)
+      await pass(4_000)
+      victim.clock.resume()
+      cluster.network.heal()
+      await pass(15_000)
+      const found = (await events('election', 'node_paused', 'node_down')).filter(
+        ({ atMs }) => atMs > fromMs - 1_000,
+      )
+      assert.deepEqual(found.map(({ message }) => message.replace(/:.*|[34]\.\ds/, '')).sort(), [
+        ...(fault === 'freeze' ? [`${victim.nodeId} did not run for `] : []),
+        `${victim.nodeId} fell silent, and ${led} of its shards elected a new leader`,
+      ])
+      assert.ok(found.every(({ atMs }) => Math.abs(atMs - fromMs) < 500))
+    }
+    // A leader that steps down because its followers are frozen was not silent.
+    const [healthy, before] = [machines[0], (await events('election')).length]
+    for (const { clock } of machines.slice(1)) clock.isPaused = true
+    await pass(4_000)
+    for (const { clock } of machines.slice(1)) clock.resume()
+    await pass(15_000)
+    assert.deepEqual(
+      (await events('election')).slice(before).filter(({ nodes }) => nodes![0] === healthy.nodeId),
+      [],
+    )
     await check()
   })
 
@@ -68,7 +103,7 @@ describe('the event log of a simulated cluster', () => {
     await pass(10_000)
     start(machines[2])
     await pass(10_000)
-    assert.deepEqual(lines(await events('node_down', 'node_up')), [
+    assert.deepEqual(lines(await events('node_down', 'node_up', 'election')), [
       'node3 is down: it was shut down',
       'node3 started: it was restarted after a shutdown',
     ])
@@ -158,7 +193,7 @@ describe('the event log of a simulated cluster', () => {
     void machines[0].node!.administration.leave('node5', false)
     await pass(20_000)
     assert.ok((await causes()).includes('node5 is leaving'))
-    assert.deepEqual(await events('node_down'), [])
+    assert.deepEqual(await events('node_down', 'election'), [])
     machines[3].crash()
     await pass(60_000)
     assert.deepEqual(await causes(), ['node4 has been down for longer than node_down_after'])
@@ -206,6 +241,10 @@ describe('the event log of a simulated cluster', () => {
       await world.run(world.nowMs + 10_000)
     }
     assert.equal((await loggedEvents(machines[0]!, { kinds: ['node_up'] })).length, 6)
+    assert.deepEqual(
+      await loggedEvents(machines[0]!, { kinds: ['election'], untilMs: world.wallMs - 12_000 }),
+      [],
+    )
     assert.deepEqual(lines(await loggedEvents(machines[0]!, { kinds: ['upgrade'] })), [
       `the feature level rose from 5 to ${thisRelease.level}: every member supports and allows it`,
     ])

@@ -6,7 +6,7 @@ import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { type Call, plainCall } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
-import type { SlowCall } from '../../src/node/slow-log/ports.ts'
+import type { SlowCall, SlowCallsQuery } from '../../src/node/slow-log/ports.ts'
 import { Trace } from '../../src/node/slow-log/trace.ts'
 import { keyIn } from './fork.ts'
 import { longScript } from './long-runs.ts'
@@ -24,9 +24,9 @@ class Scene {
     this.cluster = cluster
   }
 
-  static async start(settings: Partial<SimSettings> = {}, levelMax = Number.POSITIVE_INFINITY) {
+  static async start(settings: Partial<SimSettings> = {}, levelMax = Number.POSITIVE_INFINITY, nodes = 3) {
     const cluster = new SimCluster(1, { shardCount, ...settings })
-    assert.ok(await cluster.boot(3, machine => Object.assign(machine, { featureLevelMax: levelMax })))
+    assert.ok(await cluster.boot(nodes, machine => Object.assign(machine, { featureLevelMax: levelMax })))
     const scene = new Scene(cluster)
     await scene.pass(3_000)
     return scene
@@ -271,16 +271,39 @@ describe('the slow log', () => {
     assertCause(await scene.logged(leader, ['GET', key]), 'replication', 'replicas', leader)
   })
 
-  for (const fault of ['crashed', 'been partitioned'])
-    it(`names the election after the leader has ${fault}`, async () => {
-      const scene = await Scene.start()
+  for (const fault of ['crashed', 'been partitioned', 'frozen'])
+    it(`names the leader that has ${fault}, for every kind of call and at every node`, async () => {
+      const scene = await Scene.start({}, undefined, 4)
       const { leader, followers } = scene
+      assert.ok(followers.some(({ node }) => node!.host.group(0) === undefined))
+      // The election after a crash can take less than the default threshold.
+      for (const { node } of followers) node!.slowLog.thresholdUs = 30_000
       if (fault === 'crashed') leader.crash()
-      else for (const { address } of followers) scene.cluster.network.clog(leader.address, address, 10_000)
-      const call = await scene.logged(followers[0]!, set, scene.session())
-      assertCause(call, 'leader', 'no_leader')
-      assert.equal(call.error, '')
+      else if (fault === 'frozen') leader.clock.isPaused = true
+      else scene.cluster.network.isolate(leader.address)
+      const sendAll = () =>
+        followers.flatMap(at =>
+          [set, ['GET', key], ['MSET', key, '1', otherKey, '2'], ['EVAL', 'return 1', '1', key]].map(words =>
+            scene.send(at, words, scene.session()),
+          ),
+        )
+      const early = sendAll()
+      await scene.pass(20)
+      await scene.finish(Promise.all([...early, ...sendAll()]))
+      const calls = followers.flatMap(logOf)
+      assert.ok(calls.length >= early.length)
+      for (const call of calls.filter(({ cause }) => cause !== 'lock')) {
+        assert.deepEqual([call.causeNode, call.error], [leader.nodeId, ''], JSON.stringify(call))
+        if (call.command === 'SET') assertCause(call, 'leader', 'no_leader', leader)
+      }
     })
+
+  it('does not blame a healthy leader on a node that is cut off', async () => {
+    const scene = await Scene.start()
+    const called = scene.followers[0]!
+    scene.cluster.network.isolate(called.address)
+    assertCause(await scene.logged(called, set, scene.session()), 'leader', 'no_leader', called)
+  })
 
   it('sends no report while a node of an earlier release may get it', async () => {
     const scene = await Scene.start({}, 5)
@@ -292,16 +315,22 @@ describe('the slow log', () => {
   it('merges the logs of all nodes, and lists those that do not respond', async () => {
     const scene = await Scene.start()
     const { leader, followers } = scene
-    for (const called of [leader, ...followers]) {
-      scene.stallDisk(leader, 200)
+    for (const [i, called] of [leader, ...followers].entries()) {
+      scene.stallDisk(leader, 400 - 100 * i)
       await scene.logged(called, set)
     }
-    const read = async (limit: number) => {
-      const { calls, missing } = await scene.finish(leader.node!.slowCalls({ limit }))
+    const read = async (limit: number, more: Partial<SlowCallsQuery> = {}) => {
+      const { calls, missing } = await scene.finish(leader.node!.slowCalls({ limit, ...more }))
       return [calls.map(({ node }) => node), missing]
     }
     const [first, second] = followers.map(({ nodeId }) => nodeId)
     assert.deepEqual(await read(2), [[second, first], []])
+    assert.deepEqual(await read(2, { sort: 'duration' }), [[leader.nodeId, first], []])
+    assert.deepEqual(await read(1, { minUs: 250_000 }), [[first], []])
+    assert.deepEqual(await read(9, { sinceMs: logOf(followers[0]!)[0]!.timeMs, sort: 'duration' }), [
+      [first, second],
+      [],
+    ])
     scene.cluster.network.isolate(followers[0]!.address)
     assert.deepEqual(await read(10), [[second, leader.nodeId], [first]])
   })

@@ -1,14 +1,17 @@
 /** The entries of the cluster's event log, which `roundhouse events` and the web UI show. */
+import { featureLevels } from '../../feature-levels.ts'
 
 export type Severity = 'info' | 'warning' | 'error'
 
 /**
  * All kinds of events. The log's space is shared between topics (metadata/event-log/append.ts), so adding a kind or changing its
- * topic changes how entries are applied, and needs a feature level.
+ * topic changes how entries are applied, and needs a feature level (`since`).
  */
 export const clusterEventKinds = {
   node_down: { topic: 'liveness', severity: 'error' },
   node_up: { topic: 'liveness', severity: 'info' },
+  node_paused: { topic: 'pauses', severity: 'warning', since: featureLevels.pauseEvents },
+  election: { topic: 'elections', severity: 'warning', since: featureLevels.pauseEvents },
   node_joined: { topic: 'membership', severity: 'info' },
   node_left: { topic: 'membership', severity: 'info' },
   quorum_lost: { topic: 'health', severity: 'error' },
@@ -35,7 +38,10 @@ export const clusterEventKinds = {
   maintenance_failed: { topic: 'maintenance', severity: 'error' },
   flush: { topic: 'flushes', severity: 'warning' },
   events_dropped: { topic: 'dropped', severity: 'warning' },
-} as const satisfies Record<string, { readonly topic: string; readonly severity: Severity }>
+} as const satisfies Record<
+  string,
+  { readonly topic: string; readonly severity: Severity; readonly since?: number }
+>
 
 export type ClusterEventKind = keyof typeof clusterEventKinds
 

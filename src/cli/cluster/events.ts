@@ -65,23 +65,25 @@ export const eventsSubcommand: Subcommand = {
   },
 }
 
+/** Reads an option that is an age or a time, in ms since 1970. */
+export function timeOf(options: Input['options'], name: string): bigint | undefined {
+  if (options[name] === undefined) return undefined
+  const ms = parseEventTime(String(options[name]), Date.now(), true)
+  if (ms !== null) return BigInt(Math.floor(ms))
+  throw new UsageError([
+    `--${name}: ${JSON.stringify(options[name])} is not an age, such as 12h, or a time, such as "2026-11-20 02:00"`,
+  ])
+}
+
 function requestOf({ options }: Input): ListEventsRequest {
-  const timeOf = (name: string) => {
-    if (options[name] === undefined) return undefined
-    const ms = parseEventTime(String(options[name]), Date.now(), true)
-    if (ms !== null) return BigInt(Math.floor(ms))
-    throw new UsageError([
-      `--${name}: ${JSON.stringify(options[name])} is not an age, such as 12h, or a time, such as "2026-11-20 02:00"`,
-    ])
-  }
   const kinds = [options.kind ?? []].flat().flatMap(words => String(words).split(','))
   const unknown = kinds.find(word => kindsOf(word).length === 0)
   if (unknown !== undefined)
     throw new UsageError([`--kind: ${JSON.stringify(unknown)} is not one of ${eventKindNames.join(', ')}`])
   const { shard, limit = clusterEventsMax } = options
   return {
-    sinceMs: timeOf('since'),
-    untilMs: timeOf('until'),
+    sinceMs: timeOf(options, 'since'),
+    untilMs: timeOf(options, 'until'),
     kinds,
     nodeId: String(options.of ?? ''),
     shardId:

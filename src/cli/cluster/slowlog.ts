@@ -1,12 +1,21 @@
 import { slowLogJson } from '../../api/json/slow-calls.ts'
-import { mainParts, partsOf, slowCallsLimit } from '../../api/slow-calls.ts'
+import {
+  filtersIgnored,
+  mainParts,
+  partsOf,
+  slowCallSorts,
+  slowCallsLimit,
+  wereFiltersIgnored,
+} from '../../api/slow-calls.ts'
 import { AdminClient, type SlowCall } from '../../gen/roundhouse/v1/admin.ts'
+import { parseDuration } from '../../lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printResult, quoted } from '../core/print.ts'
-import type { Subcommand } from '../core/shell.ts'
+import { type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { integerOf } from '../streams/streams.ts'
+import { timeOf } from './events.ts'
 
 const head = ['TIME', 'NODE', 'PROTOCOL', 'COMMAND', 'KEY', 'RESULT', 'MS', 'PARTS', 'CAUSE']
 const keyBytesMax = 32
@@ -22,18 +31,37 @@ export const slowlogSubcommand: Subcommand = {
       describe: `The number of calls, at most ${slowCallsLimit.max}`,
     },
     of: { kind: 'text', describe: 'Show only the calls that clients sent to the node with this ID' },
+    since: {
+      kind: 'text',
+      describe: 'Start at an age, such as 10m, or at a time, such as "2026-11-20 02:00" (local)',
+      elsewhere: ['from'],
+    },
+    min: { kind: 'text', describe: 'Show only the calls that took at least this long, such as 500ms' },
+    sort: {
+      kind: 'text',
+      choices: slowCallSorts,
+      fallback: 'time',
+      describe: 'Show the newest or the slowest calls first',
+    },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
     ['slowlog', 'newest first, with times in milliseconds'],
+    ['slowlog --since 1h --sort duration', 'the slowest calls of the last hour'],
     ["slowlog --limit 1000 -o json | jq -r '.calls[].reason' | sort | uniq -c", 'count the reasons'],
   ],
   run: (input, shell) => {
     const limit = integerOf(input.options.limit ?? defaultLimit, '--limit', 1, slowCallsLimit.max)
+    const { of = '', min = '0', sort = 'time' } = input.options
+    const minMs = parseDuration(String(min))
+    if (minMs === undefined)
+      throw new UsageError([`--min: ${JSON.stringify(min)} is not a duration, such as 500ms or 2s`])
+    const [sinceMs, minUs] = [timeOf(input.options, 'since') ?? 0n, BigInt(Math.round(minMs * 1_000))]
+    const request = { nodeId: String(of), limit, sinceMs, minUs, sort: String(sort) }
     return withNodes(input, shell, async nodes => {
-      const request = { nodeId: String(input.options.of ?? ''), limit }
       const log = await nodes.call('read', AdminClient, admin => admin.slowLog, request)
+      if (wereFiltersIgnored(request, log)) throw new UsageError([filtersIgnored])
       const colors = colorsFor(shell.stdout, shell.env)
       const text = log.calls.length === 0 ? 'no slow calls' : table(colors, head, log.calls.map(cellsOf))
       printResult(input, shell, slowLogJson(log), text)

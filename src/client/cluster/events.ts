@@ -45,11 +45,11 @@ export interface ClusterEventPage {
 
 const uint32Max = 2 ** 32 - 1
 const anyTime = moment(1)
-const time: Kind<number> = {
+export const time: Kind<number> = {
   ...anyTime,
   read: value => [anyTime.read(value)].find(Number.isFinite),
 }
-const bigintOf = (value: number | undefined) =>
+export const bigintOf = (value: number | undefined) =>
   value === undefined ? undefined : BigInt(Math.max(0, Math.floor(value)))
 
 export async function readClusterEvents(

@@ -1,14 +1,29 @@
 /** `client.slowLog`: the latest slow calls of the cluster. */
-import { partsOf, type SlowPart } from '../../api/slow-calls.ts'
+import {
+  filtersIgnored,
+  partsOf,
+  type SlowCallSort,
+  type SlowPart,
+  slowCallSorts,
+  wereFiltersIgnored,
+} from '../../api/slow-calls.ts'
 import type { SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
-import { integer, optionsOf, text } from '../core/options.ts'
+import type { Duration } from '../core/input.ts'
+import { duration, integer, oneOf, optionsOf, text } from '../core/options.ts'
 import type { AdminOf } from './admin.ts'
+import { bigintOf, time } from './events.ts'
 
 export interface SlowLogOptions {
   /** The number of calls, from 1 to 1,024. Defaults to 100. */
   readonly limit?: number | undefined
   /** Returns only the calls that clients sent to the node with this ID. */
   readonly node?: string | undefined
+  /** Returns only the calls that ended then or later: a Date or ms since 1970. */
+  readonly since?: Date | number | undefined
+  /** Returns only the calls that took at least this long, in ms or as a string such as `2s`. */
+  readonly min?: Duration | undefined
+  /** `time` returns the newest calls first, and is the default. `duration` returns the slowest first. */
+  readonly sort?: SlowCallSort | undefined
 }
 
 export interface SlowCall {
@@ -38,7 +53,6 @@ export interface SlowCall {
 }
 
 export interface SlowLog {
-  /** Newest first. */
   readonly calls: readonly SlowCall[]
   /** The nodes that did not respond, or that run a release without this log. */
   readonly missingNodes: readonly string[]
@@ -46,8 +60,18 @@ export interface SlowLog {
 
 export async function readSlowLog(admin: AdminOf, options?: SlowLogOptions): Promise<SlowLog> {
   const name = 'SLOWLOG'
-  const { limit = 0, node = '' } = optionsOf(options, { limit: integer(1), node: text }, name)
-  const { calls, missingNodes } = await admin(name).slowLog({ nodeId: node, limit })
+  const known = {
+    limit: integer(1),
+    node: text,
+    since: time,
+    min: duration(1, 0),
+    sort: oneOf(...slowCallSorts),
+  }
+  const { limit = 0, node = '', since, min = 0, sort = 'time' } = optionsOf(options, known, name)
+  const request = { nodeId: node, limit, sinceMs: bigintOf(since) ?? 0n, minUs: BigInt(min) * 1_000n, sort }
+  const response = await admin(name).slowLog(request)
+  if (wereFiltersIgnored(request, response)) throw new TypeError(`${name}: ${filtersIgnored}`)
+  const { calls, missingNodes } = response
   return { calls: calls.map(callOf), missingNodes }
 }
 

@@ -6,6 +6,7 @@
  * The key makes a repeated report harmless, whichever leader receives it.
  */
 
+import { clusterEventKinds } from '../../api/event-log/cluster-event.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
@@ -72,6 +73,12 @@ export class EventLog implements EventLogService {
   /** Records an event that happened `agoMs` ago. */
   note(event: NewEvent, agoMs = 0): void {
     if (this.state === 'stopped') return
+    const facts = clusterEventKinds[event.kind]
+    // An earlier release would reject the whole entry, and after a rollback the whole backlog.
+    if ('since' in facts && this.options.level() < facts.since) {
+      this.options.log.warn(event.message, { cause: event.cause })
+      return
+    }
     const clusterMs = this.options.timeMs()
     const atMs = Math.max(0, Math.floor((clusterMs || this.options.clock.wall()) - agoMs))
     const report = bounded({ atMs, ...event, key: event.key ?? `${this.keyPrefix} ${++this.keyCount}` })

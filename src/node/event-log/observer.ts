@@ -32,7 +32,10 @@ const shardsNamedMax = 8
 export class Observer {
   private readonly options: ObserverOptions
   /** The members that were reported as down, with their last records. */
-  private readonly down = new Map<string, { readonly record: MemberRecord; readonly sinceMs: number }>()
+  private readonly down = new Map<
+    string,
+    { readonly record: MemberRecord; readonly sinceMs: number; readonly cause: string }
+  >()
   private disk: DiskState = 'ok'
   private rules: string
   private quorumLostMs: number | null = null
@@ -89,6 +92,20 @@ export class Observer {
     this.noteDown(record, record.isStopping === true ? shutDown : cause, 0)
   }
 
+  /** Why the node is down, or undefined if it is not known to be. */
+  downCause(node: string): string | undefined {
+    return this.down.get(node)?.cause
+  }
+
+  /** Only a node itself can tell its pause from a failure of its network. One below the election timeout moves no leader. */
+  paused(ms: number): void {
+    const { nodeId, raft, tickMs } = this.options.node
+    if (ms < raft.electionTicks * tickMs) return
+    const message = `${nodeId} did not run for ${(ms / 1_000).toFixed(1)}s`
+    const cause = 'its process or machine was frozen, short of CPU time or memory, or busy with one task'
+    this.note({ kind: 'node_paused', message, cause }, [], ms)
+  }
+
   /** Called once per heartbeat. */
   check(): void {
     const metadata = this.options.metadata()
@@ -115,7 +132,7 @@ export class Observer {
     const state = metadata()?.nodes.find(each => each.nodeId === nodeId)?.state
     // A node that leaves exits by itself, possibly before this one has learned that it has left.
     if (this.down.has(nodeId) || state === 'left' || (state === 'leaving' && cause === shutDown)) return
-    this.down.set(nodeId, { record, sinceMs: node.clock.now() - agoMs })
+    this.down.set(nodeId, { record, sinceMs: node.clock.now() - agoMs, cause })
     events.note(downEvent(nodeId, cause), agoMs)
   }
 

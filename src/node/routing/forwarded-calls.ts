@@ -142,7 +142,10 @@ export class ForwardedCalls {
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
         if (call.isRepeatable && sentMs <= beforeMs && (isElsewhere || isPartitioned)) {
           waiting.delete(id)
-          this.add(call, spanOf('no_leader', shard, sentMs, this.options.clock.now()))
+          this.add(call, {
+            ...spanOf('no_leader', shard, sentMs, this.options.clock.now()),
+            lostLeader: node,
+          })
           call.isAbandoned = true
           const why = `${node} did not respond and no longer leads shard ${shard}`
           resolve(failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why })))

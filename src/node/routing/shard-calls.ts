@@ -55,6 +55,8 @@ export interface ShardCallsOptions extends ShardContext {
   readonly leaderTerm: (shard: number) => number
   /** Whether enough of the shard's voters can be reached from here. */
   readonly hasQuorum: (shard: number) => boolean
+  /** The shard's previous leader, while it has not been replaced. Only the slow log needs it. */
+  readonly lostLeaderOf?: (shard: number) => string | undefined
 }
 
 /** Backoff between attempts. It grows to the maximum during an election. */
@@ -261,8 +263,11 @@ export class ShardCalls {
   }
 
   private noteNoLeader({ shard, trace }: LocatedCall, pauseMs: number): void {
-    const { clock, host } = this.options
-    const span = spanOf('no_leader', shard, clock.now(), clock.now() + pauseMs)
+    const { clock, host, lostLeaderOf } = this.options
+    const span = {
+      ...spanOf('no_leader', shard, clock.now(), clock.now() + pauseMs),
+      lostLeader: lostLeaderOf?.(shard),
+    }
     trace?.add(span)
     host.delays.share(span)
   }

@@ -1,4 +1,4 @@
-import type { SlowPart } from '../../api/slow-calls.ts'
+import type { SlowCallSort, SlowPart } from '../../api/slow-calls.ts'
 
 /** What a call was about, for the access rules. The name has one character per byte. */
 export interface Subject {
@@ -32,7 +32,6 @@ export interface SlowCall {
 }
 
 export interface SlowCalls {
-  /** Newest first. */
   readonly calls: readonly SlowCall[]
   /** The nodes whose logs are missing, because they did not respond or run an earlier release. */
   readonly missing: readonly string[]
@@ -41,5 +40,9 @@ export interface SlowCalls {
 export interface SlowCallsQuery {
   /** Absent: all nodes. */
   readonly node?: string | undefined
+  readonly sinceMs?: number
+  readonly minUs?: number
+  /** The limit keeps the first calls in this order. Absent: newest first. */
+  readonly sort?: SlowCallSort
   readonly limit: number
 }

@@ -34,6 +34,7 @@ export interface SlowLogOptions {
   /** 0 disables the log. */
   readonly thresholdMs?: number | undefined
   readonly level: () => number
+  readonly hasQuorum: (shard: number) => boolean
   /** Shares the span of a pause that has just ended, if no tick has noticed it yet. */
   readonly notePause: () => void
 }
@@ -55,6 +56,8 @@ export interface SlowEntry extends LoggedCall {
   readonly durationUs: number
   readonly error: string
   readonly shard: number | null
+  /** Whether this node could not reach a quorum of one of the call's shards when the call ended. */
+  readonly isCutOff: boolean
   /** It is evaluated when the log is read. That is cheaper for an overloaded node, and includes late reports. */
   readonly timeline: Timeline
 }
@@ -161,7 +164,17 @@ export class SlowLog {
     const timeline = this.timelineOf(trace, fromMs, toMs)
     const [shard = null, other] = trace.shards
     const only = other === undefined ? shard : null
-    this.entries.push({ ...call, id: this.nextId++, timeMs, durationUs, error, shard: only, timeline })
+    const isCutOff = !trace.shards.every(this.options.hasQuorum)
+    this.entries.push({
+      ...call,
+      id: this.nextId++,
+      timeMs,
+      durationUs,
+      error,
+      shard: only,
+      isCutOff,
+      timeline,
+    })
     if (this.entries.length > this.lengthMax) this.entries.shift()
     this.addSpike(Math.floor(timeMs / 1_000), Math.round(durationUs / 1_000))
   }
@@ -205,7 +218,11 @@ function explained(entry: SlowEntry, node: string): SlowCall {
   }
   const [main] = segments.sort((a, b) => causesUs.get(b.cause)! - causesUs.get(a.cause)! || b.us - a.us)
   const cause = main?.cause ?? 'execution'
-  const causeNode = main?.node ?? node
+  const shard = main?.shard ?? entry.shard
+  const [causeNode, reason] = (cause === 'no_leader' && withoutLeader(entry, shard, node)) || [
+    main?.node ?? node,
+    causeFacts[cause][1](main?.node ?? node),
+  ]
   return {
     node,
     id,
@@ -219,7 +236,21 @@ function explained(entry: SlowEntry, node: string): SlowCall {
     partsUs,
     cause,
     causeNode,
-    shard: main?.shard ?? entry.shard,
-    reason: causeFacts[cause][1](causeNode),
+    shard,
+    reason,
   }
+}
+
+/** Returns the node that made a call wait for a leader, and the reason, if they are known. */
+function withoutLeader(
+  { timeline, isCutOff }: SlowEntry,
+  shard: number | null,
+  node: string,
+): [string, string] | null {
+  // To a node that is cut off, a healthy leader seems lost.
+  if (isCutOff) return [node, `${node} could not reach a majority of the shard's voters`]
+  const lost = [...timeline.own, ...timeline.shared].find(
+    span => span.shard === shard && span.lostLeader,
+  )?.lostLeader
+  return lost === undefined ? null : [lost, `waited for a new leader after ${lost} had stopped responding`]
 }

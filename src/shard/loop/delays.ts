@@ -33,6 +33,8 @@ export interface Span {
   readonly shard: number | null
   /** The node that a call was forwarded to, or null for this one. */
   readonly node: string | null
+  /** For `no_leader`, the leader that stopped responding, if it is known. */
+  readonly lostLeader?: string | undefined
   /** On this node's monotonic clock. `toMs` is Infinity while the wait continues. */
   readonly fromMs: number
   toMs: number

@@ -1,3 +1,4 @@
+import type { MessageKind } from '../../raft/types.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
@@ -5,6 +6,15 @@ import type { Replicas } from './replicas.ts'
 
 /** The most entries by which a transfer target may lag. It receives them before it campaigns. */
 const successorLagMax = 1_000
+
+/** A former leader that sends one of these has handed over or stepped down, so its silence did not cause the election. */
+export const electionKinds: ReadonlySet<MessageKind> = new Set([
+  'MsgTimeoutNow',
+  'MsgPreVote',
+  'MsgPreVoteResp',
+  'MsgVote',
+  'MsgVoteResp',
+])
 
 /**
  * Triggers elections and leadership transfers ahead of Raft's own timeouts: when a leader's process is known to be

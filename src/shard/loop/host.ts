@@ -19,7 +19,7 @@ import { SweepScheduler } from '../upkeep/sweep-scheduler.ts'
 import { nodeUncommittedBytesMax, type UncommittedBudget } from '../writes/proposal.ts'
 import { Delays } from './delays.ts'
 import { DirtyReplicas } from './dirty-replicas.ts'
-import { Elections } from './elections.ts'
+import { Elections, electionKinds } from './elections.ts'
 import { storesData } from './full-disk.ts'
 import { type HostLimits, type HostOptions, hostLimits, type Loop } from './host-options.ts'
 import { JournalWriter } from './journal-writer.ts'
@@ -538,6 +538,10 @@ export class Host implements Loop {
       }
       if (message.kind === 'MsgSnap') this.snapshotReceiver.receive(replica, message)
       else replica.step(message)
+      if (message.from === replica.raft.lead) {
+        replica.lastLeader = from
+        replica.lastLeaderTick = this.ticks
+      } else if (from === replica.lastLeader && electionKinds.has(message.kind)) replica.lastLeader = null
       if (isIdleHeartbeat(message)) this.takeNow(replica)
       else this.dirty.add(replica)
     }
@@ -595,6 +599,12 @@ export class Host implements Loop {
     // Align the heartbeats of all local leaders, or a node with many groups would send a frame to every peer on nearly
     // every tick. This is safe because it never delays the next heartbeat.
     replica.raft.alignHeartbeat(this.ticks % this.options.raft.heartbeatTicks)
+    const { group, lastLeader: silent } = replica
+    replica.lastLeader = null
+    if (silent !== null) {
+      const silentMs = (this.ticks - replica.lastLeaderTick) * this.options.tickMs
+      this.options.onNotice?.({ kind: 'election', group, silent, silentMs })
+    }
     this.options.log.info('became leader', {
       group: replica.group,
       replica: replica.id,

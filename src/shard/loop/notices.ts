@@ -19,4 +19,12 @@ export type ReplicaNotice =
     }
   | { readonly kind: 'writes_slowed'; readonly group: number; readonly nodes: readonly string[] }
 
-export type OnNotice = (notice: ReplicaNotice) => void
+/** A local replica has become the leader after the previous one, on the node `silent`, had stopped sending. */
+export interface ElectionNotice {
+  readonly kind: 'election'
+  readonly group: number
+  readonly silent: string
+  readonly silentMs: number
+}
+
+export type OnNotice = (notice: ReplicaNotice | ElectionNotice) => void

@@ -51,6 +51,8 @@ interface Batch {
   readonly isLoaded: boolean
   /** When it was closed, on the monotonic clock. */
   readonly closedMs: number
+  /** The leader that a follower waits for, for the slow log. */
+  readonly leader: string | null
 }
 
 /**
@@ -142,6 +144,7 @@ export class Reads {
       leaderMs: null,
       isLoaded: false,
       closedMs: this.options.delays.turnMs,
+      leader: this.replica.lastLeader,
     }
     this.requested = appended(this.requested, batch)
     this.queued = []
@@ -180,13 +183,13 @@ export class Reads {
   }
 
   /** If the batch has been slow, tells its reads that it has waited for other replicas until this turn. */
-  private explain({ reads, closedMs }: Batch): void {
+  private explain({ reads, closedMs, leader }: Batch): void {
     const { delays } = this.options
     if (delays.turnMs - closedMs < delays.floorMs) return
     const { group } = this.replica
     const arrivedMs = Math.max(closedMs, delays.arrivedMs)
     for (const span of [
-      spanOf('replicas', group, closedMs, arrivedMs),
+      spanOf(leader === null ? 'replicas' : 'network', group, closedMs, arrivedMs, leader),
       spanOf('busy_node', group, arrivedMs, delays.turnMs),
     ]) {
       if (span.toMs === span.fromMs) continue

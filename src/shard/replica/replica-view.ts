@@ -22,6 +22,7 @@ export interface ReplicaView {
   readonly rules: Rules
   readonly halted: string | null
   readonly isLeader: boolean
+  readonly lastLeader: string | null
   readonly isDiverged: boolean
   readonly isCaughtUpLeader: boolean
   readonly isSettledLeader: boolean

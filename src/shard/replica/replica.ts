@@ -93,6 +93,9 @@ export class Replica {
   unwritten: HardState | null = null
   /** The host's last tick at which this replica was dirty or had a waiting request. */
   activeTick = 0
+  /** The node that this replica last followed, unless it has given up the leadership, and the tick of its last message. */
+  lastLeader: string | null = null
+  lastLeaderTick = 0
   /** The time of the last local read that bypassed the leader, on the monotonic clock. */
   readAtMs = Number.NEGATIVE_INFINITY
 

@@ -1,5 +1,6 @@
 /** How the text of a query or path parameter becomes a field of a request message. */
 import { parseEventTime } from '../../api/event-log/filters.ts'
+import { parseDuration } from '../../lib/units.ts'
 
 export interface Parameter<Value> {
   readonly name: string
@@ -40,6 +41,10 @@ export const uint64 = kind(`an integer from 0 to ${Number.MAX_SAFE_INTEGER}`, gi
 export const timeForms = 'a time with a zone, such as 2026-11-20T02:00Z, or an age, such as 12h'
 export const time = kind(timeForms, (given, wallMs) => bigintOf(parseEventTime(given, wallMs, false)))
 
+export const microseconds = kind('a duration, such as 500ms or 2s', given =>
+  bigintOf(parseDuration(given), 1_000),
+)
+
 /** Items that are separated by commas, or that each repeat the parameter. */
 export function list<Item>(
   name: string,
@@ -54,4 +59,5 @@ function integerIn(given: string, min: number, max: number): number | undefined 
   return /^\d+$/.test(given) && Number(given) >= min && Number(given) <= max ? Number(given) : undefined
 }
 
-const bigintOf = (value: number | null | undefined) => (value == null ? undefined : BigInt(Math.floor(value)))
+const bigintOf = (value: number | null | undefined, factor = 1) =>
+  value == null ? undefined : BigInt(Math.floor(value * factor))

@@ -1,12 +1,12 @@
 /** The call that reads the slow log. */
 import { slowLogJson } from '../../api/json/slow-calls.ts'
-import { partsOf, slowCallsLimit } from '../../api/slow-calls.ts'
+import { partsOf, slowCallSorts, slowCallsLimit } from '../../api/slow-calls.ts'
 import type { Operation } from '../../auth/operation.ts'
 import { keyObject, knowsStream, type Rights } from '../../auth/rules/rights.ts'
 import type { SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
 import type { SlowCall, SlowCalls, SlowCallsQuery, Subject } from '../../node/slow-log/ports.ts'
 import { type AdminCalls, invalid } from './call.ts'
-import { integer, text } from './parameters.ts'
+import { integer, microseconds, text, time, timeForms } from './parameters.ts'
 
 const { max, fallback } = slowCallsLimit
 
@@ -43,15 +43,26 @@ export const slowLogCalls = {
         parameters: {
           limit: integer(1, max)('limit', `The number of calls, from 1 to ${max} (default ${fallback})`),
           nodeId: text('node', 'Only the calls that clients sent to the node with this ID'),
+          sinceMs: time('since', `Only the calls that ended then or later: ${timeForms}`),
+          minUs: microseconds('min', 'Only the calls that took at least this long, such as 500ms'),
+          sort: text('sort', 'time (newest first, the default) or duration (slowest first)'),
         },
         json: slowLogJson,
       },
     ],
-    async run({ nodeId, limit }, node, caller) {
+    async run({ nodeId, limit, sinceMs, minUs, sort: given }, node, caller) {
       if (limit > max) throw invalid('limit', `at most ${max}`)
-      const query = { node: nodeId || undefined, limit: limit || fallback }
+      const sort = slowCallSorts.find(each => each === (given || 'time'))
+      if (sort === undefined) throw invalid('sort', slowCallSorts.join(' or '))
+      const query = {
+        node: nodeId || undefined,
+        limit: limit || fallback,
+        sinceMs: Number(sinceMs),
+        minUs: Number(minUs),
+        sort,
+      }
       const { calls, missing } = await visibleSlowCalls.run(query, node, caller)
-      return { calls: calls.map(callMessage), missingNodes: [...missing] }
+      return { calls: calls.map(callMessage), missingNodes: [...missing], sort }
     },
   },
 } satisfies Partial<AdminCalls>

@@ -1,5 +1,6 @@
 /** Runs commands on behalf of routes. */
 
+import { viewHeader } from '../../api/slow-calls.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../node/ports.ts'
@@ -56,7 +57,8 @@ class HttpCall implements Call {
   }
 }
 
-export const traceOf = ({ connection }: HttpRequest) => new Trace('http', connection.from)
+export const traceOf = (request: HttpRequest) =>
+  new Trace(request.header(viewHeader) === undefined ? 'http' : null, request.connection.from)
 
 /** The header of routes that write. */
 export const idempotency = {

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
 import type { SlowLogJson } from '../../../src/api/json/slow-calls.ts'
+import { viewHeader } from '../../../src/api/slow-calls.ts'
 import { slowlogSubcommand } from '../../../src/cli/cluster/slowlog.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
@@ -77,6 +78,7 @@ describe('the slow log of a node that logs every call', () => {
     await client.produce('orders', 'secret')
     await assert.rejects(client.incr('open:grpc'))
     await fetch(`http://${address}/kv/closed:http`, { method: 'PUT', body: 'secret' })
+    await fetch(`http://${address}/kv/web-ui`, { headers: { [viewHeader]: '1' } })
     await redis.eval('return ARGV[1]', 1, 'closed:redis', 'secret')
     await redis.multi().set('open:multi', 'secret').exec()
     await redis.blpop('open:none', 0.01)
@@ -117,6 +119,37 @@ describe('the slow log of a node that logs every call', () => {
       'loggerhead GEO.SAVE cars ok',
     ])
     assert.doesNotMatch(await (await read()).text(), /secret/)
+  })
+
+  it('filters and sorts before it limits, for HTTP, the client and the CLI alike', async () => {
+    const { calls } = await client.slowLog()
+    const slowest = calls.toSorted((a, b) => b.durationUs - a.durationUs).map(({ id }) => id)
+    const idsOf = (log: unknown) => (log as SlowLogJson).calls.map(({ id }) => id)
+    const readers = [
+      async (options: Record<string, string>) =>
+        idsOf(await (await read(undefined, `?${new URLSearchParams(options)}`)).json()),
+      async (options: Record<string, string>) => {
+        const flags = Object.entries(options).map(([name, value]) => `--${name}=${value}`)
+        return idsOf(JSON.parse(await cli(address, 'slowlog', '-o', 'json', ...flags)))
+      },
+      async ({ since, limit = '100', ...rest }: Record<string, string>) =>
+        idsOf(await client.slowLog({ ...rest, limit: Number(limit), since: new Date(since ?? 0) })),
+    ]
+    const sinceMs = calls[2]!.timeMs
+    const recent = calls.filter(({ timeMs }) => timeMs >= sinceMs).map(({ id }) => id)
+    const long = calls.filter(({ durationUs }) => durationUs >= 2_000).map(({ id }) => id)
+    for (const ids of readers) {
+      assert.deepEqual(await ids({ sort: 'duration', limit: '3' }), slowest.slice(0, 3))
+      assert.deepEqual(await ids({ since: new Date(sinceMs).toISOString() }), recent)
+      assert.deepEqual(await ids({ min: '2ms' }), long)
+      assert.deepEqual(await ids({ min: '1h' }), [])
+    }
+    for (const query of ['?sort=size', '?min=500', '?since=soon'])
+      assert.equal((await read(undefined, query)).status, 400)
+    assert.match(await cli(address, 'slowlog', '--min', '500'), /--min: "500" is not a duration/)
+    assert.equal((await client.admin.slowLog({ limit: 2 })).calls.length, 2)
+    await assert.rejects(client.admin.slowLog({ limt: 2 } as never), /unknown field limt/)
+    await assert.rejects(client.admin.slowLog({ minUs: 2 } as never), TypeError)
   })
 
   it('shows a name only to a user who may see it, and nothing without a right on the cluster', async () => {

@@ -5,14 +5,14 @@ import { Durations } from '../../../src/lib/durations.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import type { Message } from '../../../src/raft/types.ts'
 import { SnapshotReceiver } from '../../../src/shard/catch-up/snapshot-receiver.ts'
-import type { ReplicaNotice } from '../../../src/shard/loop/notices.ts'
+import type { OnNotice } from '../../../src/shard/loop/notices.ts'
 import { initialIndex, noConfState } from '../../../src/shard/replica/configuration.ts'
 import type { Replica } from '../../../src/shard/replica/replica.ts'
 
 /** A replica that accepts every snapshot, and whose parts arrive at once. */
 class Bench {
   readonly staged: number[] = []
-  readonly notices: ReplicaNotice[] = []
+  readonly notices: Parameters<OnNotice>[0][] = []
   discards = 0
   readonly raft = { pendingSnapshotIndex: 0 }
   readonly replica = {

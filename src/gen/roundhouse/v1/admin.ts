@@ -215,13 +215,20 @@ export interface SlowLogRequest {
   nodeId: string;
   /** At most 1,024. 0 means 100. */
   limit: number;
+  /** Only the calls that ended at this time or later, in ms since 1970. */
+  sinceMs: bigint;
+  /** Only the calls that took at least this long. */
+  minUs: bigint;
+  /** time (newest first, the default) | duration (slowest first). The limit keeps the first calls in this order. */
+  sort: string;
 }
 
 export interface SlowLogResponse {
-  /** Newest first. */
   calls: SlowCall[];
   /** The nodes that did not respond, or that run a release without this log. */
   missingNodes: string[];
+  /** The order of the calls. Empty from a node of release 0.6, which ignores since_ms, min_us and sort. */
+  sort: string;
 }
 
 export interface SlowCall {
@@ -2241,7 +2248,7 @@ export const MapResponse: MessageFns<MapResponse> = {
 };
 
 function createBaseSlowLogRequest(): SlowLogRequest {
-  return { nodeId: "", limit: 0 };
+  return { nodeId: "", limit: 0, sinceMs: 0n, minUs: 0n, sort: "" };
 }
 
 export const SlowLogRequest: MessageFns<SlowLogRequest> = {
@@ -2251,6 +2258,21 @@ export const SlowLogRequest: MessageFns<SlowLogRequest> = {
     }
     if (message.limit !== 0) {
       writer.uint32(16).uint32(message.limit);
+    }
+    if (message.sinceMs !== 0n) {
+      if (BigInt.asUintN(64, message.sinceMs) !== message.sinceMs) {
+        throw new globalThis.Error("value provided for field message.sinceMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.sinceMs);
+    }
+    if (message.minUs !== 0n) {
+      if (BigInt.asUintN(64, message.minUs) !== message.minUs) {
+        throw new globalThis.Error("value provided for field message.minUs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.minUs);
+    }
+    if (message.sort !== "") {
+      writer.uint32(42).string(message.sort);
     }
     return writer;
   },
@@ -2284,6 +2306,30 @@ export const SlowLogRequest: MessageFns<SlowLogRequest> = {
             message.limit = reader.uint32();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sinceMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.minUs = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.sort = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2303,12 +2349,15 @@ export const SlowLogRequest: MessageFns<SlowLogRequest> = {
     const message = createBaseSlowLogRequest();
     message.nodeId = object.nodeId ?? "";
     message.limit = object.limit ?? 0;
+    message.sinceMs = (object.sinceMs !== undefined && object.sinceMs !== null) ? BigInt(object.sinceMs) : 0n;
+    message.minUs = (object.minUs !== undefined && object.minUs !== null) ? BigInt(object.minUs) : 0n;
+    message.sort = object.sort ?? "";
     return message;
   },
 };
 
 function createBaseSlowLogResponse(): SlowLogResponse {
-  return { calls: [], missingNodes: [] };
+  return { calls: [], missingNodes: [], sort: "" };
 }
 
 export const SlowLogResponse: MessageFns<SlowLogResponse> = {
@@ -2318,6 +2367,9 @@ export const SlowLogResponse: MessageFns<SlowLogResponse> = {
     }
     for (const v of message.missingNodes) {
       writer.uint32(18).string(v!);
+    }
+    if (message.sort !== "") {
+      writer.uint32(26).string(message.sort);
     }
     return writer;
   },
@@ -2351,6 +2403,14 @@ export const SlowLogResponse: MessageFns<SlowLogResponse> = {
             message.missingNodes.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.sort = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2370,6 +2430,7 @@ export const SlowLogResponse: MessageFns<SlowLogResponse> = {
     const message = createBaseSlowLogResponse();
     message.calls = object.calls?.map((e) => SlowCall.fromPartial(e)) || [];
     message.missingNodes = object.missingNodes?.map((e) => e) || [];
+    message.sort = object.sort ?? "";
     return message;
   },
 };
