@@ -50,6 +50,7 @@ export const recordFields: readonly string[] = [
 ]
 /** `consume -o json` adds these. The stream assigns them again, so they are dropped without a warning. */
 const consumedFields = [...recordFields, 'partition', 'offset', 'timestamp']
+export const fieldsOfRecord = (given: object) => ('offset' in given ? consumedFields : recordFields)
 
 export const recordForm =
   '{"value": …, "key": …, "headers": {"name": "…"}, "type": 0}, of which only value is required'
@@ -77,7 +78,7 @@ export function recordOfJson(line: Uint8Array, onIgnored?: (name: string) => voi
   }
   if (isObject(given)) {
     if (!keepJsonText(given, text, ['key', 'value'])) reject('it is nested too deeply')
-    const known = 'offset' in given ? consumedFields : recordFields
+    const known = fieldsOfRecord(given)
     if (onIgnored !== undefined) for (const name in given) if (!known.includes(name)) onIgnored(name)
   }
   return recordOf(given)

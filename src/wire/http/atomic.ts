@@ -1,6 +1,6 @@
 /** `POST /atomic` applies commands and stream appends together or not at all. The response matches `run --atomic -o json`. */
 
-import { NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
+import { fieldsOfRecord, NoRecord, recordFields, recordForm, recordOf } from '../../api/json/record.ts'
 import { replyJson } from '../../api/json/reply.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
@@ -15,6 +15,7 @@ import { encodeResponse } from '../../peer/call-codec.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { commandBodyBytesMax, wordsOf } from './command.ts'
 import { type HttpRequest, json } from './exchange.ts'
+import { fieldsOf, jsonOfBody } from './fields.ts'
 import { databaseOf, databaseQuery } from './query.ts'
 import { idempotency, type Run, sessionOf } from './run.ts'
 import type { Route } from './service.ts'
@@ -51,17 +52,10 @@ export function atomicRoute(run: Run): Route {
 }
 
 function parse(body: Buffer): readonly unknown[] {
-  const accepted = `{"operations": […]} with 1 to ${commandLimits.operationsMax} commands and appends, and no other field`
-  let given: { readonly operations?: unknown } | null
-  try {
-    given = JSON.parse(body.toString())
-  } catch {
-    throw invalid('body', accepted)
-  }
-  const { operations, ...others } = given ?? {}
+  const accepted = `{"operations": […]} with 1 to ${commandLimits.operationsMax} commands and appends`
+  const { operations } = fieldsOf(jsonOfBody(body), ['operations'], 'the body')
   const count = Array.isArray(operations) ? operations.length : 0
-  if (count === 0 || count > commandLimits.operationsMax || Object.keys(others).length > 0)
-    throw invalid('body', accepted)
+  if (count === 0 || count > commandLimits.operationsMax) throw invalid('body', accepted)
   return operations as readonly unknown[]
 }
 
@@ -74,7 +68,12 @@ function commandOf(given: unknown, where: string): Operation {
 
 async function appendOf(given: object, where: string, request: HttpRequest): Promise<Operation> {
   const { streams } = request.principal.service
-  const { stream, partition, ...fields } = given as Readonly<Record<string, unknown>>
+  const { stream, partition, ...fields } = fieldsOf(
+    given,
+    ['stream', 'partition', ...recordFields],
+    where,
+    fieldsOfRecord(given),
+  )
   if (typeof stream !== 'string' || stream === '') throw invalid(`stream in ${where}`, 'a name')
   if (partition !== undefined && !(Number.isSafeInteger(partition) && (partition as number) >= 0))
     throw invalid(`partition in ${where}`, 'an integer of at least 0')

@@ -8,6 +8,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { splitWords, UnfinishedLine } from '../../lib/words.ts'
 import { encodeResponse } from '../../peer/call-codec.ts'
 import { json } from './exchange.ts'
+import { fieldsOf, jsonOfBody } from './fields.ts'
 import { databaseQuery } from './query.ts'
 import { idempotency, type Run } from './run.ts'
 import type { Route } from './service.ts'
@@ -40,15 +41,15 @@ export function commandRoute(run: Run): Route {
 }
 
 function parse(body: Buffer): { readonly command: unknown; readonly read: 'linearizable' | 'stale' } {
-  let given: { readonly command?: unknown; readonly read?: unknown; readonly database?: unknown } | null
-  try {
-    given = JSON.parse(body.toString())
-  } catch {
-    throw invalidArgument('body')
-  }
-  const { command, read = 'linearizable' } = given ?? {}
+  const given = jsonOfBody(body)
+  if (given === undefined) throw invalidArgument('body')
+  const {
+    command,
+    read = 'linearizable',
+    database = 0,
+  } = fieldsOf(given, ['command', 'read'], 'the body', ['database'])
   // Ignoring it would run the command in database 0.
-  if (typeof given?.database === 'number' && given.database !== 0)
+  if (database !== 0)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: 'database in the body',
       accepted: '/command?database=N',

@@ -3,7 +3,7 @@
  * sent once all records are durable. Each partition gets its own entry; if one fails, the response lists those that
  * succeeded.
  */
-import { type GivenRecord, NoRecord, recordForm, recordOfJson } from '../../api/json/record.ts'
+import { type GivenRecord, NoRecord, recordFields, recordForm, recordOfJson } from '../../api/json/record.ts'
 import { groupByPartition } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { isBlank } from '../../lib/saved-text.ts'
@@ -14,6 +14,7 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
 import { failure } from './failure.ts'
+import { unknownField } from './fields.ts'
 import { integerOf } from './query.ts'
 import { idempotency, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
@@ -101,10 +102,16 @@ async function recordsOf(request: HttpRequest): Promise<GivenRecord[]> {
   return records.map(record => ({ ...record, key: record.key ?? common }))
 }
 
+function recordAt(text: Buffer, line: number): GivenRecord {
+  return recordOfJson(text, name => {
+    throw unknownField(name, `line ${line}`, `only ${recordFields.join(', ')}`)
+  })
+}
+
 /** Parses the whole body as one record, which may span lines. Returns null if it is not one. */
 function wholeOf(body: Buffer): GivenRecord[] | null {
   try {
-    return [recordOfJson(body)]
+    return [recordAt(body, 1)]
   } catch (error) {
     if (error instanceof NoRecord) return null
     throw error
@@ -128,7 +135,7 @@ function linesOf(body: Buffer): GivenRecord[] {
         accepted: `at most ${produceLimits.recordsMax} records in a request`,
       })
     try {
-      records.push(recordOfJson(line))
+      records.push(recordAt(line, number))
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
       throw new RoundhouseError('INVALID_ARGUMENT', {

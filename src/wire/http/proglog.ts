@@ -10,6 +10,7 @@ import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/streams/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
+import { fieldsOf, jsonOfBody } from './fields.ts'
 import { idempotency, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
 import { indexResponse } from './web-ui/files.ts'
@@ -35,10 +36,10 @@ export function proglogRoutes(
       need: 'client',
       async serve(request) {
         const { streams } = request.principal.service
-        const { record } = parse(await request.body(bodyBytesMax)) as {
-          readonly record?: { readonly value?: unknown } | null
-        }
-        const value = typeof record?.value === 'string' ? bytesOfBase64(record.value) : null
+        const { record } = parse(await request.body(bodyBytesMax), 'record')
+        // Proglog's clients send every field of their record type, although the server assigns the others.
+        const { value: given } = fieldsOf(record, ['value'], 'the record', ['offset', 'term', 'type'])
+        const value = typeof given === 'string' ? bytesOfBase64(given) : null
         if (value === null) throw invalidArgument('record', '{"record": {"value": "<base64>"}}')
         const { offset } = await streams.produce({
           stream: defaultStream,
@@ -67,7 +68,7 @@ export function proglogRoutes(
           const isBrowser = /\btext\/html\b/i.test(request.header('accept') ?? '')
           return isBrowser ? indexResponse(request) : text(help)
         }
-        const { offset } = parse(body) as { readonly offset?: unknown }
+        const { offset } = parse(body, 'offset')
         if (typeof offset !== 'number' || !Number.isSafeInteger(offset) || offset < 0)
           throw invalidArgument('offset', '{"offset": 0}')
         const location = await streams.find(defaultStream, 0)
@@ -94,15 +95,10 @@ export function proglogRoutes(
   ]
 }
 
-function parse(body: Buffer): object {
-  let given: unknown
-  try {
-    given = JSON.parse(body.toString())
-  } catch {
-    given = null
-  }
+function parse(body: Buffer, field: string): Readonly<Record<string, unknown>> {
+  const given = jsonOfBody(body)
   if (typeof given !== 'object' || given === null) throw invalidArgument('body', 'a JSON object')
-  return given
+  return fieldsOf(given, [field], 'the body')
 }
 
 function invalidArgument(what: string, accepted: string): RoundhouseError {

@@ -7,6 +7,7 @@ import { type HostNames, rejectionOf } from './browsers.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpRequest, HttpResponse, IncomingRequest, ResponseSink } from './exchange.ts'
 import { errorResponse, failure } from './failure.ts'
+import { checkNoBody, checkQuery, hasBody } from './fields.ts'
 import {
   conditionalRead,
   failedCondition,
@@ -20,10 +21,10 @@ export interface Route {
   /** A pattern such as `/streams/:name/records`. A trailing `*` matches the rest of the path. */
   readonly path: string
   readonly summary: string
-  /** The supported query parameters and headers, each with its description. */
+  /** The supported query parameters and headers, each with its description. Other parameters are rejected. */
   readonly query?: Readonly<Record<string, string>>
   readonly headers?: Readonly<Record<string, string>>
-  /** Content types of the request and response bodies. */
+  /** Content types of the request and response bodies. Without `takes`, a write with a body is rejected. */
   readonly takes?: readonly string[]
   readonly produces?: readonly string[]
   /** True if `serve` evaluates If-Match and If-None-Match itself, atomically with its write. Otherwise `serveIf` does. */
@@ -132,6 +133,8 @@ export class HttpService {
         'INVALID_ARGUMENT',
         'PUT does not support Content-Range: send the whole value',
       )
+    checkQuery(request, method === 'GET', found.route.query)
+    if (method !== 'GET' && found.route.takes === undefined && hasBody(request)) await checkNoBody(request)
     const authorized = Object.assign(request, { principal })
     const conditions = found.route.checksPreconditions ? null : preconditionsOf(request)
     if (conditions === null) return found.route.serve(authorized, found.parts)

@@ -151,7 +151,16 @@ describe('the event log of a node', () => {
   })
 
   it('is followed across a restart, with each event once', async () => {
-    const { shell, exit } = start('events', '--follow', '--kind', 'node', '--timeout', '300ms', '-o', 'json')
+    const { shell, exit } = start(
+      'events',
+      '--follow',
+      '--kind',
+      'node_up,node_down',
+      '--timeout',
+      '300ms',
+      '-o',
+      'json',
+    )
     const causes = () =>
       shell.stdout
         .text()

@@ -30,6 +30,7 @@ describe('the HTTP/1.1 port', () => {
         method: 'POST',
         path: '/echo',
         summary: '',
+        takes: ['text/plain'],
         need: 'anyone',
         serve: async request => text((await request.body(1_000)).toString()),
       },

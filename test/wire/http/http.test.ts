@@ -184,6 +184,58 @@ describe('HTTP on the node’s port', () => {
     })
   })
 
+  it('names an unknown field or query parameter, and changes nothing', async () => {
+    const counts = () => [h.service.calls.length, h.service.actions.length, h.service.streams.list().length]
+    const before = counts()
+    for (const [name, request, body] of [
+      ['raed', 'POST /command', '{"command":"GET a","raed":"stale"}'],
+      ['db', 'POST /command?db=1', '{"command":"GET a"}'],
+      ['watch', 'POST /atomic', '{"operations":["SET a 1"],"watch":["a"]}'],
+      ['kye', 'POST /atomic', '{"operations":["SET a 1",{"stream":"s","value":"v","kye":"k"}]}'],
+      ['kye', 'POST /streams/s/records', '{"value":"v"}\n{"value":"v","kye":"k"}'],
+      ['partition', 'POST /streams/s/records', '{\n"value":"v",\n"partition":1\n}'],
+      ['stream', 'POST /', '{"record":{"value":"YQ=="},"stream":"s"}'],
+      ['key', 'POST /', '{"record":{"value":"YQ==","key":"YQ=="}}'],
+      ['partition', 'GET /', '{"offset":0,"partition":1}'],
+      ['ttl', 'PUT /kv/a?ttl=5', 'v'],
+      ['databse', 'GET /kv/a?databse=1'],
+      ['databse', 'DELETE /kv/a?databse=1'],
+      ['partition', 'PUT /streams/s?partition=4'],
+      ['partitions', 'PUT /streams/s', '{"partitions":4}'],
+      ['form', 'GET /streams/s/records?form=latest'],
+      ['shard', 'DELETE /pins?shard=3'],
+      ['shard', 'DELETE /pins', '{"shard":3}'],
+      ['form', 'POST /pins/1?to=n1&form=n2'],
+      ['peer', 'GET /readyz?peer'],
+    ] as const) {
+      const [method, path] = request.split(' ')
+      const headers = { 'content-type': 'application/json', 'content-length': String(body?.length ?? 0) }
+      const { status, text } = await h.call(method!, path!, headers, body)
+      assert.equal(status, 400, request)
+      assert.ok(errorOf(text).message.includes(`"${name}"`), text)
+    }
+    assert.deepEqual(counts(), before)
+  })
+
+  it('accepts what released programs send besides the fields that it reads', async () => {
+    for (const [request, body] of [
+      ['POST /command', '{"command":"GET a","database":0}'],
+      ['POST /', '{"record":{"value":"YQ==","offset":0}}'],
+      [
+        'POST /streams/default/records',
+        '{"partition":3,"offset":7,"timestamp":"2026-01-01T00:00:00Z","value":"v"}',
+      ],
+      ['PUT /kv/a?_=17', 'v'],
+      ['POST /rebalance/resume', '{}'],
+      ['GET /?database=1'],
+      ['GET /livez?probe=1'],
+    ] as const) {
+      const [method, path] = request.split(' ')
+      const { status, text } = await h.call(method!, path!, { 'content-type': 'application/json' }, body)
+      assert.ok(status < 300, `${request}: ${text}`)
+    }
+  })
+
   it('responds to unknown paths and methods with an error', async () => {
     assert.equal((await h.call('GET', '/nope')).status, 404)
     assert.equal((await h.call('GET', '/kv/')).status, 404)

@@ -5,6 +5,7 @@ import { hasCode, RoundhouseError } from '../../../errors.ts'
 import { type Bytes, toUtf8 } from '../../../lib/bytes.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import { type HttpRequest, json } from '../exchange.ts'
+import { jsonOfBody } from '../fields.ts'
 import { databaseOf, databaseQuery } from '../query.ts'
 import { runner } from '../run.ts'
 import type { Route } from '../service.ts'
@@ -33,6 +34,7 @@ export function keyFactsRoute(options: ProtocolOptions): Route {
     path: '/page/keys',
     summary: 'The types and expiries of keys, for the web UI',
     query: databaseQuery,
+    takes: ['application/json'],
     need: 'client',
     async serve(request) {
       // An invalid database fails the request, not each key.
@@ -49,12 +51,7 @@ function parseKeys(body: Buffer): Bytes[] {
       what: 'body',
       accepted: `a JSON list of up to ${keyFactsMax} keys`,
     })
-  let given: unknown
-  try {
-    given = JSON.parse(body.toString())
-  } catch {
-    throw invalid()
-  }
+  const given = jsonOfBody(body)
   if (!Array.isArray(given) || given.length > keyFactsMax) throw invalid()
   return given.map(each => {
     const key = bytesOfJson(each)
