@@ -78,7 +78,6 @@ export abstract class FeatureParts extends ClusterParts {
       recentWritesBytesMax: memory?.recentWritesBytes,
       leaderTerm: shard => this.view.leaderOf(shard)?.term ?? 0,
       hasQuorum: shard => this.view.hasQuorum(shard),
-      lostLeaderOf: shard => this.lostLeaderOf(shard),
       catalog: (command, args) => this.fences.execute(command, args),
     })
     this.copies = new ShardCopies(context, this.router.transactions.coordinator.admission)
@@ -182,13 +181,6 @@ export abstract class FeatureParts extends ClusterParts {
     this.streams.progressed(replica)
     this.watches.progressed(replica)
     this.movements.progressed(replica)
-  }
-
-  private lostLeaderOf(shard: number): string | undefined {
-    const replica = this.host.group(shard)
-    if (replica?.leaderNode === null) return replica.lastLeader ?? undefined
-    const leader = this.view.leaderOf(shard)?.nodeId
-    return leader !== undefined && this.observer.downCause(leader) !== undefined ? leader : undefined
   }
 
   protected hasCalls(): boolean {

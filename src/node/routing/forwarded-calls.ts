@@ -1,5 +1,5 @@
 import { type Outcome, reportIn } from '../../commands/machine/packed-calls.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
@@ -93,6 +93,7 @@ export class ForwardedCalls {
         error => {
           waiting.delete(id)
           this.explain(each, error)
+          if (node === likeliest && leaderTerm > 0 && hasCode(error, 'UNREACHABLE')) this.noteLost(each)
           resolve(failureOf(error))
         },
       )
@@ -111,6 +112,11 @@ export class ForwardedCalls {
     const trip = spanOf('network', call.located.shard, call.sentMs, nowMs, call.node)
     if (!call.isAbandoned) this.add(call, trip)
     for (const span of spansOfReport(report ?? [], trip)) this.add(call, span)
+  }
+
+  private noteLost(call: ForwardedCall): void {
+    const span = spanOf('no_leader', call.located.shard, call.sentMs, this.options.clock.now())
+    this.add(call, { ...span, lostLeader: call.node })
   }
 
   private add({ batch, located }: ForwardedCall, span: Span): void {
@@ -142,10 +148,7 @@ export class ForwardedCalls {
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
         if (call.isRepeatable && sentMs <= beforeMs && (isElsewhere || isPartitioned)) {
           waiting.delete(id)
-          this.add(call, {
-            ...spanOf('no_leader', shard, sentMs, this.options.clock.now()),
-            lostLeader: node,
-          })
+          this.noteLost(call)
           call.isAbandoned = true
           const why = `${node} did not respond and no longer leads shard ${shard}`
           resolve(failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why })))

@@ -55,8 +55,6 @@ export interface ShardCallsOptions extends ShardContext {
   readonly leaderTerm: (shard: number) => number
   /** Whether enough of the shard's voters can be reached from here. */
   readonly hasQuorum: (shard: number) => boolean
-  /** The shard's previous leader, while it has not been replaced. Only the slow log needs it. */
-  readonly lostLeaderOf?: (shard: number) => string | undefined
 }
 
 /** Backoff between attempts. It grows to the maximum during an election. */
@@ -263,10 +261,11 @@ export class ShardCalls {
   }
 
   private noteNoLeader({ shard, trace }: LocatedCall, pauseMs: number): void {
-    const { clock, host, lostLeaderOf } = this.options
+    const { clock, host } = this.options
+    const replica = host.group(shard)
     const span = {
       ...spanOf('no_leader', shard, clock.now(), clock.now() + pauseMs),
-      lostLeader: lostLeaderOf?.(shard),
+      lostLeader: (replica?.leaderNode === null && replica.lastLeader) || undefined,
     }
     trace?.add(span)
     host.delays.share(span)
