@@ -278,3 +278,29 @@ describe('reading', () => {
     assert.equal((await bench.node.find('s', 0)).id, 8)
   })
 })
+
+describe('a copy with gaps below feature level 7', () => {
+  const copy = (bench: Bench, keys: string, offsets: number[]) => {
+    const records = [...keys].map(key => ({
+      key: fromUtf8(key),
+      value: fromUtf8('v'),
+      headers: [],
+      type: 0,
+      timestampMs: 1,
+    }))
+    return bench.node.copy('s', 0, 0, records, offsets)
+  }
+
+  it('appends what follows the last gap to the log, which keeps every record', async () => {
+    const bench = new Bench().know(stream('s', 7, 1))
+    bench.onCall = ({ command }) => count(command === 'STREAM.PLACE' ? 5 : 7)
+    assert.equal(await copy(bench, 'abbb', [1, 4, 5, 6]), 7)
+    assert.deepEqual(bench.calls, ['STREAM.PLACE s/0 7 0 0', 'STREAM.COPY s/0 7 0 5'])
+  })
+
+  it('is rejected if a stream that is not compacted would lose a record', async () => {
+    const bench = new Bench().know(stream('s', 7, 1))
+    await assert.rejects(copy(bench, 'aa', [1, 4]), code('LEVEL_TOO_LOW'))
+    assert.deepEqual(bench.calls, [])
+  })
+})
