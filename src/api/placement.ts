@@ -29,3 +29,34 @@ export function parseNewNode(text: string): NewNode {
   const [nodeId = '', ...zone] = text.split(':')
   return { nodeId, zone: zone.join(':') }
 }
+
+export interface RebalancePlan {
+  /** The placement rules that the change would break. */
+  readonly brokenRules: readonly BrokenRule[]
+  /** Without `from`, the shard gains a replica. Without `to`, it loses one. */
+  readonly moves: readonly {
+    readonly shard: number
+    readonly from: string | null
+    readonly to: string | null
+    readonly bytes: number
+  }[]
+  readonly nodes: readonly {
+    readonly nodeId: string
+    readonly replicasBefore: number
+    readonly replicasAfter: number
+    readonly bytesBefore: number
+    readonly bytesAfter: number
+  }[]
+  /** The total size of the replicas to copy. */
+  readonly bytes: number
+  /** The shards whose size no node reported. They count as empty. */
+  readonly shardsUnmeasured: number
+  /** The replicas of each shard afterward. */
+  readonly replicas: number
+  /** The estimate for a cluster without clients, and the rate at which it assumes that a node receives. */
+  readonly seconds: number
+  readonly bytesPerSecond: number
+  /** The same for a cluster whose clients slow the moves as far as they can. */
+  readonly busySeconds: number
+  readonly busyBytesPerSecond: number
+}

@@ -3,6 +3,7 @@
 import type { NearbyObject } from './geo/geo.ts'
 import type { GeoObject } from './geo/types.ts'
 
+export type { RebalancePlan } from '../api/placement.ts'
 export type { Compression } from '../api/streams/compression.ts'
 export type { Partitioner } from '../api/streams/partitioner.ts'
 export type { WatchCursor } from '../api/watch-cursor.ts'
@@ -22,7 +23,6 @@ export type {
   Placement,
   PlacementInfo,
   PlanOptions,
-  RebalancePlan,
 } from './cluster/placement.ts'
 export type { SlowCall, SlowLog, SlowLogOptions } from './cluster/slow-log.ts'
 export type { Limit } from './commands/arguments.ts'

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { RebalancePlan } from '../../src/api/placement.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
-import type { Preview } from '../../src/node/cluster/ports.ts'
 import { plainCall } from '../../src/node/ports.ts'
 import { zipfianBytes } from '../ring/cluster.ts'
 import { loggedEvents, wrongEventLog } from './event-log.ts'
@@ -92,7 +92,7 @@ async function skewed(seed: number) {
   }
 }
 
-const named = ({ moves }: Preview) => moves.map(({ shard, to }) => `${shard} ${to}`).sort()
+const named = ({ moves }: RebalancePlan) => moves.map(({ shard, to }) => `${shard} ${to}`).sort()
 
 describe('a simulated cluster with Zipfian shards and unequal disks', () => {
   it('evens out as previewed, then writes no metadata, and copies little more than its share to a new node', async () => {

@@ -1,37 +1,16 @@
 /** The JSON form of the slow log, shared by the CLI (`-o json`), the HTTP API and the web UI. */
 import type { SlowCall, SlowLogResponse } from '../../gen/roundhouse/v1/admin.ts'
-import { partsOf, type SlowPart } from '../slow-calls.ts'
-import { type JsonBytes, jsonOf } from './bytes.ts'
+import { partsOf } from '../slow-calls.ts'
+import { jsonOf } from './bytes.ts'
 
-export interface SlowCallJson {
-  readonly node_id: string
-  readonly id: number
-  readonly time: string
-  readonly protocol: string
-  readonly client: string
-  readonly command: string
-  readonly key: JsonBytes | null
-  readonly key_kind: string | null
-  readonly database: number
-  readonly error: string | null
-  readonly duration_us: number
-  readonly parts_us: Readonly<Record<SlowPart, number>>
-  readonly cause: string
-  readonly cause_node: string
-  readonly shard: number | null
-  readonly reason: string
-}
+export type SlowLogJson = ReturnType<typeof slowLogJson>
+export type SlowCallJson = ReturnType<typeof callJson>
 
-export interface SlowLogJson {
-  readonly calls: readonly SlowCallJson[]
-  readonly missing_nodes: readonly string[]
-}
-
-export function slowLogJson({ calls, missingNodes }: SlowLogResponse): SlowLogJson {
+export function slowLogJson({ calls, missingNodes }: SlowLogResponse) {
   return { calls: calls.map(callJson), missing_nodes: missingNodes }
 }
 
-function callJson(call: SlowCall): SlowCallJson {
+function callJson(call: SlowCall) {
   return {
     node_id: call.nodeId,
     id: Number(call.id),

@@ -1,7 +1,7 @@
 import { stopText } from '../../api/health/lag.ts'
 import { lagJson } from '../../api/json/status.ts'
 import { hasCode, isTransient } from '../../errors.ts'
-import { AdminClient, type StopBlocker } from '../../gen/roundhouse/v1/admin.ts'
+import type { StopBlocker } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
@@ -51,7 +51,7 @@ export const canStopSubcommand: Subcommand = {
 }
 
 async function check(nodes: Nodes, nodeId: string): Promise<readonly StopBlocker[]> {
-  return (await nodes.call('read', AdminClient, admin => admin.checkStop, { nodeId })).blockers
+  return (await nodes.admin('checkStop', { nodeId })).blockers
 }
 
 async function waitFor(

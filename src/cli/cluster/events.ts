@@ -3,7 +3,7 @@ import { eventKindNames, kindsOf, parseEventTime } from '../../api/event-log/fil
 import { type EventGroup, foldEvents, single } from '../../api/event-log/fold.ts'
 import { type ClusterEventJson, type EventPageJson, eventPageJson } from '../../api/json/cluster-events.ts'
 import { isTransient } from '../../errors.ts'
-import { AdminClient, type ListEventsRequest } from '../../gen/roundhouse/v1/admin.ts'
+import type { ListEventsRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
@@ -97,7 +97,7 @@ function requestOf({ options }: Input): ListEventsRequest {
 }
 
 async function fetchPage(nodes: Nodes, request: ListEventsRequest): Promise<EventPageJson> {
-  return eventPageJson(await nodes.call('read', AdminClient, admin => admin.listEvents, request))
+  return eventPageJson(await nodes.admin('listEvents', request))
 }
 
 /** Runs until it is interrupted, and outlasts an outage of all nodes. */

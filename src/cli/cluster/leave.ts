@@ -1,6 +1,5 @@
 import { lagByNode, lagText } from '../../api/health/lag.ts'
 import { featureLevels } from '../../feature-levels.ts'
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
@@ -49,7 +48,7 @@ export const leaveSubcommand: Subcommand = {
         allowUnderReplicated: input.options['allow-under-replicated'] === true,
         force: input.options.force === true,
       }
-      await nodes.call('read', AdminClient, admin => admin.leave, request, attemptMs)
+      await nodes.admin('leave', request, attemptMs)
       const replicas = before.nodes.find(each => each.nodeId === node)?.replicas ?? 0
       return await watchLeaving(nodes, node, replicas, input.options.output === 'json', shell)
     }),
@@ -58,16 +57,14 @@ export const leaveSubcommand: Subcommand = {
 async function cancelLeave(nodes: Nodes, nodeId: string, input: Input, shell: Shell): Promise<number> {
   const foreign = ['force', 'allow-under-replicated'].find(option => option in input.options)
   if (foreign !== undefined) throw new UsageError([`--${foreign} does not apply to --cancel`])
-  await nodes.call('read', AdminClient, admin => admin.cancelLeave, { nodeId })
+  await nodes.admin('cancelLeave', { nodeId })
   printResult(input, shell, { node_id: nodeId, leaving: false }, `${nodeId} stays in the cluster`)
   return exitCodes.done
 }
 
 /** A node's copy of the metadata may predate the leave, so only a current one can show that it was canceled. */
 async function isCanceled(nodes: Nodes, node: string): Promise<boolean> {
-  const status = await nodes
-    .call('read', AdminClient, admin => admin.status, { current: true })
-    .catch(() => null)
+  const status = await nodes.admin('status', { current: true }).catch(() => null)
   return status?.nodes.some(({ nodeId, leaving }) => nodeId === node && leaving !== true) === true
 }
 

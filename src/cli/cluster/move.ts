@@ -1,7 +1,6 @@
 /** `move` and `unpin`: manual placement. */
 import { pinJson } from '../../api/json/status.ts'
 import { shardCountMax } from '../../api/slot.ts'
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
@@ -38,13 +37,7 @@ export const moveSubcommand: Subcommand = {
       const [shardId, toNodeId] = [shardOf(input.positionals[0]!), input.positionals[1]!]
       const role = input.options.leader === true ? 'leader' : 'replica'
       const fromNodeId = String(input.options.from ?? '')
-      await nodes.call(
-        'read',
-        AdminClient,
-        admin => admin.moveShard,
-        { shardId, role, toNodeId, fromNodeId },
-        attemptMs,
-      )
+      await nodes.admin('moveShard', { shardId, role, toNodeId, fromNodeId }, attemptMs)
       let pins: Record<string, unknown>[] = []
       const unfinished = await followChange(nodes, input, shell, {
         label: `shard ${shardId} to ${toNodeId}`,
@@ -80,7 +73,7 @@ export const unpinSubcommand: Subcommand = {
       if (all === (text !== undefined)) throw new UsageError(['specify either a shard or --all'])
       const shardId = text === undefined ? undefined : shardOf(text)
       const removed = (await fetchStatus(nodes)).pins.filter(pin => all || pin.shardId === shardId)
-      await nodes.call('read', AdminClient, admin => admin.unpinShard, { shardId, all })
+      await nodes.admin('unpinShard', { shardId, all })
       const outcome = all ? 'no shard is pinned' : `shard ${shardId} is not pinned`
       printResult(
         input,

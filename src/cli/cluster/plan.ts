@@ -1,11 +1,7 @@
 /** `rebalance plan`. */
 import { planJson } from '../../api/json/plan.ts'
 import { parseNewNode, replicationFactorMax } from '../../api/placement.ts'
-import {
-  AdminClient,
-  type PlanRebalanceRequest,
-  type PlanRebalanceResponse,
-} from '../../gen/roundhouse/v1/admin.ts'
+import type { PlanRebalanceRequest, PlanRebalanceResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount } from '../../lib/plural.ts'
 import { bytesText, secondsText } from '../../lib/units.ts'
 import { type Colors, colorsFor } from '../core/colors.ts'
@@ -26,7 +22,7 @@ export const planOptions = {
 export const attemptMs = 5_000
 
 function fetchPlan(nodes: Nodes, request: PlanRebalanceRequest): Promise<PlanRebalanceResponse> {
-  return nodes.call('read', AdminClient, admin => admin.planRebalance, request, attemptMs)
+  return nodes.admin('planRebalance', request, attemptMs)
 }
 
 export async function showPlan(nodes: Nodes, input: Input, shell: Shell): Promise<void> {

@@ -1,4 +1,4 @@
-import { AdminClient, type StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { isJson } from '../core/print.ts'
@@ -36,7 +36,7 @@ export const replaceSubcommand: Subcommand = {
           .map(each => each.clientAddress),
       )
       const request = { nodeId: dead, replacement }
-      await nodes.call('read', AdminClient, admin => admin.replace, request, attemptMs)
+      await nodes.admin('replace', request, attemptMs)
       if (dead !== replacement) {
         const replicas = before.nodes.find(each => each.nodeId === dead)?.replicas ?? 0
         return await watchLeaving(nodes, dead, replicas, isJson(input), shell)

@@ -1,6 +1,6 @@
 import { expectedReplicas } from '../../api/cluster-readiness.ts'
 import { replicationFactorMax } from '../../api/placement.ts'
-import { AdminClient, type StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount } from '../../lib/plural.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { confirmed } from '../core/confirm.ts'
@@ -49,10 +49,8 @@ export const replicationFactorSubcommand: Subcommand = {
           return exitCodes.failed
         }
       }
-      await nodes.call(
-        'read',
-        AdminClient,
-        admin => admin.setReplicationFactor,
+      await nodes.admin(
+        'setReplicationFactor',
         {
           replicationFactor: wanted,
           allowLowering,

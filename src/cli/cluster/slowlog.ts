@@ -7,7 +7,7 @@ import {
   slowCallsLimit,
   wereFiltersIgnored,
 } from '../../api/slow-calls.ts'
-import { AdminClient, type SlowCall } from '../../gen/roundhouse/v1/admin.ts'
+import type { SlowCall } from '../../gen/roundhouse/v1/admin.ts'
 import { parseDuration } from '../../lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
@@ -60,7 +60,7 @@ export const slowlogSubcommand: Subcommand = {
     const [sinceMs, minUs] = [timeOf(input.options, 'since') ?? 0n, BigInt(Math.round(minMs * 1_000))]
     const request = { nodeId: String(of), limit, sinceMs, minUs, sort: String(sort) }
     return withNodes(input, shell, async nodes => {
-      const log = await nodes.call('read', AdminClient, admin => admin.slowLog, request)
+      const log = await nodes.admin('slowLog', request)
       if (wereFiltersIgnored(request, log)) throw new UsageError([filtersIgnored])
       const colors = colorsFor(shell.stdout, shell.env)
       const text = log.calls.length === 0 ? 'no slow calls' : table(colors, head, log.calls.map(cellsOf))

@@ -1,5 +1,5 @@
 import { snakeJson } from '../../api/json/snake.ts'
-import { AdminClient, type PasswordUse } from '../../gen/roundhouse/v1/admin.ts'
+import type { PasswordUse } from '../../gen/roundhouse/v1/admin.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
@@ -18,7 +18,7 @@ export const userListSubcommand: Subcommand = {
     'ID is the start of the password’s salt in the users file, and NODES are those that accept it. A node forgets the last use when it restarts.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
-      const users = await nodes.call('read', AdminClient, admin => admin.listUsers, {})
+      const users = await nodes.admin('listUsers', {})
       const rows = users.passwords.map(cellsOf)
       const text = rows.length === 0 ? 'no users' : table(colorsFor(shell.stdout, shell.env), head, rows)
       printResult(input, shell, snakeJson(users), text)

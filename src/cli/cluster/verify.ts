@@ -2,7 +2,7 @@ import { jsonOf as jsonOfBytes } from '../../api/json/bytes.ts'
 import { snakeJson } from '../../api/json/snake.ts'
 import type { CheckPage } from '../../commands/server/check-shard.ts'
 import { hasCode, isTransient } from '../../errors.ts'
-import { AdminClient, type VerifyResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { VerifyResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { type Bytes, fromLatin1, toUtf8 } from '../../lib/bytes.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
@@ -53,7 +53,7 @@ export const verifySubcommand: Subcommand = {
         if (shell.signal.aborted) break
         if (!isJson && shell.stdout.isTerminal)
           progress.show({ done: found.length, total: all.length, detail: '' })
-        const compared = await nodes.call('read', AdminClient, admin => admin.verify, { shardId })
+        const compared = await nodes.admin('verify', { shardId })
         found.push({ ...compared, ...(await checkKeys(nodes, shardId)) })
       }
       progress.stop()

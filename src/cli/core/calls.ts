@@ -1,26 +1,21 @@
 /** Calls shared by several subcommands. */
 import { commands } from '../../commands/table.ts'
 import { RemoteError } from '../../errors.ts'
-import {
-  AdminClient,
-  RebalanceStatus,
-  type StatsResponse,
-  type StatusResponse,
-} from '../../gen/roundhouse/v1/admin.ts'
+import { RebalanceStatus, type StatsResponse, type StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import type { Nodes } from './connection.ts'
 import { suggest } from './usage.ts'
 
 export function fetchStatus(nodes: Nodes): Promise<StatusResponse> {
-  return nodes.call('read', AdminClient, admin => admin.status, {})
+  return nodes.admin('status', {})
 }
 
 /** Fetches the statistics of one node. */
 export function fetchStats(nodes: Nodes): Promise<StatsResponse> {
-  return nodes.call('read', AdminClient, admin => admin.stats, {})
+  return nodes.admin('stats', {})
 }
 
 export async function rebalance(nodes: Nodes, action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus> {
-  const { rebalance } = await nodes.call('read', AdminClient, admin => admin.rebalance, { action })
+  const { rebalance } = await nodes.admin('rebalance', { action })
   return rebalance ?? RebalanceStatus.create()
 }
 

@@ -7,6 +7,7 @@
 import { keysAmong } from '../../api/command-facts.ts'
 import { databaseCount } from '../../api/databases.ts'
 import type { Client } from '../../client/client.ts'
+import { type AdminRpc, methodOf, type RequestOf, type ResponseOf } from '../../client/cluster/admin.ts'
 import { factsOf } from '../../client/commands/method.ts'
 import { decodeBytes } from '../../client/commands/reply.ts'
 import { defaultNodes, parseAddresses } from '../../client/core/addresses.ts'
@@ -21,6 +22,7 @@ import { ProcessSessions } from '../../client/core/shared-session.ts'
 import { authorizationOf, type Security, securityWith } from '../../client/core/tls.ts'
 import { executeCommand } from '../../client/pubsub/execute.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { formatDuration, parseDuration } from '../../lib/units.ts'
 import type { Certificates } from '../../net/tls/certificates.ts'
 import { shellError } from './remote-error.ts'
@@ -215,6 +217,15 @@ export class Nodes {
         return attempt
       }),
     )
+  }
+
+  /** Makes an administrative call. Each one can be repeated, so it is retried like a read. */
+  admin<Rpc extends AdminRpc>(
+    rpc: Rpc,
+    request: RequestOf<Rpc>,
+    attemptMs?: number,
+  ): Promise<ResponseOf<Rpc>> {
+    return this.call('read', AdminClient, methodOf(rpc), request, attemptMs)
   }
 
   /** Runs one command. A write is applied at most once, however often it is retried. */

@@ -5,18 +5,25 @@ import type { UnaryMethod } from '../core/node-connection.ts'
 import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
 import { adminAccess } from './generated/access.ts'
 
-type Name = keyof AdminService
-type RequestOf<Rpc extends Name> = Partial<ReturnType<AdminService[Rpc]['requestDeserialize']>>
-type ResponseOf<Rpc extends Name> = ReturnType<AdminService[Rpc]['responseDeserialize']>
+export type AdminRpc = keyof AdminService
+export type RequestOf<Rpc extends AdminRpc> = ReturnType<AdminService[Rpc]['requestDeserialize']>
+export type ResponseOf<Rpc extends AdminRpc> = ReturnType<AdminService[Rpc]['responseDeserialize']>
 
 /** An absent field has its default. Integers of 64 bits are bigints. */
-export type Admin = { readonly [Rpc in Name]: (request?: RequestOf<Rpc>) => Promise<ResponseOf<Rpc>> }
+export type Admin = {
+  readonly [Rpc in AdminRpc]: (request?: Partial<RequestOf<Rpc>>) => Promise<ResponseOf<Rpc>>
+}
 
 /** `name` is the call's name in errors. By default, it is that of the RPC. */
 export type AdminOf = (name?: string) => Admin
 
+export const methodOf =
+  <Rpc extends AdminRpc>(rpc: Rpc) =>
+  (admin: AdminClient) =>
+    admin[rpc] as unknown as UnaryMethod<RequestOf<Rpc>, ResponseOf<Rpc>>
+
 export function adminOf(engine: Engine, { timeoutMs, signal }: Deadline): AdminOf {
-  const send = async (rpc: Name, name: string, given: object = {}) => {
+  const send = async (rpc: AdminRpc, name: string, given: object = {}) => {
     const request: Record<string, unknown> = { ...AdminService[rpc].requestDeserialize(Buffer.of()) }
     for (const [field, value] of Object.entries(given)) {
       if (!Object.hasOwn(request, field))
@@ -30,11 +37,11 @@ export function adminOf(engine: Engine, { timeoutMs, signal }: Deadline): AdminO
     } catch (cause) {
       throw new TypeError(`${name}: ${(cause as Error).message}`, { cause })
     }
-    const call = unary(AdminClient, admin => admin[rpc] as UnaryMethod<object, object>, request)
+    const call = unary(AdminClient, methodOf(rpc), request as never)
     return sendRequest(engine, { name, access: adminAccess[rpc], timeoutMs, signal }, call)
   }
   return name => {
-    const methods = (Object.keys(adminAccess) as Name[]).map(rpc => [
+    const methods = (Object.keys(adminAccess) as AdminRpc[]).map(rpc => [
       rpc,
       (request?: object) => send(rpc, name ?? rpc.toUpperCase(), request),
     ])

@@ -4,6 +4,7 @@ import {
   type PinRole,
   type PinState,
   parseNewNode,
+  type RebalancePlan,
   replicationFactorMax,
 } from '../../api/placement.ts'
 import { shardCountMax } from '../../api/slot.ts'
@@ -15,37 +16,6 @@ export interface PlanOptions {
   readonly add?: readonly string[] | undefined
   readonly remove?: readonly string[] | undefined
   readonly replicationFactor?: number | undefined
-}
-
-export interface RebalancePlan {
-  /** The placement rules that the change would break. */
-  readonly brokenRules: readonly BrokenRule[]
-  /** Without `from`, the shard gains a replica. Without `to`, it loses one. */
-  readonly moves: readonly {
-    readonly shard: number
-    readonly from: string | null
-    readonly to: string | null
-    readonly bytes: number
-  }[]
-  readonly nodes: readonly {
-    readonly nodeId: string
-    readonly replicasBefore: number
-    readonly replicasAfter: number
-    readonly bytesBefore: number
-    readonly bytesAfter: number
-  }[]
-  /** The total size of the replicas to copy. */
-  readonly bytes: number
-  /** The shards whose size no node reported. They count as empty. */
-  readonly shardsUnmeasured: number
-  /** The replicas of each shard afterward. */
-  readonly replicas: number
-  /** The estimate for a cluster without clients, and the rate at which it assumes that a node receives. */
-  readonly seconds: number
-  readonly bytesPerSecond: number
-  /** The same for a cluster whose clients slow the moves as far as they can. */
-  readonly busySeconds: number
-  readonly busyBytesPerSecond: number
 }
 
 export interface FactorOptions {

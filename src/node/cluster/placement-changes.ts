@@ -1,4 +1,5 @@
 /** Serves an operator's changes to the placement, and previews of them. */
+import type { RebalancePlan } from '../../api/placement.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -19,7 +20,7 @@ import { requireMajority } from './majority.ts'
 import type { Survey } from './next-sizes.ts'
 import { checkShard, pinsAfterMove } from './pins.ts'
 import { objection } from './placement-rules.ts'
-import type { ClusterChange, MoveRequest, PlacementService, Preview } from './ports.ts'
+import type { ClusterChange, MoveRequest, PlacementService } from './ports.ts'
 import { type PreviewInput, previewChange, rulesBrokenByMove } from './preview.ts'
 import type { RebalanceInput } from './rebalancer.ts'
 
@@ -41,7 +42,7 @@ export class PlacementChanges implements PlacementService {
     this.options = options
   }
 
-  async preview(change: ClusterChange): Promise<Preview> {
+  async preview(change: ClusterChange): Promise<RebalancePlan> {
     await this.catchUp()
     return previewChange(await this.measured(), change)
   }

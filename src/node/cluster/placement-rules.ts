@@ -1,5 +1,5 @@
 /** The rules that every plan and every change of the placement is checked against. */
-import type { BrokenRule, PlacementRule } from '../../api/placement.ts'
+import type { BrokenRule, PlacementRule, RebalancePlan } from '../../api/placement.ts'
 import { amount, listText } from '../../lib/plural.ts'
 import { bytesText } from '../../lib/units.ts'
 import type { ClusterMetadata } from '../../metadata/metadata.ts'
@@ -8,15 +8,14 @@ import { votersFor } from '../../ring/placement.ts'
 import { useMax } from '../../ring/sizes.ts'
 import { votersPerZoneMax } from '../../ring/zones.ts'
 import type { Survey } from './next-sizes.ts'
-import type { PreviewedMove, PreviewedNode } from './ports.ts'
 import type { RebalanceInput } from './rebalancer.ts'
 
 export interface PlannedChange extends Pick<RebalanceInput, 'isDown' | 'isFull'> {
   readonly before: ClusterMetadata
   readonly after: ClusterMetadata
   readonly survey: Survey
-  readonly moves: readonly PreviewedMove[]
-  readonly nodes: readonly PreviewedNode[]
+  readonly moves: readonly RebalancePlan['moves'][number][]
+  readonly nodes: readonly RebalancePlan['nodes'][number][]
 }
 
 const rules: Readonly<Record<PlacementRule, (change: PlannedChange) => string[]>> = {

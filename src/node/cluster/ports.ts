@@ -1,7 +1,7 @@
 /** The cluster as operators see and change it: its status, metrics and placement. */
 
 import type { Job } from '../../api/byte-progress.ts'
-import type { BrokenRule, NewNode, PinRole, PinState } from '../../api/placement.ts'
+import type { NewNode, PinRole, PinState, RebalancePlan } from '../../api/placement.ts'
 import type { DiskState, MemberRecord, ReplicaLag } from '../../gossip/member.ts'
 import type { BackupRecord, PinRecord } from '../../metadata/metadata.ts'
 import type { FactorRequest } from '../../metadata/placement.ts'
@@ -207,7 +207,7 @@ export interface PlacementService {
   /** Resolves when this node's status shows every change that was acknowledged before the call, through any node. */
   catchUp(): Promise<void>
   /** Changes nothing. */
-  preview(change: ClusterChange): Promise<Preview>
+  preview(change: ClusterChange): Promise<RebalancePlan>
   /** `isForced` overrides the rules on disk space and zones. */
   setFactor(request: FactorRequest & { readonly isForced?: boolean }): Promise<void>
   move(request: MoveRequest): Promise<void>
@@ -232,40 +232,6 @@ export interface ClusterChange {
   readonly remove: readonly string[]
   /** Null keeps the current one. */
   readonly replicationFactor: number | null
-}
-
-/** Without `from`, the shard gains a replica. Without `to`, it loses one. */
-export interface PreviewedMove {
-  readonly shard: number
-  readonly from: string | null
-  readonly to: string | null
-  readonly bytes: number
-}
-
-export interface PreviewedNode {
-  readonly nodeId: string
-  readonly replicasBefore: number
-  readonly replicasAfter: number
-  readonly bytesBefore: number
-  readonly bytesAfter: number
-}
-
-export interface Preview {
-  readonly brokenRules: readonly BrokenRule[]
-  readonly moves: readonly PreviewedMove[]
-  readonly nodes: readonly PreviewedNode[]
-  /** The total size of the replicas to copy. */
-  readonly bytes: number
-  /** The shards whose size no node reported. They count as empty. */
-  readonly shardsUnmeasured: number
-  /** The replicas of each shard afterward. */
-  readonly replicas: number
-  /** The estimate for a cluster without clients, and the rate at which it assumes that a node receives. */
-  readonly seconds: number
-  readonly bytesPerSecond: number
-  /** The same for a cluster whose clients slow the moves as far as they can. */
-  readonly busySeconds: number
-  readonly busyBytesPerSecond: number
 }
 
 /** One password of a user, and its use at a node. */

@@ -3,7 +3,7 @@
  * and passes that to the controller's own planner, so the two cannot use different rules. The controller plans again after every
  * move, and the order in which moves complete can change a few of its choices.
  */
-import type { BrokenRule } from '../../api/placement.ts'
+import type { BrokenRule, RebalancePlan } from '../../api/placement.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { ClusterMetadata, NodeRecord } from '../../metadata/metadata.ts'
 import { checkFactor } from '../../metadata/placement.ts'
@@ -11,7 +11,7 @@ import { membersMax } from '../../ring/placement.ts'
 import { gapMsMax, wholeChunkBytes } from '../../shard/catch-up/pull-pace.ts'
 import { nextSizes, type Survey } from './next-sizes.ts'
 import { brokenRules } from './placement-rules.ts'
-import type { ClusterChange, Preview, PreviewedMove } from './ports.ts'
+import type { ClusterChange } from './ports.ts'
 import { currentPlacement, planRebalance, type RebalanceInput } from './rebalancer.ts'
 
 export interface PreviewInput extends RebalanceInput {
@@ -27,7 +27,7 @@ const pacedBytesPerSecond = (1_000 * wholeChunkBytes) / gapMsMax
 const overheadSeconds = 2
 const namePattern = /^[A-Za-z0-9._-]{0,64}$/
 
-export function previewChange(input: PreviewInput, change: ClusterChange): Preview {
+export function previewChange(input: PreviewInput, change: ClusterChange): RebalancePlan {
   const { sizes: _, ...unsized } = input.metadata
   const sizes = nextSizes(input, input.survey, change.add.length > 0)
   const metadata = withChange({ ...unsized, ...(sizes && { sizes }) }, change)
@@ -152,7 +152,7 @@ function movesOf(
   before: readonly string[],
   after: readonly string[],
   bytes: number,
-): PreviewedMove[] {
+): RebalancePlan['moves'][number][] {
   const dropped = before.filter(node => !after.includes(node))
   const added = after.filter(node => !before.includes(node))
   return Array.from({ length: Math.max(dropped.length, added.length) }, (_, i) => ({

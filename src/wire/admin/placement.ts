@@ -1,10 +1,12 @@
 /** The calls that preview or change the placement. A change responds when it is committed, and the status shows its progress. */
+
 import { planJson } from '../../api/json/plan.ts'
 import { pinJson } from '../../api/json/status.ts'
+import type { RebalancePlan } from '../../api/placement.ts'
 import { parseNewNode, pinRoles, replicationFactorMax } from '../../api/placement.ts'
 import { adminChange } from '../../auth/operation.ts'
 import type { PlanRebalanceResponse } from '../../gen/roundhouse/v1/admin.ts'
-import type { ClusterStatus, Preview } from '../../node/cluster/ports.ts'
+import type { ClusterStatus } from '../../node/cluster/ports.ts'
 import { type AdminCalls, invalid } from './call.ts'
 import { flag, integer, list, nodeId, required, shard, text } from './parameters.ts'
 import { statusMessage } from './status-messages.ts'
@@ -126,7 +128,7 @@ export const placementCalls = {
   },
 } satisfies Partial<AdminCalls>
 
-function planMessage({ moves, nodes, bytes, brokenRules, ...plain }: Preview): PlanRebalanceResponse {
+function planMessage({ moves, nodes, bytes, brokenRules, ...plain }: RebalancePlan): PlanRebalanceResponse {
   return {
     ...plain,
     brokenRules: [...brokenRules],
