@@ -193,14 +193,17 @@ class UserCredentials implements Credentials {
   }
 
   private logIn(user: string, text: string, header: string | null): Principal | Promise<Principal> {
-    const settle = ({ identity, password }: Login) => {
+    const settle = ({ identity, password }: Login, isCallOpen: boolean) => {
       const principal = this.principalOf(identity)
-      this.use(password)
+      this.use(password, isCallOpen)
       if (header !== null) this.accepted = { header, password, principal }
       return principal
     }
     const login = this.access.login(this.origin, user, text)
-    return login instanceof Promise ? login.then(settle) : settle(login)
+    // A request can be canceled while its password is checked, and another call would then be taken for it.
+    return login instanceof Promise
+      ? login.then(found => settle(found, header === null))
+      : settle(login, true)
   }
 
   private isPeer(proof: string): boolean {
@@ -210,12 +213,12 @@ class UserCredentials implements Credentials {
     return secret !== undefined
   }
 
-  private use(secret: Secret): void {
+  private use(secret: Secret, isCallOpen = true): void {
     secret.usedMs = this.node.clock.wall()
     const { secrets } = this
     if (secrets === null || (secrets.size === 1 && secrets.has(secret))) return
     // A client that has switched to a new password keeps its connection when the old one is removed.
-    if (!this.hasOtherCalls()) this.release()
+    if (isCallOpen && !this.hasOtherCalls()) this.release()
     if (!secrets.has(secret)) secret.connections++
     secrets.add(secret)
   }

@@ -44,6 +44,8 @@ export interface GrpcPeersOptions {
   readonly onVerdict?: (address: string, verdict: Verdict, error: unknown) => void
   /** Explains why an address is unreachable, or returns null if there is nothing to add to gRPC's error. */
   readonly explain?: (address: string) => Promise<string | null>
+  /** Whether the TLS handshake with an address fails because of its certificate. */
+  readonly isUntrusted?: (address: string) => Promise<boolean>
   /** Called once per reason when a link breaks or fails to connect. The link keeps redialing. */
   readonly onLost?: (node: string, address: string, reason: string) => void
 }
@@ -140,8 +142,8 @@ export class GrpcPeers implements Peers {
   private async verdictOf(address: string, error: unknown): Promise<Verdict> {
     if (error instanceof RemoteError) return rejectionCodes.includes(error.code) ? 'rejected' : 'unknown'
     // A node whose CA was not replaced fails in the handshake, before the peer can reject it.
-    const mayBeTls = this.credentials._isSecure() && isError(error, 'UNREACHABLE') && !this.isClosed
-    return mayBeTls && typeof (await this.options.explain?.(address)) === 'string' ? 'rejected' : 'unknown'
+    const mayBeTls = isError(error, 'UNREACHABLE') && !this.isClosed
+    return mayBeTls && (await this.options.isUntrusted?.(address)) === true ? 'rejected' : 'unknown'
   }
 
   private proofFor(address: string): string | null {

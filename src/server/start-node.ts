@@ -25,7 +25,7 @@ import type { ClusterSettings } from '../metadata/metadata.ts'
 import { CertificateWatch } from '../net/tls/certificate-watch.ts'
 import { namesHost } from '../net/tls/certificates.ts'
 import { firstExpiryMs, loadNodeCertificates, pathsOf } from '../net/tls/node-certificates.ts'
-import { tlsProblem } from '../net/tls/problem.ts'
+import { isUntrusted, tlsProblem } from '../net/tls/problem.ts'
 import { sizedBytesMin } from '../node/cluster/next-sizes.ts'
 import { Node } from '../node/node.ts'
 import { Admission, type Verdict } from '../peer/admission.ts'
@@ -272,6 +272,10 @@ async function bind(
     queuedBytesMax: plan.linkBytes,
     proofs: access.peerProofs,
     onVerdict,
+    isUntrusted: async address => {
+      const { host, port = settings.port } = splitAddress(address)!
+      return tls !== null && isUntrusted(host, port, tls.certificates())
+    },
     explain: async address => {
       const { host, port = settings.port } = splitAddress(address)!
       const why = await tlsProblem(host, port, tls?.certificates() ?? null)

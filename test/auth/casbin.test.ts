@@ -144,7 +144,7 @@ describe('a policy file', () => {
   })
 
   it('is read as spreadsheets save it', () => {
-    const value = { rules: [['staff', 'key:a', 'read']], members: [['bob', 'staff']] }
+    const value = { rules: [['staff', 'key:a', 'read']], members: [['bob', 'staff']], forbidden: [] }
     for (const text of [
       'p,staff,key:a,read\r\n,,,\r\ng,bob,staff,\r\n',
       'sep=;\np;staff;key:a;read\ng;bob;staff;',

@@ -8,6 +8,8 @@ import { after, before, describe, it } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { Redis } from 'ioredis'
+import { healthSubcommand } from '../../src/cli/cluster/health.ts'
+import { runCli } from '../../src/cli/core/cli.ts'
 import type { RunningNode } from '../../src/cli/server/serve.ts'
 import { lineFor } from '../../src/cli/server/user-add.ts'
 import { connect } from '../../src/client/entry.ts'
@@ -15,6 +17,7 @@ import { readSettings } from '../../src/config.ts'
 import { watchLimits } from '../../src/net/tls/certificate-watch.ts'
 import { startNode } from '../../src/server/start-node.ts'
 import { revokedGraceMs } from '../../src/wire/shared/revocations.ts'
+import { fakeShell } from '../cli/fake-cluster.ts'
 import { freePort } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
 import { certsProgram, emptyDirectory } from '../tls/certificates.ts'
@@ -40,15 +43,13 @@ describe('the rotations in docs/operations/security.md', () => {
   const nodes: { port: number; log: LogLine[]; running: RunningNode }[] = []
   const addresses = () => nodes.map(({ port }) => `127.0.0.1:${port}`)
 
-  async function run(script: string): Promise<string> {
+  function adminEnv() {
     const { ca, cert, key } = tlsOf('admin')
-    const env = {
-      ...process.env,
-      ROUNDHOUSE_NODE: addresses()[0],
-      TLS_CA_PATH: ca,
-      TLS_CERT_PATH: cert,
-      TLS_KEY_PATH: key,
-    }
+    return { ROUNDHOUSE_NODE: addresses()[0] ?? '', TLS_CA_PATH: ca, TLS_CERT_PATH: cert, TLS_KEY_PATH: key }
+  }
+
+  async function run(script: string): Promise<string> {
+    const env = { ...process.env, ...adminEnv() }
     const text = script.replaceAll('npx roundhouse', `${process.execPath} ${programPath()}`)
     return (await promisify(execFile)('bash', ['-ec', text], { cwd: directory, env })).stdout
   }
@@ -98,7 +99,7 @@ describe('the rotations in docs/operations/security.md', () => {
   function load(increment: () => Promise<number>, close: () => unknown): () => Promise<void> {
     let isStopping = false
     const running = (async () => {
-      for (let last = await increment(); !isStopping; await pause(10)) assert.equal(await increment(), ++last)
+      for (let last = await increment(); !isStopping; await pause(25)) assert.equal(await increment(), ++last)
     })()
     running.catch(() => {})
     return () => {
@@ -129,7 +130,10 @@ describe('the rotations in docs/operations/security.md', () => {
     writeFileSync(file('secure/peer-secret'), 'the first secret of the nodes')
     await run('./certs.sh node1 node2 node3 client:app admin:admin')
     for (const index of [0, 1, 2]) await start(index, await freePort())
-    await run('npx roundhouse health --wait --nodes 3')
+    assert.equal(
+      await runCli(['health', '--wait', '--nodes', '3'], fakeShell(adminEnv()), [healthSubcommand]),
+      0,
+    )
   })
   after(() => Promise.all(nodes.map(({ running }) => running.stop())))
 

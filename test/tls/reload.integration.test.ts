@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { appendFileSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { after, before, describe, it } from 'node:test'
 import { connect } from 'node:tls'
 import { status } from '@grpc/grpc-js'
@@ -9,13 +10,15 @@ import { systemClock } from '../../src/lib/clock.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { CertificateWatch, watchLimits } from '../../src/net/tls/certificate-watch.ts'
 import { loadCertificates } from '../../src/net/tls/certificates.ts'
+import { TlsChannelCredentials } from '../../src/net/tls/channel.ts'
 import { loadNodeCertificates, pathsOf } from '../../src/net/tls/node-certificates.ts'
-import { tlsProblem } from '../../src/net/tls/problem.ts'
+import { isUntrusted } from '../../src/net/tls/problem.ts'
 import { nodeCredentials } from '../../src/peer/tls.ts'
 import { GrpcPeers } from '../../src/peer/transport.ts'
 import { draft } from '../../src/raft/types.ts'
+import { openSocket } from '../wire/conformance/endpoints.ts'
 import { until } from '../wire/grpc/harness.ts'
-import { CertificateDirectory } from './certificates.ts'
+import { CertificateDirectory, openssl } from './certificates.ts'
 import {
   callerCredentials,
   type LogLine,
@@ -163,8 +166,81 @@ describe('certificates that change on disk', () => {
       options,
     )
     assert.equal(await ping(welcome), status.OK)
-    for (const client of [inside, late, welcome]) client.close()
+    // A client that was rejected gets a new connection, on which it presents its renewed certificate.
+    let files = certificates.of('root')
+    const renewing = new ClusterNodeClient(
+      at.address,
+      new TlsChannelCredentials(() => ({
+        chainPem: readFileSync(files.cert),
+        keyPem: readFileSync(files.key),
+        caPem: readFileSync(certificates.file('ca.crt')),
+      })),
+      options,
+    )
+    assert.equal(await ping(renewing), status.UNAUTHENTICATED)
+    files = foreignCa.of('root')
+    await until('it is admitted', async () => (await ping(renewing)) === status.OK)
+    for (const client of [inside, late, welcome, renewing]) client.close()
     await at.close()
+  })
+})
+
+describe('a connection whose certificate comes with an intermediate CA', () => {
+  it('stays open when another CA is removed, and is closed when its root is', async () => {
+    const live = new CertificateDirectory('node1')
+    const [own, corporate, other] = [
+      new CertificateDirectory(live),
+      new CertificateDirectory('client:x'),
+      new CertificateDirectory('client:x'),
+    ]
+    const createCa = (name: string, ...signer: string[]) =>
+      openssl(
+        ...[
+          'req',
+          '-x509',
+          '-newkey',
+          'ec',
+          '-pkeyopt',
+          'ec_paramgen_curve:P-256',
+          '-nodes',
+          '-subj',
+          `/CN=${name}`,
+        ],
+        ...[
+          '-addext',
+          'basicConstraints=critical,CA:true',
+          '-keyout',
+          corporate.of(name).key,
+          '-out',
+          corporate.of(name).cert,
+          ...signer,
+        ],
+      )
+    const root = corporate.of('top')
+    createCa('top')
+    createCa('ca', '-CA', root.cert, '-CAkey', root.key)
+    const ada = corporate.issue({ name: 'ada', subject: '/CN=ada' })
+    appendFileSync(ada.cert, readFileSync(ada.ca))
+    const trust = (...cas: string[]) =>
+      writeFileSync(
+        live.file('ca.crt'),
+        [own.file('ca.crt'), ...cas].map(path => readFileSync(path)).join(''),
+      )
+    trust(root.cert, other.file('ca.crt'))
+    const server = await startTlsServer('node1', live.of('node1'))
+    const socket = await openSocket({}, server.port, { ...ada, ca: own.file('ca.crt') })
+    const echo = async () => {
+      socket.write('ROLE\r\n')
+      return String(await once(socket, 'data'))
+    }
+    assert.match(await echo(), /master/)
+    trust(root.cert)
+    await until('the reload', () => levels(server.log).includes(reloaded))
+    assert.match(await echo(), /master/)
+    trust()
+    await once(socket, 'close')
+    assert.match(server.rejections[0]!.why, /the certificate of ada is no longer signed by a trusted CA/)
+    await server.close()
   })
 })
 
@@ -250,7 +326,7 @@ describe('a link to a node whose CA is no longer trusted', () => {
       clock: systemClock,
       random: new Prng(1),
       credentials: channel,
-      explain: () => tlsProblem('127.0.0.1', stale.port, certificates()),
+      isUntrusted: () => isUntrusted('127.0.0.1', stale.port, certificates()),
       onLost: (_node, _address, reason) => lost.push(reason),
       onVerdict: (_address, verdict) => verdicts.push(verdict),
     })

@@ -37,6 +37,12 @@ export async function tlsProblem(
   return `the handshake failed: ${result.message} (${result.code})`
 }
 
+/** Whether a handshake fails because of a certificate, and not because the node is down or stopping. */
+export async function isUntrusted(host: string, port: number, tls: Certificates): Promise<boolean> {
+  const result = await tryHandshake(host, port, tls)
+  return result !== null && result !== 'secure' && !['ECONNRESET', 'EPIPE'].includes(result.code)
+}
+
 interface HandshakeFailure {
   readonly code: string
   readonly message: string
