@@ -336,11 +336,16 @@ describe('a node', () => {
 
       await part('requests that never end', async node => {
         const greedy = http2(node)
-        const gone = new Promise<void>(resolve => greedy.once('close', resolve))
         // The prefixes announce 16 GB, but only as much is sent as the node accepts.
         const bytes = framed(Buffer.alloc(1024 * 1024), grpcLimits.requestBytesMax)
         for (let i = 0; i < grpcLimits.concurrentStreamsMax; i++) request(greedy, 'RunCommand').write(bytes)
-        await gone
+        const writer = http2(node)
+        const set = CommandRequest.fromPartial({ command: 'SET', key: 'other', args: [Buffer.from(large)] })
+        for (let i = 0; i < 20; i++) {
+          const stream = request(writer, 'RunCommand').end(framed(encodeMessage(CommandRequest, set)))
+          assert.equal(await statusOf(stream), ok)
+        }
+        for (const session of [greedy, writer]) session.destroy()
       })
 
       await part(`${connections} connections, opened and closed`, async node => {

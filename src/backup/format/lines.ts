@@ -102,6 +102,8 @@ export interface GroupLine {
     readonly offset: number
     /** The text that a Kafka client committed with the offset. It needs format 4. */
     readonly metadata?: string | undefined
+    /** The leader epoch that a Kafka client committed with it. Earlier releases ignore it. */
+    readonly leader_epoch?: number | undefined
   }[]
 }
 
@@ -145,8 +147,15 @@ const record = { stream: name, ...Object.fromEntries(recordFields.map(each => [e
 const keyWith = (value: Form, more = flag): Forms => ({ key: bytes, type: name, value, more, ...expiry })
 
 function isOffset(each: unknown): boolean {
-  const { stream, partition, offset, metadata = '' } = (each ?? {}) as Record<string, unknown>
-  return isName(stream) && isCount(partition) && isCount(offset) && typeof metadata === 'string'
+  const {
+    stream,
+    partition,
+    offset,
+    metadata = '',
+    leader_epoch: epoch = 0,
+  } = (each ?? {}) as Record<string, unknown>
+  const isEpoch = isCount(epoch) && (epoch as number) < 2 ** 31
+  return isName(stream) && isCount(partition) && isCount(offset) && typeof metadata === 'string' && isEpoch
 }
 
 function isStreamItem(each: unknown): boolean {

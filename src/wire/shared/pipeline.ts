@@ -273,7 +273,10 @@ export class Pipeline<Request> implements Session {
     // Few enough small requests are running. This is the common case, and it touches nothing that connections share.
     if (source.isSmall(incompleteBytes + length)) return true
     // With nothing of the next request parsed, the reservation covers just this chunk.
-    return source.mayRead(incompleteBytes, Math.max(length, this.protocol.expectedBytes?.() ?? 0))
+    if (source.mayRead(incompleteBytes, Math.max(length, this.protocol.expectedBytes?.() ?? 0))) return true
+    // The deadline for the first request must not close a client that this node holds back.
+    this.connection.spoke()
+    return false
   }
 
   private startNext(): boolean {

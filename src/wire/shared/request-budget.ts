@@ -25,6 +25,8 @@ export const budgetLimits = {
   nodeBytesMin: 4 * 1024 * 1024,
   /** While requests wait, a reservation without progress for this long is suspended. */
   reviewMs: 250,
+  /** After this long without progress, it also stops delaying the other requests of its connection, such as a proxy's. */
+  shareKeptMs: 1_000,
   /** A request that outgrows a larger reservation than this is then read alone, so that it cannot do so again. */
   retriedBytesMax: 256 * 1024,
 } as const
@@ -62,12 +64,12 @@ export class RequestSource {
   onReady: () => void = () => {}
   /** `resuming`: it is suspended, and waits for a new reservation. */
   state: 'idle' | 'waiting' | 'reserved' | 'suspended' | 'resuming' = 'idle'
-  /** The size of the reservation that it has or wants at the node, and the one that it has in its share. */
+  /** The size of the reservation that it has or wants. */
   bytes = 0
-  shareBytes = 0
   /** How much of the request had arrived at its latest progress, and when that was. */
   heldBytes = 0
   progressMs = 0
+  private shareBytes = 0
   private runningBytes = 0
   /** Null if the sender is exempt. */
   private readonly budget: RequestBudget | null
@@ -92,6 +94,12 @@ export class RequestSource {
    */
   mayRead(heldBytes: number, expectedBytes: number): boolean {
     return this.budget?.reserve(this, heldBytes, expectedBytes) ?? true
+  }
+
+  /** Sets what it has reserved in its share. */
+  setShareBytes(bytes: number): void {
+    this.share.reservedBytes += bytes - this.shareBytes
+    this.shareBytes = bytes
   }
 
   /** The request is complete or abandoned. */
@@ -206,8 +214,7 @@ export class RequestBudget {
   cancel(source: RequestSource): void {
     this.leaveState(source)
     source.state = 'idle'
-    source.share.reservedBytes -= source.shareBytes
-    source.shareBytes = 0
+    source.setShareBytes(0)
     this.grantSoon()
   }
 
@@ -231,11 +238,10 @@ export class RequestBudget {
     source.progressMs = this.grantedMs = this.clock.now()
     this.reserved.add(source)
     this.node.reservedBytes += source.bytes
-    source.share.reservedBytes += source.bytes - source.shareBytes
-    source.shareBytes = source.bytes
+    source.setShareBytes(source.bytes)
   }
 
-  /** The reservation stays in its share, so that a client that pauses does not start ever more requests. */
+  /** The reservation stays in its share for now, so that a client that pauses does not start ever more requests. */
   private suspend(source: RequestSource): void {
     this.leaveState(source)
     source.state = 'suspended'
@@ -303,6 +309,8 @@ export class RequestBudget {
     const nowMs = this.clock.now()
     const sinceMs = nowMs - budgetLimits.reviewMs
     for (const source of this.reserved) if (source.progressMs <= sinceMs) this.suspend(source)
+    for (const source of this.suspended)
+      if (source.progressMs <= nowMs - budgetLimits.shareKeptMs) source.setShareBytes(0)
     const { stalledMsMax } = this.limits
     if (this.suspendedBytes() >= this.bytesMax)
       for (const { state, progressMs, share } of this.suspended)

@@ -6,6 +6,7 @@ import { describe, it, type TestContext } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { commandLimits } from '../../../src/keyspace/limits.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
+import { ManualClock } from '../../lib/manual-clock.ts'
 import { endpoints } from '../conformance/endpoints.ts'
 import { resultOf, startNode, type TestNode } from '../conformance/node.ts'
 import { until } from '../grpc/harness.ts'
@@ -117,6 +118,19 @@ describe('a pipeline', () => {
     let bytes = 0
     socket.on('data', chunk => (bytes += chunk.length))
     await until('all replies have arrived', () => bytes === count * (value.length + 10), 30_000)
+  })
+
+  it('is not closed while its first request waits for other senders', async t => {
+    const clock = new ManualClock()
+    const node = await startNode(t, redisPort, { requestBytesMax: 1_000, handshakeMsMax: 100 }, { clock })
+    const release = holdCommands(node)
+    const first = (await node.connect()).write(100_000)
+    await until('the first runs', () => node.service.calls.length === 1)
+    const second = (await node.connect()).write(100_000)
+    await until('the second waits', async () => (await node.counters()).requests_delayed! > 0)
+    await clock.pass(200)
+    release.resolve()
+    assert.deepEqual(await Promise.all([first, second]), ['ok', 'ok'])
   })
 
   const floods = {

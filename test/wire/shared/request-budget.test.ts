@@ -89,6 +89,16 @@ describe('the request budget', () => {
     assert.deepEqual([ready, closed], [['b', 'slow'], []])
   })
 
+  it('lets a stopped request delay the others of its connection only briefly', async () => {
+    const { clock, ready, sourceOf } = setUp()
+    const share = new Share(assert.fail)
+    for (const name of ['stopped', 'next']) sourceOf(name, share).mayRead(0, bytesMax / 2)
+    await clock.pass(budgetLimits.shareKeptMs - reviewMs)
+    assert.deepEqual(ready, [])
+    await clock.pass(reviewMs)
+    assert.deepEqual(ready, ['next'])
+  })
+
   it('disconnects senders that have stopped only if they fill it and another waits', async () => {
     const { clock, ready, closed, sourceOf } = setUp()
     const stopped = sourceOf('stopped')
