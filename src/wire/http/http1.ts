@@ -19,8 +19,6 @@ export const http1Limits = {
   requestMsMax: 60_000,
   /** Idle time allowed between requests. */
   idleMsMax: 60_000,
-  /** Pipelined requests without a response. Beyond it, the socket is not read. */
-  pipelinedMax: 256,
   /** How often the header timeout is checked. */
   checkMs: 1_000,
   /** Idle time allowed between requests while the node stops. */
@@ -117,10 +115,10 @@ class Http1Session implements Session {
     })
   }
 
-  /** Stops reading while too many requests are pipelined. All but the last of them are complete, so they end. */
+  /** Stops reading while pipelined requests hold too much. All but the last are complete, so they end. */
   pace(): void {
     const wasPaused = this.isPaused
-    this.isPaused = this.exchanges.size > http1Limits.pipelinedMax
+    this.isPaused = this.exchanges.size > 1 && this.connection.isCrowded
     if (this.isPaused) this.connection.socket.pause()
     else if (wasPaused) this.connection.socket.resume()
   }

@@ -123,7 +123,8 @@ describe('a pipeline', () => {
   it('is not closed while its first request waits for other senders', async t => {
     const clock = new ManualClock()
     const node = await startNode(t, redisPort, { requestBytesMax: 1_000, handshakeMsMax: 100 }, { clock })
-    const release = holdCommands(node)
+    const release = deferred<void>()
+    node.service.onExecute = call => release.promise.then(() => resultOf(call))
     const first = (await node.connect()).write(100_000)
     await until('the first runs', () => node.service.calls.length === 1)
     const second = (await node.connect()).write(100_000)
