@@ -281,6 +281,11 @@ const definitions = {
     f =>
       `STREAMS_FULL a cluster can have at most ${f.max} ${f.what}: delete streams that are no longer needed`,
   ),
+  OFFSET_TAKEN: define<{ stream: string; partition: number; offset: number }>(
+    'precondition',
+    f =>
+      `ERR another writer has taken offset ${f.offset} of ${f.stream}/${f.partition}: stop it, abandon an unfinished restore with --give-up, and start over with --overwrite`,
+  ),
   STREAM_IN_USE: define<{ stream: string; fence: string }>(
     'precondition',
     f => `ERR stream in use: fence ${f.fence} writes to ${f.stream}; delete the fence first`,

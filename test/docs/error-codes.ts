@@ -100,6 +100,7 @@ const descriptions: Record<ErrorCode, string> = {
   PRODUCER_UNKNOWN: "An idempotent Kafka producer's first batch to a partition does not start at sequence 0.",
   STREAM_RESTORING: 'A restore is writing a stream with this name.',
   RESTORE_ENDED: 'The restore was abandoned, or another one has started.',
+  OFFSET_TAKEN: 'Another client wrote to a stream that `import` or `restore` was filling with commands.',
   STREAM_IN_USE: 'A fence writes to the stream.',
   STREAM_REMADE: 'The stream was deleted and recreated, or restored, since the client read its `stream_id`.',
   STREAM_KEY_DELETED: 'The stream key was deleted while XREADGROUP waited. Redis clients see `UNBLOCKED`.',

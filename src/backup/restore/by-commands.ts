@@ -1,7 +1,8 @@
 /** A cluster below feature level 7 has no open images and no staged streams, so it is restored like an import. */
+
 import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
 import type { TopicConfigs } from '../../metadata/topic-configs.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
@@ -10,12 +11,17 @@ import { BackupReader } from './backup-reader.ts'
 import { restoreFences } from './fences.ts'
 import { bitmapOf, shardsIn } from './note.ts'
 import type { Run } from './run.ts'
+import type { Deviation } from './streams/ports.ts'
+import { loweredOffset } from './streams/restore-streams.ts'
 import { WriteBack, type WriteTarget } from './write-back.ts'
 
 export interface CommandTarget extends WriteTarget {
   /** The names and current IDs of all streams. */
   streams(): Promise<ReadonlyMap<string, number>>
-  /** Creates a stream without retention, so that old records are not deleted before they can be read. Returns its ID. */
+  /**
+   * Creates a stream without retention, so that old records are not deleted before they can be read. Returns its
+   * ID. Throws STREAM_EXISTS if one with other settings exists.
+   */
   createStream(stream: StreamToRestore): Promise<number>
   deleteStream(name: string): Promise<void>
   restoreRetention(stream: StreamEntry): Promise<void>
@@ -32,8 +38,8 @@ export interface StreamToRestore {
   readonly leastId: number
 }
 
-export async function restoreByCommands(run: Run, target: CommandTarget, leastId: number): Promise<void> {
-  const { manifest, filter, note, report, rule, streams } = run
+export async function restoreByCommands(run: Run, target: CommandTarget): Promise<void> {
+  const { manifest, filter, note, report, rule, streams, leastId } = run
   const existing = await target.streams()
   const ids = new Map<string, number>()
   for (const { entry, name } of streams) {
@@ -47,7 +53,14 @@ export async function restoreByCommands(run: Run, target: CommandTarget, leastId
     }
     const own = note.hasStreams ? existing.get(name) : undefined
     if (own === undefined && existing.has(name)) await target.deleteStream(name)
-    ids.set(name, own ?? (await target.createStream({ ...settings, name, leastId })))
+    const create = () => target.createStream({ ...settings, name, leastId })
+    const replace = async (error: unknown) => {
+      // A Kafka client has just created the topic with default settings.
+      if (!hasCode(error, 'STREAM_EXISTS') || !(filter.isAll || rule === 'overwrite')) throw error
+      await target.deleteStream(name)
+      return await create()
+    }
+    ids.set(name, own ?? (await create().catch(replace)))
   }
   note.hasStreams = true
   await run.save()
@@ -94,7 +107,7 @@ export async function restoreByCommands(run: Run, target: CommandTarget, leastId
       const stream = filter.stream(each.stream)
       return stream === null ? [] : [{ ...each, stream }]
     })
-    await restoreGroup({ ...group, offsets }, target, ids, ends)
+    report.skipped.push(...(await restoreGroup({ ...group, offsets }, target, ids, ends)))
     report.groups += Math.min(1, offsets.length)
   }
   report.streams = streams.length
@@ -105,22 +118,22 @@ export async function restoreByCommands(run: Run, target: CommandTarget, leastId
 /** This many offsets fit into one call, even if each has the longest metadata and JSON escapes all of it. */
 const offsetsPerCallMax = 250
 
-/**
- * A group and its partitions were copied at different moments. An offset beyond a partition's end is lowered to the end,
- * because the next records would otherwise be skipped silently.
- */
+/** Returns the offsets that were lowered to `ends`. */
 export async function restoreGroup(
   { group, offsets }: GroupLine,
   target: Pick<WriteTarget, 'run'>,
   ids: ReadonlyMap<string, number>,
   ends: ReadonlyMap<string, number> | null,
-): Promise<void> {
+): Promise<Deviation[]> {
+  const name = typeof group === 'string' ? Buffer.from(group) : Buffer.from(group.base64, 'base64')
+  const lowered: Deviation[] = []
   const restored = offsets.flatMap(({ stream, partition, offset, metadata = '' }) => {
     const id = ids.get(stream)
     const end = ends === null ? offset : (ends.get(`${stream}/${partition}`) ?? 0)
+    if (id !== undefined && offset > end)
+      lowered.push(loweredOffset(name, `${stream}/${partition}`, offset, end))
     return id === undefined ? [] : [{ stream: id, partition, offset: Math.min(offset, end), metadata }]
   })
-  const name = typeof group === 'string' ? group : Buffer.from(group.base64, 'base64')
   for (let from = 0; from < restored.length; from += offsetsPerCallMax) {
     const batch = restored.slice(from, from + offsetsPerCallMax)
     const args = batch.flatMap(({ stream, partition, offset }) => [stream, partition, offset].map(String))
@@ -142,4 +155,5 @@ export async function restoreGroup(
         accepted: 'a group without members; stop its consumers and repeat the command',
       })
   }
+  return lowered
 }

@@ -111,6 +111,8 @@ export async function restore(
   do await save(replaced.splice(0, replacedPerCallMax))
   while (replaced.length > 0)
 
+  // The lost cluster kept running after the backup, and issued more revisions and stream IDs.
+  const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   const report = emptyReport()
   const run: Run = {
     ...options,
@@ -122,15 +124,13 @@ export async function restore(
     save,
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
     streams: await chooseStreams(manifest, target, filter, hasRemains ? 'overwrite' : rule, report),
+    leastId: seconds + Math.max(0, ...manifest.streams.map(({ id }) => id)),
     keepsRetention: stream => filter.isAll && regainsRetention(stream, manifest),
   }
-  // The lost cluster kept running after the backup, and issued more revisions and stream IDs.
-  const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision)) + seconds * entriesASecondMax
   // Revisions are raised before the first write, so that no ETag or cursor that a client still holds can match.
   if (!isDryRun) await target.run('KEY.RAISE', [String(revision)])
-  if (!usesImages)
-    await restoreByCommands(run, target, seconds + Math.max(0, ...manifest.streams.map(({ id }) => id)))
+  if (!usesImages) await restoreByCommands(run, target)
   else if (manifest.format === physicalFormat) await restoreImages(run, target, { directory, manifest })
   else
     await withLinesAsRows(run, target.compress, (source, fences) =>
@@ -201,6 +201,7 @@ async function restoreImages(
   } = await restoreStreams(source, target.staged, {
     streams,
     restoreId: note.nonce,
+    leastId: run.leastId,
     keepsRetention: run.keepsRetention,
     isDryRun,
     signal,

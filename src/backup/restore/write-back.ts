@@ -26,6 +26,13 @@ export interface WriteTarget extends KeyTarget {
   run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
   /** The partition's first offset and its end. */
   rangeOf(stream: string, partition: number): Promise<{ readonly start: number; readonly end: number }>
+  /** Throws OFFSET_TAKEN unless the partition has this record there. Absent if the target has no other writers. */
+  readonly requireRecord?: (
+    stream: string,
+    partition: number,
+    offset: number,
+    record: TimedRecord,
+  ) => Promise<void>
   /** Appends at the given offset. `offsets` lists the records' offsets if they have gaps, and is null otherwise. */
   copy(
     stream: string,
@@ -79,6 +86,7 @@ const recordBytes = 64
  * assigns new generations, stream IDs and revisions.
  *
  * Writing a backup twice has the same result: a key is replaced as a whole, and a record is skipped if its offset exists.
+ * Records are only ever copied to the end of a partition, so all that are skipped are ours if the last of them is.
  */
 export class WriteBack {
   private readonly target: WriteTarget
@@ -143,6 +151,7 @@ export class WriteBack {
         this.line++
       }
       if (this.openKey !== null && this.calls.failure === null) throw this.missingRest(this.line + 1)
+      if (this.partition !== null && this.calls.failure === null) requireChecked(this.partition)
     } catch (error) {
       unreadable = error
       for (const writer of this.writers.values()) await writer.abandon().catch(() => {})
@@ -239,6 +248,7 @@ export class WriteBack {
 
   private async open(line: PartitionLine): Promise<void> {
     const { stream, stream_id, partition, start, end, last_ms, compacted: hasGaps = false } = line
+    if (this.partition !== null) requireChecked(this.partition)
     await this.close()
     const name = this.selection.stream(stream, stream_id)
     this.isPassedOver = name === null
@@ -246,11 +256,14 @@ export class WriteBack {
     this.ends.set(`${name}/${partition}`, end)
     const existing = await this.target.rangeOf(name, partition)
     const next = Math.max(start, existing.end)
-    this.partition = { name, partition, next, hasGaps, line: 0, waiting: [], offsets: [], bytes: 0 }
-    if (start < end || existing.end >= end) return
+    const unchecked = start < end && existing.end > start ? Math.min(existing.end, end) - 1 : null
+    const batch = { line: 0, waiting: [], offsets: [], bytes: 0 }
+    this.partition = { name, partition, first: next, next, unchecked, latestMs: 0, hasGaps, ...batch }
+    if (start < end || existing.start >= end) return
     // The partition is empty, but its next record must get the offset that it would have had.
     const last = { value: Buffer.alloc(0), key: undefined, headers: [], type: 0, timestampMs: last_ms }
-    await this.target.copy(name, partition, end - 1, [last], null)
+    if (existing.end < end) await this.target.copy(name, partition, end - 1, [last], null)
+    else await this.target.requireRecord?.(name, partition, end - 1, last)
     await this.target.truncate(name, partition, end)
   }
 
@@ -263,10 +276,21 @@ export class WriteBack {
           what: `${this.numbering} ${number}`,
           accepted: 'a partition line before a record with an offset; remove the offset to append the record',
         })
-      if (partition === null || offset < partition.next) return
+      if (partition === null) return
+      // A partition raises a timestamp to that of the record before it.
+      partition.latestMs = Math.max(partition.latestMs, Date.parse(timestamp!))
+      if (offset === partition.unchecked) {
+        const record = { ...this.given(line, number), timestampMs: partition.latestMs }
+        await this.target.requireRecord?.(partition.name, partition.partition, offset, record)
+        partition.unchecked = null
+      }
+      if (offset < partition.first) return
+      requireChecked(partition)
     }
     const given = this.given(line, number)
     if (offset === undefined) {
+      // It must not take the offset of a waiting record.
+      if (partition?.name === line.stream) await this.append().then(() => this.appending)
       this.counts.records++
       const work = () => this.target.produce(line.stream, line.partition ?? null, given)
       await this.calls.start(async () => void (await work()), size, number)
@@ -279,7 +303,7 @@ export class WriteBack {
         what: `${this.numbering} ${number}`,
         accepted: `the record at offset ${due} of ${partition.name}/${partition.partition}`,
       })
-    const record = { ...given, timestampMs: Date.parse(timestamp!) }
+    const record = { ...given, timestampMs: partition.latestMs }
     const bytes = record.value.length + (record.key?.length ?? 0) + recordBytes
     if (partition.waiting.length >= recordsMax || partition.bytes + bytes > appendBytesMax)
       await this.append()
@@ -337,6 +361,12 @@ export class WriteBack {
 interface OpenPartition {
   readonly name: string
   readonly partition: number
+  /** The offsets before this one were taken when the partition was opened. */
+  readonly first: number
+  /** The last of those, until its record has been compared with its line. */
+  unchecked: number | null
+  /** The latest timestamp of the lines so far. */
+  latestMs: number
   /** The offset of the first waiting record. */
   next: number
   readonly hasGaps: boolean
@@ -346,6 +376,11 @@ interface OpenPartition {
   /** The offsets of the waiting records. */
   offsets: number[]
   bytes: number
+}
+
+/** The partition has a record where the lines have a gap. */
+function requireChecked({ name: stream, partition, unchecked: offset }: OpenPartition): void {
+  if (offset !== null) throw new RoundhouseError('OFFSET_TAKEN', { stream, partition, offset })
 }
 
 const one = (element: Element) => [bytesOf(element as JsonBytes)]

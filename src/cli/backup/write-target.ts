@@ -1,4 +1,5 @@
 /** The cluster as a target of `import`, and of a restore by commands. */
+import { isDeepStrictEqual } from 'node:util'
 import { headerInputs } from '../../api/json/record.ts'
 import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
@@ -8,9 +9,10 @@ import type { TimedRecord } from '../../backup/restore/write-back.ts'
 import type { Client } from '../../client/client.ts'
 import type { AtomicCommand } from '../../client/commands/atomic.ts'
 import { CallError } from '../../client/core/call-error.ts'
-import { RemoteError, RoundhouseError } from '../../errors.ts'
-import { Record } from '../../gen/log/v1/log.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
+import { ConsumeRequest, LogClient, Record } from '../../gen/log/v1/log.ts'
 import { CreateStreamRequest, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { emptyBytes, equalBytes } from '../../lib/bytes.ts'
 import type { Nodes } from '../core/connection.ts'
 import { streamsOf } from './backup.ts'
 
@@ -24,7 +26,31 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
     if (start === null || end === null) throw new RoundhouseError('NOT_READY', { why: error ?? stream })
     return { start, end }
   }
+  const requireRecord: CommandTarget['requireRecord'] = async (stream, partition, offset, given) => {
+    const request = ConsumeRequest.fromPartial({
+      stream,
+      partition,
+      offset: BigInt(offset),
+      linearizable: true,
+    })
+    try {
+      const { record } = await nodes.call('read', LogClient, log => log.consume, request)
+      // A copy never has a later timestamp than the original, and a record of a producer has that of its append.
+      const isSame =
+        record?.offset === BigInt(offset) &&
+        record.timestampMs <= given.timestampMs &&
+        equalBytes(record.value, given.value) &&
+        equalBytes(record.key ?? emptyBytes, given.key ?? emptyBytes)
+      if (isSame) return
+    } catch (error) {
+      if (!hasCode(error, 'RESTORING', 'OFFSET_OUT_OF_RANGE')) throw error
+      // While clients are held, no producer can write either.
+      if (error.code === 'RESTORING' && (await rangeOf(stream, partition)).end > offset) return
+    }
+    throw new RoundhouseError('OFFSET_TAKEN', { stream, partition, offset })
+  }
   return {
+    requireRecord,
     ...(isStaged ? { staging: stagingOf(client) } : {}),
     inDatabase: async database => targetOf(nodes, await clientOf(database), isStaged),
     run: (command, args) => client.run(command, ...args),
@@ -39,7 +65,6 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       compactAfterMs,
       leastId,
     }) => {
-      // No stream has this name, unless the response to an earlier attempt was lost.
       const request = CreateStreamRequest.fromPartial({
         name,
         partitions,
@@ -51,6 +76,14 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         ...compressionField(compression),
       })
       const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
+      // An earlier attempt may have created it, but so may a client.
+      const isSame =
+        stream!.partitions === partitions &&
+        stream!.compactAfterMs === request.compactAfterMs &&
+        (stream!.retentionMs ?? stream!.retentionBytes) === undefined &&
+        isDeepStrictEqual(partitionerField(stream!.partitioner), partitionerField(partitioner)) &&
+        Object.entries(kafkaConfigs).every(([config, value]) => stream!.kafkaConfigs[config] === value)
+      if (!isSame) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
       return Number(stream!.id)
     },
     restoreRetention: async ({ name, retention_ms: retentionMs, retention_bytes: retentionBytes }) => {
@@ -65,9 +98,13 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         await nodes.call('write', StreamsClient, streams => streams.copy, request)
       } catch (error) {
         // If the first attempt was applied and its response was lost, the retry finds the records already there.
-        const isOutOfRange = error instanceof RemoteError && error.code === 'OFFSET_OUT_OF_RANGE'
-        const lastOffset = sparseOffsets?.at(-1) ?? offset + records.length - 1
-        if (!isOutOfRange || (await rangeOf(name, partition)).end !== lastOffset + 1) throw error
+        if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
+        await requireRecord(
+          name,
+          partition,
+          sparseOffsets?.at(-1) ?? offset + records.length - 1,
+          records.at(-1)!,
+        )
       }
     },
     produce: (stream, partition, record) => {

@@ -139,6 +139,7 @@ describe('a restore of streams', () => {
       {
         streams: manifest.streams.map(entry => ({ entry, name: entry.name, isReplacing: false })),
         restoreId: `r${restores}`,
+        leastId: 1_000,
         keepsRetention: () => true,
         isDryRun: false,
         signal,
@@ -218,6 +219,34 @@ describe('a restore of streams', () => {
       /holes\/0 has 0 records .* but 4 records/,
     )
     await assert.rejects(client.streams.describe('lossy'), { code: 'NO_SUCH_STREAM' })
+  })
+
+  it('with commands resumes after its own records, but not after those of another writer', async () => {
+    const imported = async (stream: string, offsets: number[], count: number, ...args: string[]) => {
+      const lines = [
+        { stream, partitions: 1 },
+        ...partition(stream, 0, 0, 4, offsets),
+        { stream, value: 'last' },
+      ]
+      await writeFile(
+        join(root, 'lines'),
+        lines
+          .slice(0, 2 + count)
+          .map(line => JSON.stringify(line))
+          .join('\n'),
+      )
+      return await run(from, 'import', join(root, 'lines'), ...args)
+    }
+    await imported('own', [0, 1, 2, 3], 2)
+    assert.match(await imported('own', [0, 1, 2, 3], 5, '--from-line', '5'), /3 records/)
+    for (const [stream, offsets] of [
+      ['dense', [0, 1, 2, 3]],
+      ['sparse', [0, 3]],
+    ] as const) {
+      await imported(stream, [...offsets], 1)
+      await source.produce(stream, { key: 'k1', value: 'v1' })
+      await assert.rejects(imported(stream, [...offsets], 4, '--from-line', '4'), /has taken offset 1 of/)
+    }
   })
 
   it('names the partitions of a shard that is missing from the backup', async () => {

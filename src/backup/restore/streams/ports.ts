@@ -14,6 +14,8 @@ export interface StreamsOptions {
   readonly streams: readonly ChosenStream[]
   /** The same in all runs of one restore, and in no other. The cluster's note must have been written with it. */
   readonly restoreId: string
+  /** Above any ID that readers of the old streams can still hold. */
+  readonly leastId: number
   /** Otherwise the stream is restored without retention. */
   readonly keepsRetention: (entry: StreamEntry) => boolean
   /** Reads the backup and counts, but makes no call that changes the cluster. */

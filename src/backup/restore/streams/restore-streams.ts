@@ -4,7 +4,7 @@
  */
 import { shardOfSlot, slotOf } from '../../../api/slot.ts'
 import { hasCode } from '../../../errors.ts'
-import { fromLatin1, quote } from '../../../lib/bytes.ts'
+import { type Bytes, fromLatin1, quote } from '../../../lib/bytes.ts'
 import { inParallel } from '../../../lib/in-parallel.ts'
 import { partitionKey, slotsByName } from '../../../metadata/partition-slots.ts'
 import { type StagedStream, type StreamToStage, stagedPerCallMax } from '../../../metadata/staged-streams.ts'
@@ -26,8 +26,6 @@ type Streams = ReadonlyMap<number, ChosenStream & StagedStream>
 
 /** This many offsets fit into one call, even if each has the longest metadata. */
 const offsetsPerCallMax = 250
-/** How far this machine's clock may be behind the clock that timed the backup. */
-const clocksApartS = 86_400
 
 export async function restoreStreams(
   source: StreamsSource,
@@ -119,12 +117,9 @@ const slotsOf = ({ name, partitions, slots }: StreamEntry) => slots ?? slotsByNa
 async function stage(
   manifest: Manifest,
   target: StreamsTarget,
-  { streams, restoreId, isDryRun, signal }: StreamsOptions,
+  { streams, restoreId, leastId, isDryRun, signal }: StreamsOptions,
   shardCount: number,
 ): Promise<Streams> {
-  // The lost cluster kept running after the backup. It is assumed to have created at most one stream per second.
-  const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
-  const leastId = manifest.streams.reduce((highest, { id }) => Math.max(highest, id), 0) + seconds
   const staged = new Map<number, ChosenStream & StagedStream>()
   for (const some of batchesOf(streams, stagedPerCallMax)) {
     signal.throwIfAborted()
@@ -182,6 +177,11 @@ function shardsFor(manifest: Manifest, streams: readonly ChosenStream[]) {
  * A group and its partitions were copied at different moments. An offset beyond a partition's end is lowered to the end,
  * because the next records would otherwise be skipped silently.
  */
+export const loweredOffset = (group: Bytes, partition: string, offset: number, end: number): Deviation => ({
+  what: `group ${quote(group)} in ${partition}`,
+  why: `its offset ${offset} was lowered to ${end}, the end of the partition`,
+})
+
 function lowered(
   offsets: readonly SavedOffset[],
   transfers: readonly Transfer[],
@@ -193,8 +193,9 @@ function lowered(
     const { group, stream, partition, offset } = saved
     const end = ends.get(`${stream}/${partition}`) ?? 0
     if (offset <= end) return saved
-    const what = `group ${quote(fromLatin1(group))} in ${streams.get(stream)!.name}/${partition}`
-    deviations.push({ what, why: `its offset ${offset} was lowered to ${end}, the end of the partition` })
+    deviations.push(
+      loweredOffset(fromLatin1(group), `${streams.get(stream)!.name}/${partition}`, offset, end),
+    )
     return { ...saved, offset: end }
   })
 }
