@@ -138,10 +138,14 @@ export function* dump(
   }
   for (const { name } of choice.hasOthers ? keyspace.groups.list(null) : []) {
     counts.groups++
-    const offsets = keyspace.groups.offsets(name, null).flatMap(({ stream, partition, offset, metadata }) => {
-      const named = streams.get(stream)
-      return named === undefined ? [] : [{ stream: named, partition, offset, metadata }]
-    })
+    const offsets = keyspace.groups
+      .offsets(name, null)
+      .flatMap(({ stream, partition, offset, metadata, leaderEpoch }) => {
+        const named = streams.get(stream)
+        return named === undefined
+          ? []
+          : [{ stream: named, partition, offset, metadata, leader_epoch: leaderEpoch }]
+      })
     if (offsets.some(({ metadata }) => metadata !== undefined)) counts.format = 4
     yield JSON.stringify({ group: jsonOf(name), offsets } satisfies GroupLine)
   }

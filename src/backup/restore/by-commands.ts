@@ -127,23 +127,27 @@ export async function restoreGroup(
 ): Promise<Deviation[]> {
   const name = typeof group === 'string' ? Buffer.from(group) : Buffer.from(group.base64, 'base64')
   const lowered: Deviation[] = []
-  const restored = offsets.flatMap(({ stream, partition, offset, metadata = '' }) => {
-    const id = ids.get(stream)
-    const end = ends === null ? offset : (ends.get(`${stream}/${partition}`) ?? 0)
-    if (id !== undefined && offset > end)
-      lowered.push(loweredOffset(name, `${stream}/${partition}`, offset, end))
-    return id === undefined ? [] : [{ stream: id, partition, offset: Math.min(offset, end), metadata }]
-  })
+  const restored = offsets.flatMap(
+    ({ stream, partition, offset, metadata = '', leader_epoch: leaderEpoch }) => {
+      const id = ids.get(stream)
+      const end = ends === null ? offset : (ends.get(`${stream}/${partition}`) ?? 0)
+      if (id !== undefined && offset > end)
+        lowered.push(loweredOffset(name, `${stream}/${partition}`, offset, end))
+      return id === undefined
+        ? []
+        : [{ stream: id, partition, offset: Math.min(offset, end), metadata, leaderEpoch }]
+    },
+  )
   for (let from = 0; from < restored.length; from += offsetsPerCallMax) {
     const batch = restored.slice(from, from + offsetsPerCallMax)
     const args = batch.flatMap(({ stream, partition, offset }) => [stream, partition, offset].map(String))
     await target.run('GROUP.RESET', [name, 'FORCE', ...args])
-    // Only a Kafka commit carries metadata. A client that is not a member can commit only while the group is empty.
+    // Only a Kafka commit carries metadata or an epoch. A client that is not a member can commit only while the group is empty.
     const commit = {
       member: '',
       instance: null,
       generation: -1,
-      offsets: batch.filter(each => each.metadata !== ''),
+      offsets: batch.filter(each => each.metadata !== '' || each.leaderEpoch !== undefined),
     }
     if (commit.offsets.length === 0) continue
     const outcome: Outcome = JSON.parse(

@@ -278,7 +278,10 @@ export class Groups {
    * Restores offsets of staged streams, creating the group if necessary. No member can own their partitions yet. It keeps
    * existing offsets, so a late request cannot undo a commit. Throws GROUP_FULL.
    */
-  load(group: Bytes, offsets: readonly (Partition & Pick<OffsetRow, 'offset' | 'metadata'>)[]): void {
+  load(
+    group: Bytes,
+    offsets: readonly (Partition & Pick<OffsetRow, 'offset' | 'metadata' | 'leaderEpoch'>)[],
+  ): void {
     const name = toLatin1(group)
     const row = this.store.load(name) ?? this.store.create(name, 'sticky')
     if (row.members === 0) {

@@ -150,7 +150,9 @@ describe('a restore', () => {
     const copied = join(baseDir, 'copied')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
-    assert.ok((await linesOf(copied)).some(line => line.includes('"metadata":"of a Kafka client"')))
+    assert.ok(
+      (await linesOf(copied)).some(line => line.includes('"metadata":"of a Kafka client","leader_epoch":4')),
+    )
     assert.deepEqual(await target.geo.fences('bikes'), await source.geo.fences('bikes'))
     assert.equal((await target.streams.describe('yard')).parts.length, 8, 'one in each shard')
   })
@@ -413,7 +415,9 @@ async function fill(client: Client): Promise<void> {
   )
   const orders = (await client.streams.list()).find(({ name }) => name === 'orders')!
   await client.run('GROUP.RESET', 'billing', String(orders.id), '1', '20')
-  const offsets = [{ stream: orders.id, partition: 0, offset: 3, metadata: 'of a Kafka client' }]
+  const offsets = [
+    { stream: orders.id, partition: 0, offset: 3, metadata: 'of a Kafka client', leaderEpoch: 4 },
+  ]
   const commit = { member: '', instance: null, generation: -1, offsets }
   await client.run('GROUP.KAFKA.COMMIT', 'billing', JSON.stringify(commit))
 }

@@ -31,6 +31,7 @@ export interface SavedOffset extends PartitionId {
   readonly group: string
   readonly offset: number
   readonly metadata?: string | undefined
+  readonly leaderEpoch?: number | undefined
 }
 
 export class StreamsReader {

@@ -84,8 +84,8 @@ export async function restoreStreams(
   )
   await inParallel([...unwritten], callsAtOnce, async ([group, own]) => {
     for (const some of batchesOf(own, offsetsPerCallMax)) {
-      const args = some.flatMap(({ stream, partition, offset, metadata = '' }) =>
-        [streams.get(stream)!.id, partition, offset, metadata].map(String),
+      const args = some.flatMap(({ stream, partition, offset, metadata = '', leaderEpoch = -1 }) =>
+        [streams.get(stream)!.id, partition, offset, metadata, leaderEpoch].map(String),
       )
       await target.run('GROUP.LOAD', [fromLatin1(group), ...args])
     }
