@@ -245,7 +245,7 @@ const checkpointRecords: Family = {
   share: 1,
   open: async () => {
     const configuration = encodeConfiguration(initialConfiguration(3, { replica: 7, node: 'node1' }))
-    const meta = { generation: 4, index: 1_000, term: 3, count: 12, sum: 77, mixed: 78, configuration }
+    const meta = { edition: 4, index: 1_000, term: 3, count: 12, sum: 77, mixed: 78, configuration }
     const corpus = encodeRecord(7, meta)
     const mutator = new Mutator([corpus])
     return {

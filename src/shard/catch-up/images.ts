@@ -19,7 +19,7 @@ interface Held {
   state: State
   error: Error | null
   /** By replica: the highest index at which its log may have an entry for the image. */
-  readonly pins: Map<number, number>
+  readonly entryIndexes: Map<number, number>
   /** The disk space that loading it takes, once `requireSpaceToLoad` has been called. */
   loadBytes: number
   /** On the monotonic clock. */
@@ -73,7 +73,7 @@ export class Images {
     const held: Held = {
       state,
       error: null,
-      pins: new Map(),
+      entryIndexes: new Map(),
       loadBytes: 0,
       usedAtMs: this.options.clock.now(),
     }
@@ -92,7 +92,7 @@ export class Images {
       for (const entry of entries) {
         const held = this.held.get(imageOf(entry)?.id ?? '')
         if (held?.state === 'leftover') held.state = 'complete'
-        if (held !== undefined) pin(held, replica, entry.index)
+        if (held !== undefined) noteEntry(held, replica, entry.index)
       }
       next += entries.length
     }
@@ -120,7 +120,7 @@ export class Images {
   /** The client needs the image no longer. */
   release(id: string): void {
     const held = this.held.get(id)
-    if (held?.state === 'complete' && held.pins.size === 0) this.discard(id)
+    if (held?.state === 'complete' && held.entryIndexes.size === 0) this.discard(id)
   }
 
   /** Deletes an image that no entry refers to. Its ID cannot be used until the files are gone. */
@@ -201,7 +201,8 @@ export class Images {
     const own = this.held.get(id)!
     own.loadBytes = loadFactor * rows.reduce((sum, { bytes }) => sum + bytes, 0)
     let bytes = 0
-    for (const held of this.held.values()) if (held === own || held.pins.size > 0) bytes += held.loadBytes
+    for (const held of this.held.values())
+      if (held === own || held.entryIndexes.size > 0) bytes += held.loadBytes
     this.requireSpace(bytes)
   }
 
@@ -230,7 +231,7 @@ export class Images {
         this.fetch(image, replica.group, node, entry.index)
         return false
       }
-      pin(this.held.get(image.id)!, replica, entry.index)
+      noteEntry(this.held.get(image.id)!, replica, entry.index)
     }
     return true
   }
@@ -238,7 +239,7 @@ export class Images {
   /** Proposes the entry for an image that is complete here. Returns false if the replica cannot do that now. */
   propose(replica: Replica, image: Image): boolean {
     if (!this.has(image.id) || !replica.images.propose(image)) return false
-    pin(this.held.get(image.id)!, replica, replica.raft.lastIndex)
+    noteEntry(this.held.get(image.id)!, replica, replica.raft.lastIndex)
     this.loop.touch(replica)
     return true
   }
@@ -247,7 +248,7 @@ export class Images {
   isPending(replica: Replica, id: string): boolean {
     const error = this.shortOfSpace.get(replica)
     if (error !== undefined) throw error
-    const index = this.held.get(id)?.pins.get(replica.id) ?? 0
+    const index = this.held.get(id)?.entryIndexes.get(replica.id) ?? 0
     return index > replica.appliedIndex && index <= replica.raft.lastIndex
   }
 
@@ -281,9 +282,12 @@ export class Images {
   /** Deletes the images that no log needs anymore. */
   review(): void {
     const nowMs = this.options.clock.now()
-    for (const [id, { state, pins, usedAtMs }] of this.held) {
+    for (const [id, { state, entryIndexes, usedAtMs }] of this.held) {
       if (state === 'leftover' && this.replicas.unreadable.size === 0) this.discard(id)
-      if (state === 'complete' && (pins.size > 0 ? this.areCovered(pins) : nowMs - usedAtMs > idleMsMax))
+      if (
+        state === 'complete' &&
+        (entryIndexes.size > 0 ? this.areCovered(entryIndexes) : nowMs - usedAtMs > idleMsMax)
+      )
         this.discard(id)
     }
   }
@@ -292,9 +296,9 @@ export class Images {
    * Only a checkpoint releases an image. If another leader has overwritten the entry, that may not be durable yet, and the
    * entry could return after a crash.
    */
-  private areCovered(pins: ReadonlyMap<number, number>): boolean {
+  private areCovered(entryIndexes: ReadonlyMap<number, number>): boolean {
     let areCovered = true
-    for (const [id, index] of pins) {
+    for (const [id, index] of entryIndexes) {
       const replica = this.replicas.get(id)
       if (replica === undefined || (replica.state.checkpointed?.index ?? 0) >= index) continue
       if (replica.appliedIndex >= index)
@@ -309,6 +313,6 @@ function imageOf({ kind, data }: Entry): Image | null {
   return kind === 'normal' && isImageEntry(data) ? decodeImageEntry(data).image : null
 }
 
-function pin({ pins }: Held, { id }: Replica, index: number): void {
-  pins.set(id, Math.max(index, pins.get(id) ?? 0))
+function noteEntry({ entryIndexes }: Held, { id }: Replica, index: number): void {
+  entryIndexes.set(id, Math.max(index, entryIndexes.get(id) ?? 0))
 }

@@ -20,9 +20,9 @@ import { isNoSpace } from '../no-space.ts'
 /**
  * The record logs of one replica. Each is a segmented log in
  *
- *     streams/<replica>/<generation>/<stream>/<partition>-<birth>/
+ *     streams/<replica>/<edition>/<stream>/<partition>-<birth>/
  *
- * The generation is that of the replica's rows (checkpoint-record.ts). A snapshot is installed as a new generation, so
+ * The edition is that of the replica's rows (checkpoint-record.ts). A snapshot is installed as a new edition, so
  * switching the checkpoint replaces rows and records atomically.
  *
  * The rows are authoritative for each log's start and end. Appended records are buffered until there are enough for a
@@ -88,7 +88,7 @@ export class RecordLogs implements RecordStore {
   private readonly logs = new Map<string, OpenLog>()
   /** Dropped logs, whose files remain until the next checkpoint. */
   private readonly dropped = new Map<string, OpenLog>()
-  private pins = 0
+  private holds = 0
   private waiting = 0
   /** True during a checkpoint, which must write every record that existed when it started. */
   private isFrozen = false
@@ -376,7 +376,7 @@ export class RecordLogs implements RecordStore {
   /** Called once the checkpoint for `frozen` is durable. Removes the files that it does not need. */
   settle(frozen: FrozenLogs): void {
     this.isFrozen = false
-    if (this.pins > 0) return
+    if (this.holds > 0) return
     for (const [name, start] of frozen.starts)
       for (const path of this.logs.get(name)?.segments?.releaseBefore(start) ?? [])
         this.context.disk.removeAsync(path, ignoreUntilNextStart)
@@ -391,13 +391,13 @@ export class RecordLogs implements RecordStore {
     }
   }
 
-  /** Retains all files until `unpin`, including every one that `files` lists now. */
-  pin(): void {
-    this.pins++
+  /** Retains all files until `releaseFiles`, including every one that `files` lists now. */
+  holdFiles(): void {
+    this.holds++
   }
 
-  unpin(): void {
-    this.pins--
+  releaseFiles(): void {
+    this.holds--
   }
 
   /** Lists all files, including trimmed and dropped ones. They always cover the last durable checkpoint. */
@@ -416,7 +416,7 @@ export class RecordLogs implements RecordStore {
 }
 
 /**
- * Opens the logs that `rows` describe in a generation's directory. Throws CORRUPT if records are missing, and
+ * Opens the logs that `rows` describe in an edition's directory. Throws CORRUPT if records are missing, and
  * STORAGE_FAILED on a possibly transient error. The node's other replicas are unaffected.
  */
 export function openLogs(
@@ -473,13 +473,13 @@ function setAside({ disk, random }: RecordContext, path: string): void {
   disk.removeAsync(aside, ignoreUntilNextStart)
 }
 
-/** Removes the generations below `generation`. A higher one may belong to an install in progress. */
-export function removeOlderLogs({ disk }: RecordContext, replica: number, generation: number): void {
+/** Removes the editions below `edition`. A higher one may belong to an install in progress. */
+export function removeOlderLogs({ disk }: RecordContext, replica: number, edition: number): void {
   const parent = directoryOf(replica)
   try {
-    // Generation numbers are never reused.
+    // Edition numbers are never reused.
     for (const name of disk.list(parent))
-      if (Number(name) < generation) disk.removeAsync(`${parent}/${name}`, ignoreUntilNextStart)
+      if (Number(name) < edition) disk.removeAsync(`${parent}/${name}`, ignoreUntilNextStart)
   } catch (error) {
     // The error surfaces when the replica's logs are opened.
     if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
@@ -575,19 +575,19 @@ export function directoryOf(replica: number): string {
 /**
  * Removes at startup the logs that no checkpoint references. They are either replayed from the journal or belong to a
  * snapshot that was never installed.
- * @param generationOf returns null for a replica without a checkpoint, or 'unknown' to leave its files untouched
+ * @param editionOf returns null for a replica without a checkpoint, or 'unknown' to leave its files untouched
  */
 export function removeOrphanedLogs(
   context: RecordContext,
-  generationOf: (replica: number) => number | 'unknown' | null,
+  editionOf: (replica: number) => number | 'unknown' | null,
 ): void {
   const { disk } = context
   for (const replica of disk.list(root)) {
-    const named = generationOf(Number(replica))
+    const named = editionOf(Number(replica))
     if (named === 'unknown') continue
     try {
-      for (const generation of disk.list(`${root}/${replica}`))
-        if (generation !== String(named)) setAside(context, `${root}/${replica}/${generation}`)
+      for (const edition of disk.list(`${root}/${replica}`))
+        if (edition !== String(named)) setAside(context, `${root}/${replica}/${edition}`)
     } catch (error) {
       // Only this replica is affected: opening its logs will fail.
       if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
@@ -595,8 +595,8 @@ export function removeOrphanedLogs(
   }
 }
 
-export function generationDirectory(replica: number, generation: number): string {
-  return `${directoryOf(replica)}/${generation}`
+export function editionDirectory(replica: number, edition: number): string {
+  return `${directoryOf(replica)}/${edition}`
 }
 
 // --- In snapshots ---------------------------------------------------------------------------------------------------

@@ -18,13 +18,13 @@ import { Store, storeHeaderBytes } from '../../log/store.ts'
  */
 export function scrubRecords(
   disk: Disk,
-  generationDirectory: string,
+  editionDirectory: string,
   row: string,
   value: Bytes,
   current: () => Bytes | undefined,
 ): number {
   const partition = decodePartition(value)
-  const directory = `${generationDirectory}/${partitionLog(partitionIdOf(row), partition.birth)}`
+  const directory = `${editionDirectory}/${partitionLog(partitionIdOf(row), partition.birth)}`
   const { end } = partition
   const start = logStart(partition)
   if (start === end) return 0

@@ -8,10 +8,10 @@ const rangeRowsFirst = 16
 const rangeRowsMax = 512
 export const rangeBytesMax = 256 * 1024
 
-/** One generation of a replica's rows. */
+/** One edition of a replica's rows. */
 export interface Handle {
   readonly rows: Rows
-  readonly generation: number
+  readonly edition: number
   readonly salt: number
 }
 

@@ -20,7 +20,7 @@ import type {
 import { ImageFiles } from '../images/image-files.ts'
 import { adoptLogs, type PartitionRows } from '../images/image-partitions.ts'
 import {
-  generationDirectory,
+  editionDirectory,
   openLogs,
   type RecordContext,
   type RecordFile,
@@ -89,7 +89,7 @@ export interface StateBase {
   snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot>
   stage(replica: number, manifest: SnapshotManifest): BaseStaged
   discardStaged(replica: number): void
-  /** Installs the image, with `rows` on top, as a new generation. Calls `flipped` like `BaseStaged.install`. */
+  /** Installs the image, with `rows` on top, as a new edition. Calls `flipped` like `BaseStaged.install`. */
   load(replica: number, load: BaseLoad, flipped: () => void): Promise<void>
   /** Rejects with CORRUPT unless the image's files have all records of these partitions. */
   checkRecords(image: Image, partitions: PartitionRows): Promise<void>
@@ -107,8 +107,8 @@ export interface BaseStaged extends Omit<StagedSnapshot, 'install'> {
   install(flipped: () => void): Promise<void>
 }
 
-/** The generation of a replica that has never installed a snapshot. */
-export const firstGeneration = 1
+/** The edition of a replica that has never installed a snapshot. */
+export const firstEdition = 1
 
 const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: null, value: emptyBytes })
 
@@ -123,7 +123,7 @@ const indexedHitsMax = 64
 
 interface Layers {
   /** Null if there is no checkpoint. */
-  readonly generation: number | null
+  readonly edition: number | null
   /** The oldest first. */
   readonly memtables: readonly Memtable[]
 }
@@ -144,7 +144,7 @@ class LayeredState implements ReplicaState {
   private record: CheckpointRecord | null
   /** The checkpoint or install in progress. Never rejects. */
   private running: Promise<void> | null = null
-  /** That work replaces the generation. */
+  /** That work replaces the edition. */
   private isReplacing = false
   /** The error of a failed checkpoint. Its rows stay readable in `frozen`, and no further checkpoint starts. */
   private failure: Error | null = null
@@ -201,7 +201,7 @@ class LayeredState implements ReplicaState {
   get layers(): Layers {
     const { record, frozen, memtable } = this
     return {
-      generation: record?.generation ?? null,
+      edition: record?.edition ?? null,
       memtables: frozen === null ? [memtable] : [frozen, memtable],
     }
   }
@@ -290,9 +290,9 @@ class LayeredState implements ReplicaState {
     const { replica, record, base } = this
     const partitions =
       record === null ? [] : base.range(replica, prefixes.partition, endOf(prefixes.partition))
-    const generation = record?.generation ?? firstGeneration
-    removeOlderLogs(context, replica, generation)
-    return openLogs(context, generationDirectory(replica, generation), partitions)
+    const edition = record?.edition ?? firstEdition
+    removeOlderLogs(context, replica, edition)
+    return openLogs(context, editionDirectory(replica, edition), partitions)
   }
 
   put(key: string, value: Bytes): void {
@@ -418,15 +418,15 @@ class LayeredState implements ReplicaState {
       this.record !== null,
       `replica ${this.replica}: a snapshot is a copy of a checkpoint, and there is none`,
     )
-    // The copy would have the rows of the next generation and the record files of this one.
+    // The copy would have the rows of the next edition and the record files of this one.
     while (this.isReplacing && this.running !== null) await this.running
     // Retain this checkpoint's files until they are linked, even if later checkpoints no longer need them.
     const logs = this.base.recordContext === null ? null : this.recordLogs
-    logs?.pin()
+    logs?.holdFiles()
     try {
       return await this.base.snapshot(this.replica, () => logs?.files() ?? [])
     } finally {
-      logs?.unpin()
+      logs?.releaseFiles()
     }
   }
 
@@ -460,7 +460,7 @@ class LayeredState implements ReplicaState {
     )
   }
 
-  /** Discards all rows put before the switch, since the new generation replaces that history. */
+  /** Discards all rows put before the switch, since the new edition replaces that history. */
   private async install(manifest: CheckpointMeta, replace: BaseStaged['install']): Promise<void> {
     while (this.running !== null) await this.running
     assert(!this.destroyed, `replica ${this.replica}: a snapshot is installed after it was destroyed`)
@@ -482,7 +482,7 @@ class LayeredState implements ReplicaState {
         this.logs = null
       }),
     )
-    // Logs that are not open have no size, and the files of the old generation stay until these are opened.
+    // Logs that are not open have no size, and the files of the old edition stay until these are opened.
     try {
       if (!this.destroyed) this.openRecords()
     } catch {
@@ -523,9 +523,9 @@ class LayeredState implements ReplicaState {
   }
 }
 
-function generationOf(base: StateBase, replica: number): number | 'unknown' | null {
+function editionOf(base: StateBase, replica: number): number | 'unknown' | null {
   try {
-    return base.record(replica)?.generation ?? null
+    return base.record(replica)?.edition ?? null
   } catch (error) {
     if (!isError(error, 'CORRUPT')) throw error
     return 'unknown'
@@ -551,8 +551,8 @@ export class LayeredStateStore implements StateStore {
     const named = new Map<number, number | 'unknown'>()
     for (const replica of base.replicas()) {
       // Keep the files of an unreadable checkpoint for inspection.
-      const generation = generationOf(base, replica)
-      if (generation !== null) named.set(replica, generation)
+      const edition = editionOf(base, replica)
+      if (edition !== null) named.set(replica, edition)
     }
     removeOrphanedLogs(base.recordContext, replica => named.get(replica) ?? null)
   }

@@ -335,7 +335,7 @@ export function recordContract(name: string, create: () => RecordHarness): void 
       await target.checkpoint(meta(6))
       await reopen()
       assert.deepEqual(valuesOf(store.open(2)), named(0, 42))
-      // Installing again over existing data deletes the files of the previous generation.
+      // Installing again over existing data deletes the files of the previous edition.
       at(store.open(1), 7).append(one, key, [pack(some(40, 60))])
       await store.open(1).checkpoint(meta(7))
       await moved(store.open(1), store.open(2))

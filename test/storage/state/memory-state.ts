@@ -16,7 +16,7 @@ import {
 } from '../../../src/storage/images/image-blocks.ts'
 import {
   directoryOf,
-  generationDirectory,
+  editionDirectory,
   parseRecordPartName,
   type RecordContext,
   type RecordFile,
@@ -39,7 +39,7 @@ import {
   type BaseLoad,
   type BaseStaged,
   type BeforeChunk,
-  firstGeneration,
+  firstEdition,
   LayeredStateStore,
   type StateBase,
 } from '../../../src/storage/state/state.ts'
@@ -181,7 +181,7 @@ class MemoryBase implements StateBase {
         }
       }
       this.stateDisk.tables.set(replica, {
-        record: recordOf(meta, old?.record.generation ?? firstGeneration, digest),
+        record: recordOf(meta, old?.record.edition ?? firstEdition, digest),
         rows: next,
       })
     })
@@ -219,7 +219,7 @@ class MemoryBase implements StateBase {
     }
   }
 
-  /** Makes the received record files durable in the directory of their generation, which nothing references yet. */
+  /** Makes the received record files durable in the directory of their edition, which nothing references yet. */
   private installRecords(
     directory: string,
     manifest: Pick<SnapshotManifest, 'parts'>,
@@ -310,9 +310,9 @@ class MemoryBase implements StateBase {
         assert(verified, `snapshot ${manifest.id} is installed before it was verified`)
         return slowStep(() => {
           this.requireSpace()
-          const generation = (this.stateDisk.tables.get(replica)?.record.generation ?? firstGeneration) + 1
-          this.installRecords(generationDirectory(replica, generation), manifest, parts)
-          this.stateDisk.tables.set(replica, loadTable(manifest, parts, generation))
+          const edition = (this.stateDisk.tables.get(replica)?.record.edition ?? firstEdition) + 1
+          this.installRecords(editionDirectory(replica, edition), manifest, parts)
+          this.stateDisk.tables.set(replica, loadTable(manifest, parts, edition))
           forget()
           flipped()
         })
@@ -337,12 +337,12 @@ class MemoryBase implements StateBase {
         for (const [key, value] of own.all()) rows.set(key, value!)
         const digest = new RowDigest()
         for (const [key, value] of rows.entries()) digest.add(rowChecksum(key, value))
-        const generation = (this.record(replica)?.generation ?? firstGeneration) + 1
+        const edition = (this.record(replica)?.edition ?? firstEdition) + 1
         const parts = image.parts.map(({ name, bytes }) =>
           this.readFile({ path: `${imageDirectory(image.id)}/${name}`, bytes }),
         )
-        this.installRecords(generationDirectory(replica, generation), image, parts)
-        this.stateDisk.tables.set(replica, { record: recordOf(meta, generation, digest), rows })
+        this.installRecords(editionDirectory(replica, edition), image, parts)
+        this.stateDisk.tables.set(replica, { record: recordOf(meta, edition, digest), rows })
         flipped()
       })
     return this.transfer?.(image.parts.reduce((sum, { bytes }) => sum + bytes, 0))?.then(load) ?? load()
@@ -357,8 +357,8 @@ class MemoryBase implements StateBase {
 
   /** Unlike LMDB's base, this one does not reuse the records of earlier attempts. */
   private filesOf(replica: number, log: string): SourceFiles {
-    const generation = this.record(replica)?.generation ?? firstGeneration
-    const directory = `${generationDirectory(replica, generation)}/${log}`
+    const edition = this.record(replica)?.edition ?? firstEdition
+    const directory = `${editionDirectory(replica, edition)}/${log}`
     return this.recordContext === null ? [] : filesOfLog(this.recordContext.disk, directory)
   }
 
@@ -427,12 +427,12 @@ class MemoryBase implements StateBase {
   }
 }
 
-function recordOf(meta: CheckpointMeta, generation: number, digest: RowDigest): CheckpointRecord {
+function recordOf(meta: CheckpointMeta, edition: number, digest: RowDigest): CheckpointRecord {
   return {
     index: meta.index,
     term: meta.term,
     configuration: meta.configuration,
-    generation,
+    edition,
     count: digest.count,
     sum: digest.sum,
     mixed: digest.mixed,
@@ -486,7 +486,7 @@ function copyTable(
   }
 }
 
-function loadTable(manifest: SnapshotManifest, parts: readonly Uint8Array[], generation: number): Table {
+function loadTable(manifest: SnapshotManifest, parts: readonly Uint8Array[], edition: number): Table {
   const rows = new BTree<string, Bytes>(undefined, compareKeys)
   const digest = new RowDigest()
   const fail = (what: string) => new RoundhouseError('CORRUPT', { where: `snapshot ${manifest.id}`, what })
@@ -504,7 +504,7 @@ function loadTable(manifest: SnapshotManifest, parts: readonly Uint8Array[], gen
     }
   }
   if (!digest.equals(totals)) throw fail('rows are missing')
-  return { record: recordOf(manifest, generation, digest), rows }
+  return { record: recordOf(manifest, edition, digest), rows }
 }
 
 /** A state store without a disk. */

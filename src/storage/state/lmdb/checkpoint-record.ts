@@ -5,14 +5,14 @@ import type { CheckpointMeta } from '../../../shard/ports.ts'
 import { bufferOf } from '../row-codec.ts'
 
 /**
- * A replica's record in the directory database: the valid generation of rows and its metadata. It is written in the
+ * A replica's record in the directory database: the valid edition of rows and its metadata. It is written in the
  * same transaction as the rows, so the two always agree.
  *
- *     format u32 | generation u32 | index u64 | term u64 | row count u64 | sum u32 | mixed u32 |
+ *     format u32 | edition u32 | index u64 | term u64 | row count u64 | sum u32 | mixed u32 |
  *     configuration length u32 | configuration | CRC-32 u32, seeded with the replica's low 32 bits        (little-endian)
  */
 export interface CheckpointRecord extends CheckpointMeta {
-  readonly generation: number
+  readonly edition: number
   readonly count: number
   readonly sum: number
   readonly mixed: number
@@ -25,7 +25,7 @@ export function encodeRecord(replica: number, record: CheckpointRecord): Bytes {
   const length = record.configuration.length
   const out = Buffer.alloc(fixedBytes + length + 4)
   out.writeUInt32LE(format, 0)
-  out.writeUInt32LE(record.generation, 4)
+  out.writeUInt32LE(record.edition, 4)
   out.writeBigUInt64LE(BigInt(record.index), 8)
   out.writeBigUInt64LE(BigInt(record.term), 16)
   out.writeBigUInt64LE(BigInt(record.count), 24)
@@ -50,7 +50,7 @@ export function decodeRecord(replica: number, bytes: Bytes): CheckpointRecord {
     throw fail(`unsupported format ${buffer.readUInt32LE(0)}, expected ${format}`)
   if (buffer.readUInt32LE(40) !== end - fixedBytes) throw fail('invalid length')
   return {
-    generation: buffer.readUInt32LE(4),
+    edition: buffer.readUInt32LE(4),
     index: Number(buffer.readBigUInt64LE(8)),
     term: Number(buffer.readBigUInt64LE(16)),
     count: Number(buffer.readBigUInt64LE(24)),

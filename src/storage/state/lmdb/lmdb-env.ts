@@ -14,9 +14,9 @@ import { chooseMapBytes } from './map-size.ts'
  *
  *     directory          replica (8 bytes, big-endian) → checkpoint record (checkpoint-record.ts)
  *                        or one zero byte if the replica was destroyed and its corrupt database abandoned
- *     r<replica>.<generation>   row key → stored checksum u32 LE | value
+ *     r<replica>.<edition>   row key → stored checksum u32 LE | value
  *
- * The stored checksum is rowChecksum(key, value) XOR salt(replica, generation). A row from another database, reached
+ * The stored checksum is rowChecksum(key, value) XOR salt(replica, edition). A row from another database, reached
  * through a corrupt page or a stale handle, therefore fails the check.
  */
 export type Rows = Database<Bytes, string>
@@ -27,7 +27,7 @@ const latin1Keys = { writeKey: writeLatin1, readKey: latin1Of }
 
 const databaseOptions = { encoding: 'binary', keyEncoder: latin1Keys, cache: false } as const
 
-/** Extra database slots for the directory and for second generations during snapshot installs. */
+/** Extra database slots for the directory and for second editions during snapshot installs. */
 const spareDatabases = 72
 
 export const directoryName = 'directory'
@@ -67,13 +67,13 @@ export function databaseNames(root: Root): string[] {
   return [...root.getKeys({ start: '\x00' })].map(name => (name.endsWith('\x00') ? name.slice(0, -1) : name))
 }
 
-export function rowsName(replica: number, generation: number): string {
-  return `r${replica}.${generation}`
+export function rowsName(replica: number, edition: number): string {
+  return `r${replica}.${edition}`
 }
 
-export function parseRowsName(name: string): { replica: number; generation: number } | null {
+export function parseRowsName(name: string): { replica: number; edition: number } | null {
   const match = /^r(\d+)\.(\d+)$/.exec(name)
-  return match === null ? null : { replica: Number(match[1]), generation: Number(match[2]) }
+  return match === null ? null : { replica: Number(match[1]), edition: Number(match[2]) }
 }
 
 export function directoryKey(replica: number): string {
@@ -93,8 +93,8 @@ export function parseDirectoryKey(key: string): number {
   return Number(Buffer.from(key, 'latin1').readBigUInt64BE())
 }
 
-export function rowSalt(replica: number, generation: number): number {
-  return crc32(Buffer.from(rowsName(replica, generation), 'latin1'))
+export function rowSalt(replica: number, edition: number): number {
+  return crc32(Buffer.from(rowsName(replica, edition), 'latin1'))
 }
 
 export const checksumBytes = 4
@@ -105,7 +105,7 @@ export function storedChecksum(stored: Bytes): number {
 
 /**
  * Returns a stored row's value, copied to the arena if one is given. Throws CORRUPT unless the checksum matches its key,
- * value, replica and generation.
+ * value, replica and edition.
  */
 export function checkedValue(
   stored: Bytes,

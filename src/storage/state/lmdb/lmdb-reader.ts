@@ -49,8 +49,8 @@ export class LmdbReader {
     readonly key: string
     readonly value: Bytes | undefined
   } | null = null
-  /** The last generation number used for each replica, including failed installs. */
-  protected readonly generations = new Map<number, number>()
+  /** The last edition number used for each replica, including failed installs. */
+  protected readonly editions = new Map<number, number>()
   /** Replicas that the directory lists but whose database is missing. */
   private readonly missing = new Set<number>()
   /** Replicas with a corrupt page or row. Their databases are never dropped, since that would traverse the pages. */
@@ -58,7 +58,7 @@ export class LmdbReader {
   /** Replicas whose pages have crashed a process. */
   private readonly lost: ReadonlySet<number>
   private readonly marks: ReadMarks
-  /** True if dropping leftover generations has crashed a process. They are then left in place. */
+  /** True if dropping leftover editions has crashed a process. They are then left in place. */
   protected readonly hasSweepDied: boolean
   /** Holds read values, which live only as long as the entry or response that needs them. */
   private readonly arena = new Arena()
@@ -86,7 +86,7 @@ export class LmdbReader {
     for (const replica of this.replicas()) {
       try {
         const record = this.record(replica)!
-        named.add(rowsName(replica, record.generation))
+        named.add(rowsName(replica, record.edition))
       } catch (error) {
         // Only this replica is affected: opening it will fail. Its rows are kept for inspection.
         if (!isError(error, 'CORRUPT')) throw error
@@ -97,9 +97,9 @@ export class LmdbReader {
     // Open all databases in one transaction, which changes nothing and needs no sync.
     this.root.transactionSync(() => {
       for (const name of present) {
-        const { replica, generation } = parseRowsName(name)!
-        if (named.has(name)) this.remember(replica, generation)
-        else this.generations.set(replica, Math.max(generation, this.generations.get(replica) ?? 0))
+        const { replica, edition } = parseRowsName(name)!
+        if (named.has(name)) this.remember(replica, edition)
+        else this.editions.set(replica, Math.max(edition, this.editions.get(replica) ?? 0))
       }
     })
     const existing = new Set(present)
@@ -107,15 +107,15 @@ export class LmdbReader {
     return present.some(name => !named.has(name))
   }
 
-  protected remember(replica: number, generation: number): void {
-    const rows = openRows(this.root, rowsName(replica, generation))
-    this.handles.set(replica, { rows, generation, salt: rowSalt(replica, generation) })
-    this.generations.set(replica, Math.max(generation, this.generations.get(replica) ?? 0))
+  protected remember(replica: number, edition: number): void {
+    const rows = openRows(this.root, rowsName(replica, edition))
+    this.handles.set(replica, { rows, edition, salt: rowSalt(replica, edition) })
+    this.editions.set(replica, Math.max(edition, this.editions.get(replica) ?? 0))
   }
 
   private nameOf(replica: number): string | null {
     const handle = this.handles.get(replica)
-    return handle === undefined || this.broken.has(replica) ? null : rowsName(replica, handle.generation)
+    return handle === undefined || this.broken.has(replica) ? null : rowsName(replica, handle.edition)
   }
 
   replicas(): readonly number[] {

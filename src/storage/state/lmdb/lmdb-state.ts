@@ -16,13 +16,7 @@ import { directoryOf, type RecordContext, type RecordFile } from '../../records/
 import type { Memtable } from '../memtable.ts'
 import { partBytesDefault } from '../snapshots/snapshot-format.ts'
 import { SnapshotStore } from '../snapshots/snapshot-store.ts'
-import {
-  type BaseLoad,
-  type BaseStaged,
-  firstGeneration,
-  LayeredStateStore,
-  type StateBase,
-} from '../state.ts'
+import { type BaseLoad, type BaseStaged, firstEdition, LayeredStateStore, type StateBase } from '../state.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
 import type { PunchResult, StateUsage } from '../upkeep/state-space.ts'
 import { LmdbReader, type ReaderOptions } from './lmdb-reader.ts'
@@ -33,11 +27,11 @@ import { StateWork } from './state-work.ts'
 import type { Environment, WorkerRequest } from './state-worker-port.ts'
 
 /**
- * Checkpointed rows in LMDB: one environment per node, and one named database per replica *generation* (lmdb-env.ts).
+ * Checkpointed rows in LMDB: one environment per node, and one named database per replica *edition* (lmdb-env.ts).
  *
  * The main thread only reads (lmdb-reader.ts). Write transactions run in two workers (state-work.ts).
- * An install loads the next generation beside the current one and then switches the directory
- * entry in one transaction. A crash leaves either generation intact, and the next start drops the one that the
+ * An install loads the next edition beside the current one and then switches the directory
+ * entry in one transaction. A crash leaves either edition intact, and the next start drops the one that the
  * directory does not reference. Opening reads the directory and scans no rows.
  *
  * The asynchronous writes of lmdb-js are not used. They also run on a thread, but encode every instruction on the main
@@ -72,7 +66,7 @@ class LmdbBase extends LmdbReader implements StateBase {
   private repacking: RepackJob | null = null
   private readonly work: StateWork
   private readonly snapshots: SnapshotStore
-  /** Work that reads through a view. Even a replaced generation must outlive it. */
+  /** Work that reads through a view. Even a replaced edition must outlive it. */
   private readonly viewers = new Map<number, Promise<unknown>>()
   /** The snapshots that another thread has not opened yet (`holdCommits`). */
   private readonly opening = new Set<{ readonly replica: number; readonly opened: Promise<void> }>()
@@ -104,11 +98,11 @@ class LmdbBase extends LmdbReader implements StateBase {
     return this.work.failure
   }
 
-  generationOf(replica: number): number {
-    return this.handles.get(replica)?.generation ?? firstGeneration
+  editionOf(replica: number): number {
+    return this.handles.get(replica)?.edition ?? firstEdition
   }
 
-  /** Drops the unreferenced generations of a replica, or of all replicas if null. Never rejects. */
+  /** Drops the unreferenced editions of a replica, or of all replicas if null. Never rejects. */
   private async sweep(replica: number | null): Promise<void> {
     while (replica !== null && this.viewers.has(replica)) await this.viewers.get(replica)
     if (!this.hasSweepDied) await this.work.bulk.request({ kind: 'sweep', replica }).catch(() => undefined)
@@ -185,11 +179,11 @@ class LmdbBase extends LmdbReader implements StateBase {
     return await this.work.during(replica, work)
   }
 
-  /** Opens the generation that the directory references. lmdb-js waits for the write lock on its own thread. */
+  /** Opens the edition that the directory references. lmdb-js waits for the write lock on its own thread. */
   private async openLater(replica: number): Promise<void> {
-    const { generation } = this.record(replica)!
+    const { edition } = this.record(replica)!
     try {
-      await this.root.transaction(() => this.remember(replica, generation))
+      await this.root.transaction(() => this.remember(replica, edition))
     } catch (error) {
       throw this.work.fail((error as Error).message)
     }
@@ -227,10 +221,10 @@ class LmdbBase extends LmdbReader implements StateBase {
     const rows = await packInTurns([own])
     await this.work.ready()
     const dataDir = this.baseDir
-    await this.replace(replica, flipped, generation => ({
+    await this.replace(replica, flipped, edition => ({
       kind: 'load',
       replica,
-      generation,
+      edition,
       rows,
       dataDir,
       ...load,
@@ -242,25 +236,25 @@ class LmdbBase extends LmdbReader implements StateBase {
     await this.work.bulk.request({ kind: 'checkRecords', image, partitions, dataDir: this.baseDir })
   }
 
-  /** Has the worker fill the next generation and switch to it. */
+  /** Has the worker fill the next edition and switch to it. */
   async replace(
     replica: number,
     flipped: () => void,
-    requestFor: (generation: number) => WorkerRequest,
+    requestFor: (edition: number) => WorkerRequest,
   ): Promise<void> {
-    const generation = (this.generations.get(replica) ?? firstGeneration) + 1
-    this.generations.set(replica, generation)
+    const edition = (this.editions.get(replica) ?? firstEdition) + 1
+    this.editions.set(replica, edition)
     const sweep = () => this.work.during(replica, this.sweep(replica))
     try {
-      await this.work.during(replica, this.work.bulk.request(requestFor(generation)))
+      await this.work.during(replica, this.work.bulk.request(requestFor(edition)))
     } catch (error) {
-      // Drop the partial load. A retry uses the next generation.
+      // Drop the partial load. A retry uses the next edition.
       if (isError(error, 'CORRUPT') || isError(error, 'NO_SPACE')) await sweep()
       throw error
     }
     await this.openLater(replica)
     flipped()
-    // Drop the old generation in the background. The same worker first finishes any snapshots of it.
+    // Drop the old edition in the background. The same worker first finishes any snapshots of it.
     void sweep()
   }
 
@@ -314,9 +308,9 @@ export class LmdbStateStore extends LayeredStateStore {
    * `read` must not settle before that thread has stopped reading.
    */
   withView<T>(replica: number, read: (source: ViewSource) => Promise<T>): Promise<T> {
-    const { generation, memtables } = this.layersOf(replica)
+    const { edition, memtables } = this.layersOf(replica)
     const reading = packInTurns(memtables).then(packed =>
-      read({ replica, generation, memtables: packed, isSnapshot: false }),
+      read({ replica, edition, memtables: packed, isSnapshot: false }),
     )
     return this.lmdb.whileViewed(replica, reading)
   }
@@ -326,10 +320,10 @@ export class LmdbStateStore extends LayeredStateStore {
    * reports that the thread has opened it.
    */
   withSnapshot<T>(replica: number, read: (source: ViewSource, onOpen: () => void) => Promise<T>): Promise<T> {
-    const { generation, memtables } = this.layersOf(replica)
+    const { edition, memtables } = this.layersOf(replica)
     const release = this.lmdb.holdCommits(replica)
     const reading = packInTurns(memtables.map(memtable => memtable.copy()))
-      .then(packed => read({ replica, generation, memtables: packed, isSnapshot: true }, release))
+      .then(packed => read({ replica, edition, memtables: packed, isSnapshot: true }, release))
       .finally(release)
     return this.lmdb.whileViewed(replica, reading)
   }

@@ -22,7 +22,7 @@ import type { Environment } from './state-worker-port.ts'
 export interface ViewSource {
   readonly replica: number
   /** Null if the replica has no checkpoint. */
-  readonly generation: number | null
+  readonly edition: number | null
   /** Packed rows and tombstones. Later ones override earlier ones. Their buffers may be transferred. */
   readonly memtables: readonly Uint8Array<ArrayBuffer>[]
   /** The view must keep showing LMDB as it is when the view opens. */
@@ -41,7 +41,7 @@ export class ViewReader {
   }
 
   /** The caller must not yield before `close`, because lmdb-js renews its transaction in every turn of the event loop. */
-  open({ replica, generation, memtables, isSnapshot }: ViewSource): RowStore {
+  open({ replica, edition, memtables, isSnapshot }: ViewSource): RowStore {
     const memtable = new Memtable()
     for (const packed of memtables)
       for (const { key, deleted, value } of unpackRows(packed, why => new BrokenInvariant(why)))
@@ -49,13 +49,13 @@ export class ViewReader {
     this.isSnapshot = isSnapshot
     // An earlier transaction could lack rows that the memtables no longer have.
     this.root.resetReadTxn()
-    if (generation === null) return new ReadView(replica, memtable, null)
+    if (edition === null) return new ReadView(replica, memtable, null)
     this.mark(replica)
-    const rows = openRows(this.root, rowsName(replica, generation))
+    const rows = openRows(this.root, rowsName(replica, edition))
     // The first read starts the transaction.
     noticing(replica, () => rows.getBinaryFast('\x00'))
-    const ahead = () => new ReadAhead(this.root, rowsName(replica, generation))
-    return new ReadView(replica, memtable, { rows, generation, salt: rowSalt(replica, generation), ahead })
+    const ahead = () => new ReadAhead(this.root, rowsName(replica, edition))
+    return new ReadView(replica, memtable, { rows, edition, salt: rowSalt(replica, edition), ahead })
   }
 
   /** Lets LMDB reuse the pages that were freed since the last call, if the view allows it. It must be called regularly. */

@@ -9,7 +9,7 @@ export class StateWork {
   readonly writer: StateWorker
   /** Copies and installs, so that a large snapshot does not delay a checkpoint. */
   readonly bulk: StateWorker
-  /** Resolves when leftover generations are dropped and their names can be reused. */
+  /** Resolves when leftover editions are dropped and their names can be reused. */
   swept: Promise<unknown> = Promise.resolve()
   /** Background work that must finish before a replica's databases are dropped. The promises never reject. */
   private readonly inProgress = new Map<number, Set<Promise<unknown>>>()

@@ -28,10 +28,10 @@ export type WorkerRequest =
   | {
       kind: 'install'
       replica: number
-      generation: number
+      edition: number
       meta: CheckpointMeta
       files: readonly StagedFile[]
-      /** The node's data directory. `records` is the path of this generation's record logs within it. */
+      /** The node's data directory. `records` is the path of this edition's record logs within it. */
       dataDir: string
       records: string
     }
@@ -39,7 +39,7 @@ export type WorkerRequest =
   | {
       kind: 'load'
       replica: number
-      generation: number
+      edition: number
       meta: CheckpointMeta
       image: Image
       revision: number

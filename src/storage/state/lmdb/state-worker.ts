@@ -31,7 +31,7 @@ import { freeBytes } from '../../../system/free-bytes.ts'
 import type { Part } from '../../../transfer/parts.ts'
 import { checkedLogs, damagedImage, imageDirectory, readPatch, readRows } from '../../images/image-blocks.ts'
 import { isNoSpace } from '../../no-space.ts'
-import { generationDirectory, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
+import { editionDirectory, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
 import { reuseRecords } from '../../records/record-reuse.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import { type PackedRow, RowDigest, unpackRows } from '../row-codec.ts'
@@ -95,18 +95,18 @@ class Writer {
     const sorted = sortedRows(packed, description => new Error(`packed rows: ${description}`))
     this.root.transactionSync(() => {
       const before = this.record(replica)
-      const generation = before?.generation ?? 1
+      const edition = before?.edition ?? 1
       const digest = new RowDigest(before)
-      this.update(replica, generation, sorted, digest)
-      this.flip(replica, meta, generation, digest)
+      this.update(replica, edition, sorted, digest)
+      this.flip(replica, meta, edition, digest)
     })
   }
 
   /** Writes rows and tombstones within a transaction. */
-  private update(replica: number, generation: number, sorted: readonly PackedRow[], digest: RowDigest): void {
-    const rows = openRows(this.root, rowsName(replica, generation))
-    const salt = rowSalt(replica, generation)
-    const ahead = new ReadAhead(this.root, rowsName(replica, generation))
+  private update(replica: number, edition: number, sorted: readonly PackedRow[], digest: RowDigest): void {
+    const rows = openRows(this.root, rowsName(replica, edition))
+    const salt = rowSalt(replica, edition)
+    const ahead = new ReadAhead(this.root, rowsName(replica, edition))
     for (const [i, row] of sorted.entries()) {
       ahead.update(sorted, i)
       const old = rows.getBinaryFast(row.key)
@@ -133,10 +133,10 @@ class Writer {
     digest.add(checksum)
   }
 
-  private flip(replica: number, meta: CheckpointMeta, generation: number, digest: RowDigest): void {
+  private flip(replica: number, meta: CheckpointMeta, edition: number, digest: RowDigest): void {
     const { index, term, configuration } = meta
     const { count, sum, mixed } = digest
-    const record: CheckpointRecord = { index, term, configuration, generation, count, sum, mixed }
+    const record: CheckpointRecord = { index, term, configuration, edition, count, sum, mixed }
     void this.directory.put(directoryKey(replica), encodeRecord(replica, record))
   }
 
@@ -146,7 +146,7 @@ class Writer {
   }
 
   /**
-   * Drops the directory entry and all generations in one transaction. A drop traverses a database and frees the pages
+   * Drops the directory entry and all editions in one transaction. A drop traverses a database and frees the pages
    * that it references. A corrupt database might reference other replicas' pages, so it is abandoned instead.
    */
   drop(replica: number, broken: boolean): void {
@@ -166,24 +166,24 @@ class Writer {
     openRows(this.root, name).dropSync()
   }
 
-  /** Drops the generations that the directory does not reference, as left by installs and crashes. */
+  /** Drops the editions that the directory does not reference, as left by installs and crashes. */
   sweep(replica: number | null): void {
     for (const name of databaseNames(this.root)) {
       const rows = parseRowsName(name)
       if (rows === null || (replica !== null && rows.replica !== replica)) continue
       this.root.resetReadTxn()
-      if (!this.isLeftover(rows.replica, rows.generation)) continue
+      if (!this.isLeftover(rows.replica, rows.edition)) continue
       this.root.transactionSync(() => this.dropDatabase(name))
     }
   }
 
-  private isLeftover(replica: number, generation: number): boolean {
+  private isLeftover(replica: number, edition: number): boolean {
     const bytes = this.directory.get(directoryKey(replica))
     if (bytes === undefined) return true
     try {
-      return !isAbandoned(bytes) && decodeRecord(replica, bytes).generation !== generation
+      return !isAbandoned(bytes) && decodeRecord(replica, bytes).edition !== edition
     } catch {
-      // The valid generation is unknown, so keep all of them.
+      // The valid edition is unknown, so keep all of them.
       return false
     }
   }
@@ -207,17 +207,17 @@ class Writer {
   }
 
   install(request: Extract<WorkerRequest, { kind: 'install' }>): void {
-    const { replica, generation, meta, files } = request
+    const { replica, edition, meta, files } = request
     const fail = (what: string) =>
       new RoundhouseError('CORRUPT', { where: `a snapshot for replica ${replica}`, what })
-    const salt = rowSalt(replica, generation)
+    const salt = rowSalt(replica, edition)
     const digest = new RowDigest()
     let totals = { count: 0, sum: 0, mixed: 0 }
     let blocks: Uint8Array[] = []
     let bytes = 0
     const load = () =>
       this.root.transactionSync(() => {
-        const rows = new BlockAppender(this.root, rowsName(replica, generation))
+        const rows = new BlockAppender(this.root, rowsName(replica, edition))
         for (const block of blocks) rows.append(block, salt, digest, fail)
         blocks = []
         bytes = 0
@@ -237,48 +237,48 @@ class Writer {
     }
     load()
     if (!digest.equals(totals)) throw fail('rows are missing')
-    installRecords(request.dataDir, request.records, files, this.partitions(replica, generation, salt))
-    this.root.transactionSync(() => this.flip(replica, meta, generation, digest))
+    installRecords(request.dataDir, request.records, files, this.partitions(replica, edition, salt))
+    this.root.transactionSync(() => this.flip(replica, meta, edition, digest))
   }
 
-  /** Nothing refers to the generation until the last transaction, so a damaged image can be noticed late. */
+  /** Nothing refers to the edition until the last transaction, so a damaged image can be noticed late. */
   load(request: Extract<WorkerRequest, { kind: 'load' }>): void {
-    const { replica, generation, meta, image, dataDir } = request
+    const { replica, edition, meta, image, dataDir } = request
     const fail = (what: string) => damagedImage(image, what)
     const disk = new FileDisk(dataDir)
-    const salt = rowSalt(replica, generation)
+    const salt = rowSalt(replica, edition)
     const digest = new RowDigest()
     for (const blocks of inBatches(readRows(disk, image, request.revision))) {
       this.root.transactionSync(() => {
-        const rows = new BlockAppender(this.root, rowsName(replica, generation))
+        const rows = new BlockAppender(this.root, rowsName(replica, edition))
         for (const block of blocks) rows.append(block, salt, digest, fail, false)
       })
       for (const block of blocks) dispose(block)
     }
     const update = (packed: readonly Uint8Array[]) =>
-      this.root.transactionSync(() => this.update(replica, generation, sortedRows(packed, fail), digest))
+      this.root.transactionSync(() => this.update(replica, edition, sortedRows(packed, fail), digest))
     for (const blocks of inBatches(readPatch(disk, image))) update(blocks)
     update(request.rows)
     // Each row is verified as it is stored, not as it came, so that a restore proves what the shard holds.
     this.root.resetReadTxn()
-    verifyRows(this.root, { replica, generation, source: 'pages', fail }, () => ({
+    verifyRows(this.root, { replica, edition, source: 'pages', fail }, () => ({
       totals: digest,
       visit: () => {},
     }))
-    const partitions = this.partitions(replica, generation, salt)
+    const partitions = this.partitions(replica, edition, salt)
     installRecords(
       dataDir,
-      generationDirectory(replica, generation),
+      editionDirectory(replica, edition),
       filesOf(image, dataDir),
       partitions,
       checkedLogs(image),
     )
-    this.root.transactionSync(() => this.flip(replica, meta, generation, digest))
+    this.root.transactionSync(() => this.flip(replica, meta, edition, digest))
   }
 
-  private partitions(replica: number, generation: number, salt: number): [row: string, value: Uint8Array][] {
+  private partitions(replica: number, edition: number, salt: number): [row: string, value: Uint8Array][] {
     this.root.resetReadTxn()
-    const rows = openRows(this.root, rowsName(replica, generation))
+    const rows = openRows(this.root, rowsName(replica, edition))
     const found: [string, Uint8Array][] = []
     for (const { key, value } of rows.getRange({
       start: prefixes.partition,
@@ -375,7 +375,7 @@ function sum(path: string, bytes: number, rests: Throttle): number {
 }
 
 /**
- * Turns the received record files into the logs of a generation that is not referenced yet. Links each file into place,
+ * Turns the received record files into the logs of an edition that is not referenced yet. Links each file into place,
  * builds the indexes so that the main thread does not have to, and syncs the directories. `indexed` may have the indexes of
  * the same files already.
  */
@@ -387,7 +387,7 @@ function installRecords(
   indexed: string | null = null,
   disk = new FileDisk(dataDir),
 ): void {
-  // Remove what an earlier attempt left under the same generation.
+  // Remove what an earlier attempt left under the same edition.
   disk.removeTree(records)
   const parts = files.flatMap(({ name, path }) => {
     const part = parseRecordPartName(name)

@@ -9,7 +9,7 @@ import type { Snapshot, SnapshotManifest } from '../../../shard/ports.ts'
 import type { FileLoader } from '../../../system/file-loader.ts'
 import { freeBytes } from '../../../system/free-bytes.ts'
 import type { Part } from '../../../transfer/parts.ts'
-import { generationDirectory, type RecordFile, recordPartName } from '../../records/record-logs.ts'
+import { editionDirectory, type RecordFile, recordPartName } from '../../records/record-logs.ts'
 import { filesOfLog } from '../../records/record-reuse.ts'
 import type { CheckpointRecord } from '../lmdb/checkpoint-record.ts'
 import type { StateWork } from '../lmdb/state-work.ts'
@@ -25,13 +25,9 @@ const gonePrefix = 'gone-'
 /** The checkpoints that snapshots are taken from and installed in. */
 interface SnapshotBase {
   allocatedBytesOf(replica: number): number
-  generationOf(replica: number): number
+  editionOf(replica: number): number
   declareLost(replica: number): void
-  replace(
-    replica: number,
-    flipped: () => void,
-    requestFor: (generation: number) => WorkerRequest,
-  ): Promise<void>
+  replace(replica: number, flipped: () => void, requestFor: (edition: number) => WorkerRequest): Promise<void>
 }
 
 interface SnapshotStoreOptions {
@@ -174,8 +170,8 @@ export class SnapshotStore {
   }
 
   private localRecords(replica: number): LocalRecords {
-    const generation = this.base.generationOf(replica)
-    const logs = resolve(this.options.directory, generationDirectory(replica, generation))
+    const edition = this.base.editionOf(replica)
+    const logs = resolve(this.options.directory, editionDirectory(replica, edition))
     return {
       filesOf: log => filesOfLog(new FileDisk('/'), `${logs}/${log}`),
       copy: (path, bytesMax, sources) =>
@@ -213,14 +209,14 @@ export class SnapshotStore {
     await this.work.ready()
     const parts = await files.finished()
     const { index, term, configuration } = manifest
-    await this.base.replace(replica, flipped, generation => ({
+    await this.base.replace(replica, flipped, edition => ({
       kind: 'install',
       replica,
-      generation,
+      edition,
       meta: { index, term, configuration },
       files: parts,
       dataDir: this.options.directory,
-      records: generationDirectory(replica, generation),
+      records: editionDirectory(replica, edition),
     }))
   }
 

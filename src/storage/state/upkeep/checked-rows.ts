@@ -13,7 +13,7 @@ export type BlockVisitor = (block: Bytes) => void
 /**
  * Reads and verifies a whole checkpoint in one read transaction. Every row must match its checksum, and the row count
  * and digest must match the checkpoint record, which detects rows hidden by a corrupt page. Throws CORRUPT otherwise.
- * `start` receives the record before the rows. The generation must not be dropped meanwhile.
+ * `start` receives the record before the rows. The edition must not be dropped meanwhile.
  *
  * Reading the pages directly is faster. Only the cursor shows that LMDB itself can read them.
  */
@@ -31,10 +31,10 @@ export function readCheckpoint(
     return decodeRecord(replica, bytes)
   }
   root.resetReadTxn()
-  const { generation } = recordBytes()
+  const { edition } = recordBytes()
   const fail = (what: string) => new RoundhouseError('CORRUPT', { where, what })
   let record!: CheckpointRecord
-  verifyRows(root, { replica, generation, source, fail }, transaction => {
+  verifyRows(root, { replica, edition, source, fail }, transaction => {
     // Opening a database has ended the read transaction, so the record is read again in the new one.
     record = decodeRecord(replica, directory.get(directoryKey(replica), { transaction })!)
     return { totals: record, visit: start(record) }
@@ -42,24 +42,24 @@ export function readCheckpoint(
   return record
 }
 
-/** Reads a generation in one read transaction, and verifies each row and the totals that `start` returns. */
+/** Reads an edition in one read transaction, and verifies each row and the totals that `start` returns. */
 export function verifyRows(
   root: Root,
   {
     replica,
-    generation,
+    edition,
     source,
     fail,
-  }: { replica: number; generation: number; source: 'pages' | 'cursor'; fail: (what: string) => Error },
+  }: { replica: number; edition: number; source: 'pages' | 'cursor'; fail: (what: string) => Error },
   start: (transaction: Transaction) => { readonly totals: RowTotals; readonly visit: BlockVisitor },
 ): void {
-  const name = rowsName(replica, generation)
+  const name = rowsName(replica, edition)
   const cursor = new RowCursor(root, name)
   const transaction = root.useReadTransaction()
   try {
     const { totals, visit } = start(transaction)
     const digest = new RowDigest()
-    const blocks = new BlockBuilder(root, name, { salt: rowSalt(replica, generation), digest, fail, visit })
+    const blocks = new BlockBuilder(root, name, { salt: rowSalt(replica, edition), digest, fail, visit })
     if (source === 'cursor' || !copyPages(root, name, transaction, blocks)) cursor.copy(transaction, blocks)
     blocks.flush()
     if (digest.equals(totals)) return

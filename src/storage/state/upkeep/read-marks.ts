@@ -21,7 +21,7 @@ const slots = { main: 0, writer: 1, bulk: 2, sweepDied: 3, firstViewer: 4 } as c
 export const viewersMax = 4
 const fileBytes = (slots.firstViewer + viewersMax) * slotBytes
 
-/** Special marks used instead of a replica id: no read, pages shared by all replicas, and unreferenced generations. */
+/** Special marks used instead of a replica id: no read, pages shared by all replicas, and unreferenced editions. */
 export const reading = { nothing: 0, shared: -1, leftovers: -2 } as const
 
 const PROT_READ_WRITE = 3
@@ -31,7 +31,7 @@ const MAP_SHARED = 1
 export interface LeftMarks {
   readonly replicas: readonly number[]
   readonly isShared: boolean
-  /** True if any earlier process died while dropping unreferenced generations. They are then left in place. */
+  /** True if any earlier process died while dropping unreferenced editions. They are then left in place. */
   readonly hasSweepDied: boolean
 }
 

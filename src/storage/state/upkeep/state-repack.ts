@@ -21,7 +21,7 @@ import type { StateSpace } from './state-space.ts'
 
 export interface RepackJob {
   readonly replica: number
-  readonly generation: number
+  readonly edition: number
   /** The first key that remains to be repacked. */
   readonly from: string
 }
@@ -82,7 +82,7 @@ export class StateRepacker {
    *
    * Safety: one ordinary transaction deletes rows and inserts the same bytes again. Readers, a crash and a full disk see all
    * of it or none of it, and both hold the same rows, so the checkpoint record and its digest stay valid. The transaction
-   * checks that the generation is the current one, which nothing drops or replaces without the write lock.
+   * checks that the edition is the current one, which nothing drops or replaces without the write lock.
    */
   repack(job: RepackJob): RepackJob | 'blocked' | null {
     this.root.resetReadTxn()
@@ -100,15 +100,15 @@ export class StateRepacker {
   }
 
   private rewrite(job: RepackJob): RepackJob | null {
-    const { replica, generation } = job
+    const { replica, edition } = job
     const record = this.directory.getBinary(directoryKey(replica))
     if (record === undefined || isAbandoned(record)) return null
-    if (decodeRecord(replica, record).generation !== generation) return null
-    const rows = openRows(this.root, rowsName(replica, generation))
-    const salt = rowSalt(replica, generation)
+    if (decodeRecord(replica, record).edition !== edition) return null
+    const rows = openRows(this.root, rowsName(replica, edition))
+    const salt = rowSalt(replica, edition)
     const batch: [key: string, stored: Bytes][] = []
     let bytes = 0
-    const ahead = new ReadAhead(this.root, rowsName(replica, generation))
+    const ahead = new ReadAhead(this.root, rowsName(replica, edition))
     ahead.scan(job.from)
     for (const { key, value } of rows.getRange({ start: job.from })) {
       ahead.scan(key)

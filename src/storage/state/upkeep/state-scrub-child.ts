@@ -4,7 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { isError } from '../../../errors.ts'
 import { prefixes } from '../../../keyspace/rows/rows.ts'
 import { FileDisk } from '../../../log/file-disk.ts'
-import { generationDirectory } from '../../records/record-logs.ts'
+import { editionDirectory } from '../../records/record-logs.ts'
 import { scrubRecords } from '../../records/record-scrub.ts'
 import { decodeRecord } from '../lmdb/checkpoint-record.ts'
 import {
@@ -31,19 +31,19 @@ const disk = new FileDisk(task.directory)
 /** Writes synchronously, because the next read may crash the process. */
 const print = (line: ScrubLine) => void writeSync(1, `${JSON.stringify(line)}\n`)
 
-/** The replica's current generation, or null if it has none. Throws CORRUPT. */
-function generationOf(replica: number): number | null {
+/** The replica's current edition, or null if it has none. Throws CORRUPT. */
+function editionOf(replica: number): number | null {
   root.resetReadTxn()
   const record = directory.get(directoryKey(replica))
-  return record === undefined || isAbandoned(record) ? null : decodeRecord(replica, record).generation
+  return record === undefined || isAbandoned(record) ? null : decodeRecord(replica, record).edition
 }
 
 /** The current value of a row, or undefined if the row or the replica is gone. */
 function rowNow(replica: number, row: string): Uint8Array | undefined {
-  const generation = generationOf(replica)
-  if (generation === null) return undefined
-  const stored = openRows(root, rowsName(replica, generation)).get(row)
-  return stored && checkedValue(stored, row, replica, rowSalt(replica, generation))
+  const edition = editionOf(replica)
+  if (edition === null) return undefined
+  const stored = openRows(root, rowsName(replica, edition)).get(row)
+  return stored && checkedValue(stored, row, replica, rowSalt(replica, edition))
 }
 
 // Read the pages that every start reads.
@@ -55,10 +55,10 @@ for (const replica of task.replicas) {
   print({ start: replica })
   let failure: string | null = null
   let bytes = 0
-  let generation: number | null = null
+  let edition: number | null = null
   try {
-    generation = generationOf(replica)
-    if (generation !== null) {
+    edition = editionOf(replica)
+    if (edition !== null) {
       const partitions = new Map<string, Uint8Array>()
       const visit = (block: Uint8Array) => {
         for (const { key, value } of unpackRows(block, what => new Error(what))) {
@@ -67,7 +67,7 @@ for (const replica of task.replicas) {
         }
       }
       readCheckpoint(root, directory, replica, () => visit, 'cursor')
-      const baseDir = generationDirectory(replica, generation)
+      const baseDir = editionDirectory(replica, edition)
       for (const [row, value] of partitions)
         bytes += scrubRecords(disk, baseDir, row, value, () => rowNow(replica, row))
     }
@@ -75,7 +75,7 @@ for (const replica of task.replicas) {
     failure = isError(error, 'CORRUPT') ? error.facts.what : String(error)
     try {
       // The rows were dropped or replaced by a snapshot during the read: their damage no longer matters.
-      if (generation !== null && generationOf(replica) !== generation) failure = null
+      if (edition !== null && editionOf(replica) !== edition) failure = null
     } catch {
       // An unreadable directory database is damage too.
     }

@@ -61,7 +61,7 @@ describe('the size of a replica', () => {
 })
 
 describe('a long-lived LmdbStateStore', () => {
-  it('reuses the databases of destroyed replicas and replaced generations', async () => {
+  it('reuses the databases of destroyed replicas and replaced editions', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'state-long-'))
     const store = new LmdbStateStore({ directory, replicasMax: 2 })
     const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('') })
