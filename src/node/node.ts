@@ -112,7 +112,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     })
     intervals.every(ShardCopies.idleCheckMs, () => {
       this.copies.held.expire()
-      this.images.dropIdle()
+      this.images.uploads.leases.expire()
     })
     intervals.every(MetricsSampler.pollMs, () => this.metrics.sample())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()

@@ -3,32 +3,14 @@ import { featureLevels } from '../../feature-levels.ts'
 import { type Image, imageKinds, isImageKind } from '../../keyspace/rows/image.ts'
 import { sleep } from '../../lib/clock.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
-import type { ImageUpload } from '../../shard/ports.ts'
+import { type ImageChunk, ImageUploads } from '../../shard/catch-up/image-uploads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { isTransferId } from '../../transfer/parts.ts'
 import { callPeer, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
-import { requireAddress, requireJoined } from '../require.ts'
+import { requireAddress, requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { ImageChunk, ImageService, InstallOutcome, InstallRequest } from './ports.ts'
+import type { ImageService, InstallOutcome, InstallRequest } from './ports.ts'
 
-interface Upload {
-  readonly files: ImageUpload
-  /** The size of the chunks so far. */
-  bytes: number
-  /** Requests run one at a time, because a retry may overtake its first attempt. It never rejects. */
-  last: Promise<unknown>
-  /** Set by the first request to install it. */
-  image: Promise<Image> | null
-  isStored: boolean
-  /** The failure of a request, which all later ones report too. */
-  error: Error | null
-  /** The requests that are running or waiting. */
-  requests: number
-  usedAtMs: number
-}
-
-const uploadsMax = 64
-const idleMsMax = 60_000
 /** A request to install responds with `pending` after this long, and the client repeats it. */
 const waitMsMax = 1_000
 const pollMs = 20
@@ -42,88 +24,24 @@ const callMsMax = 3_000
  * Every step can be repeated, and only the client drives them. An image whose client has gone is deleted after a minute.
  */
 export class ImageInstalls implements ImageService {
+  readonly uploads: ImageUploads
   private readonly options: NodeContext
-  private readonly uploads = new Map<string, Upload>()
 
   constructor(options: NodeContext) {
     this.options = options
+    this.uploads = new ImageUploads(options.host.images, options.clock)
   }
 
-  async write({ id, position, part, data, crc }: ImageChunk): Promise<void> {
-    if (position === 0 && !this.uploads.has(id)) this.start(id)
-    await this.inTurn(id, async upload => {
-      if (position < upload.bytes && position + data.length <= upload.bytes) return
-      if (position !== upload.bytes || upload.image !== null || data.length === 0)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `chunk of ${data.length} bytes at ${position}`,
-          accepted: `the data at ${upload.bytes} of an unfinished image`,
-        })
-      this.options.host.images.requireSpace()
-      await upload.files.write(part, data, crc)
-      upload.bytes += data.length
-    })
-  }
-
-  private start(id: string): void {
-    const { host, metadata, clock } = this.options
-    requireLevel(requireJoined(metadata()), 'installing an image', featureLevels.images)
-    if (this.uploads.size >= uploadsMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'uploads of images', max: uploadsMax })
-    const files = host.images.store.upload(checkedId(id))
-    // The upload has failed, or has started in an earlier process.
-    if (!host.images.startUpload(id)) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
-    const last = Promise.resolve()
-    this.uploads.set(id, {
-      files,
-      bytes: 0,
-      last,
-      image: null,
-      isStored: false,
-      error: null,
-      requests: 0,
-      usedAtMs: clock.now(),
-    })
-  }
-
-  /** Any failure ends the upload. */
-  private async inTurn<Result>(id: string, work: (upload: Upload) => Promise<Result>): Promise<Result> {
-    const upload = this.uploads.get(id)
-    if (upload === undefined) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
-    upload.requests++
-    const result = upload.last.then(() => {
-      if (upload.error !== null) throw upload.error
-      return work(upload)
-    })
-    upload.last = result.catch((error: Error) => this.fail(id, upload, error))
-    try {
-      return await result
-    } finally {
-      upload.requests--
-      upload.usedAtMs = this.options.clock.now()
-    }
-  }
-
-  /** A stored image belongs to the host, which may need it for an entry. */
-  private fail(id: string, upload: Upload, error: Error): void {
-    if (upload.error === null && !upload.isStored) this.options.host.images.abandonUpload(id)
-    upload.error ??= error
-  }
-
-  dropIdle(): void {
-    const nowMs = this.options.clock.now()
-    for (const [id, upload] of this.uploads) {
-      if (upload.requests > 0 || nowMs - upload.usedAtMs < idleMsMax) continue
-      this.fail(id, upload, new RoundhouseError('NO_SUCH_TRANSFER', { id }))
-      this.uploads.delete(id)
-    }
+  async write(chunk: ImageChunk): Promise<void> {
+    requireLevel(requireJoined(this.options.metadata()), 'installing an image', featureLevels.images)
+    if (chunk.position === 0) checkedId(chunk.id)
+    await this.uploads.write(chunk)
   }
 
   async install(request: InstallRequest, authorize?: (image: Image) => void): Promise<InstallOutcome> {
     const { clock, host, nodeId, shardCount, metadata } = this.options
     const { id, shard } = request
-    const count = requireJoined(shardCount())
-    if (shard >= count)
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: `shard ${shard}`, accepted: `0 to ${count - 1}` })
+    requireShard(shard, requireJoined(shardCount()))
     requireLevel(metadata(), 'installing an image', featureLevels.images)
     const kind = this.kindOf(request)
     if (request.bytes === 0) {
@@ -138,19 +56,17 @@ export class ImageInstalls implements ImageService {
       }
       return (await this.callLeader({ shard, image, source: nodeId })).outcome
     }
-    const upload = this.uploads.get(id)
-    if (upload === undefined) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
     const untilMs = clock.now() + waitMsMax
-    upload.usedAtMs = clock.now()
+    const finishing = this.uploads.finish(id, request.bytes, request.revision, kind.kind)
     // Checking the records of a large image takes longer than a request may.
-    const image = await Promise.race([upload.image ?? this.finish(upload, request), sleep(clock, waitMsMax)])
+    const image = await Promise.race([finishing, sleep(clock, waitMsMax)])
     while (image !== undefined) {
       authorize?.(image)
       host.images.has(id)
       const { outcome } = await this.callLeader({ shard, image, source: nodeId })
       if (outcome !== 'pending') {
         // If the response is lost, the client uploads the image again, unless it learns that it is installed.
-        this.uploads.delete(id)
+        this.uploads.leases.release(id)
         if (outcome === 'occupied' || host.group(shard) === undefined) host.images.release(id)
         return outcome
       }
@@ -170,26 +86,6 @@ export class ImageInstalls implements ImageService {
       })
     requireLevel(this.options.metadata(), `installing an image of ${kind}`, featureLevels.imageKinds)
     return { kind }
-  }
-
-  private finish(upload: Upload, request: InstallRequest): Promise<Image> {
-    const { id, bytes, revision } = request
-    upload.image = this.inTurn(id, async () => {
-      if (!Number.isSafeInteger(2 * revision))
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `revision ${revision}`,
-          accepted: 'below 2^52',
-        })
-      if (bytes !== upload.bytes) {
-        const what = `${upload.bytes} of ${bytes} bytes have arrived`
-        throw new RoundhouseError('CORRUPT', { where: 'the upload of a restore', what })
-      }
-      const image = await upload.files.finish(revision, this.kindOf(request).kind)
-      this.options.host.images.stored(id)
-      upload.isStored = true
-      return image
-    })
-    return upload.image
   }
 
   private callLeader(request: ImageRequest): Promise<PeerResponse<'install-image'>> {

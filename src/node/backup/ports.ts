@@ -2,6 +2,7 @@
 import type { Image } from '../../keyspace/rows/image.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { RestoreRequest } from '../../metadata/backups.ts'
+import type { ImageChunk } from '../../shard/catch-up/image-uploads.ts'
 import type { SnapshotManifest } from '../../shard/ports.ts'
 import type { Transfer } from '../ports.ts'
 
@@ -35,16 +36,6 @@ export interface CopyService {
    * in progress.
    */
   restore(request: RestoreRequest | null): Promise<string>
-}
-
-export interface ImageChunk {
-  /** Chosen by the client. */
-  readonly id: string
-  /** The total size of the earlier chunks, of all parts. */
-  readonly position: number
-  readonly part: string
-  readonly data: Bytes
-  readonly crc: number
 }
 
 export interface InstallRequest {

@@ -5,10 +5,11 @@ import { type AwaitedLoad, type Image, imageParts } from '../../keyspace/rows/im
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Entry, Message } from '../../raft/types.ts'
 import { damagedPart, downloadPart, type Source } from '../../transfer/download.ts'
+import { Leases } from '../../transfer/leases.ts'
 import { isPartName } from '../../transfer/parts.ts'
 import { type HostOptions, type Loop, noSpaceRetryMs } from '../loop/host-options.ts'
 import type { Replicas } from '../loop/replicas.ts'
-import type { ImageStore } from '../ports.ts'
+import type { ImageStore, ImageUpload } from '../ports.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Compactor } from '../upkeep/compactor.ts'
 
@@ -22,15 +23,11 @@ interface Held {
   readonly entryIndexes: Map<number, number>
   /** The disk space that loading it takes, once `requireSpaceToLoad` has been called. */
   loadBytes: number
-  /** On the monotonic clock. */
-  usedAtMs: number
 }
 
 /** Marks a request for an image among those for snapshots. */
 const transferPrefix = 'image.'
 const chunkBytes = 1024 * 1024
-/** An image that no entry refers to is deleted after this long without use. */
-const idleMsMax = 60_000
 /** Rows take this much more space in the state than in an image. Record files are only linked. */
 const loadFactor = 1.25
 const retryMs = 1_000
@@ -51,7 +48,7 @@ export class Images {
   private readonly loop: Loop
   private readonly replicas: Replicas
   private readonly compactor: Compactor
-  private readonly held = new Map<string, Held>()
+  private readonly held: Leases<Held>
   /** The replicas whose load waits for disk space. */
   private readonly shortOfSpace = new Map<Replica, Error>()
 
@@ -60,6 +57,11 @@ export class Images {
     this.loop = loop
     this.replicas = replicas
     this.compactor = compactor
+    this.held = new Leases({
+      clock: options.clock,
+      isInUse: ({ state, entryIndexes }) => state !== 'complete' || entryIndexes.size > 0,
+      free: ({ state }, id) => state === 'complete' && this.discard(id),
+    })
     for (const id of options.state.images?.list() ?? []) this.add(id, 'leftover')
   }
 
@@ -70,13 +72,7 @@ export class Images {
   }
 
   private add(id: string, state: State): Held {
-    const held: Held = {
-      state,
-      error: null,
-      entryIndexes: new Map(),
-      loadBytes: 0,
-      usedAtMs: this.options.clock.now(),
-    }
+    const held: Held = { state, error: null, entryIndexes: new Map(), loadBytes: 0 }
     this.held.set(id, held)
     return held
   }
@@ -100,21 +96,17 @@ export class Images {
 
   // --- Obtaining an image -------------------------------------------------------------------------------------------
 
-  /** Starts an upload. The caller reports its end with `stored` or `abandonUpload`. Returns false if the ID is in use. */
-  startUpload(id: string): boolean {
-    if (this.held.has(id)) return false
+  /** The caller reports the end with `stored` or `discard`. */
+  startUpload(id: string): ImageUpload {
+    const files = this.store.upload(id)
+    // An upload with this ID has failed, or has started in an earlier process.
+    if (this.held.get(id) !== undefined) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
     this.add(id, 'storing')
-    return true
+    return files
   }
 
   stored(id: string): void {
-    const held = this.held.get(id)!
-    held.state = 'complete'
-    held.usedAtMs = this.options.clock.now()
-  }
-
-  abandonUpload(id: string): void {
-    this.discard(id)
+    this.held.use(id).state = 'complete'
   }
 
   /** The client needs the image no longer. */
@@ -124,20 +116,19 @@ export class Images {
   }
 
   /** Deletes an image that no entry refers to. Its ID cannot be used until the files are gone. */
-  private discard(id: string, error: Error | null = null): void {
+  discard(id: string, error: Error | null = null): void {
     const held = this.add(id, 'failed')
     held.error = error
     const { clock } = this.options
     // Files that remain are leftovers at the next start.
     const removed = this.store.remove(id).catch(() => undefined)
-    void removed.then(() => clock.after(retryMs, () => this.held.delete(id)))
+    void removed.then(() => clock.after(retryMs, () => this.held.release(id)))
   }
 
-  /** Whether the image is complete here. It then stays for another `idleMsMax`, or until its entry is in a checkpoint. */
+  /** Whether the image is complete here. It then stays until its lease expires or its entry is in a checkpoint. */
   has(id: string): boolean {
-    const held = this.held.get(id)
-    if (held?.state !== 'complete') return false
-    held.usedAtMs = this.options.clock.now()
+    if (this.held.get(id)?.state !== 'complete') return false
+    this.held.use(id)
     return true
   }
 
@@ -201,7 +192,7 @@ export class Images {
     const own = this.held.get(id)!
     own.loadBytes = loadFactor * rows.reduce((sum, { bytes }) => sum + bytes, 0)
     let bytes = 0
-    for (const held of this.held.values())
+    for (const [, held] of this.held.entries())
       if (held === own || held.entryIndexes.size > 0) bytes += held.loadBytes
     this.requireSpace(bytes)
   }
@@ -281,14 +272,11 @@ export class Images {
 
   /** Deletes the images that no log needs anymore. */
   review(): void {
-    const nowMs = this.options.clock.now()
-    for (const [id, { state, entryIndexes, usedAtMs }] of this.held) {
+    if (this.held.size === 0) return
+    this.held.expire()
+    for (const [id, { state, entryIndexes }] of this.held.entries()) {
       if (state === 'leftover' && this.replicas.unreadable.size === 0) this.discard(id)
-      if (
-        state === 'complete' &&
-        (entryIndexes.size > 0 ? this.areCovered(entryIndexes) : nowMs - usedAtMs > idleMsMax)
-      )
-        this.discard(id)
+      if (state === 'complete' && entryIndexes.size > 0 && this.areCovered(entryIndexes)) this.discard(id)
     }
   }
 
