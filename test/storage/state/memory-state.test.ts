@@ -6,7 +6,8 @@ import { Prng } from '../../../src/lib/prng.ts'
 import { heapMapper } from '../../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../../src/log/warm-segments.ts'
 import { SimDisk } from '../../lib/sim-disk.ts'
-import { contractSegmentBytes, recordContract } from '../records/record-contract.ts'
+import { imageContract } from '../images/image-contract.ts'
+import { contractSegmentBytes, type RecordHarness, recordContract } from '../records/record-contract.ts'
 import { MemoryDisk, MemoryStateStore } from './memory-state.ts'
 import { contractPartBytes, stateContract, transfer } from './state-contract.ts'
 import { followModel, steps } from './state-model.ts'
@@ -26,7 +27,7 @@ stateContract('MemoryStateStore', () => {
   }
 })
 
-recordContract('MemoryStateStore', () => {
+function withRecords(): RecordHarness {
   const stateDisk = new MemoryDisk()
   const random = new Prng(1)
   const disk = new SimDisk({ schedule: run => void setImmediate(run) })
@@ -42,7 +43,10 @@ recordContract('MemoryStateStore', () => {
       }),
     dispose: async () => undefined,
   }
-})
+}
+
+recordContract('MemoryStateStore', withRecords)
+imageContract('MemoryStateStore', withRecords)
 
 /** A scheduler that runs only on demand. */
 class Steps {

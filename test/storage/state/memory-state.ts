@@ -1,12 +1,15 @@
 import sortedBtree from 'sorted-btree'
 import { RoundhouseError } from '../../../src/errors.ts'
+import type { Image } from '../../../src/keyspace/rows/image.ts'
 import { assert } from '../../../src/lib/assert.ts'
 import type { Bytes } from '../../../src/lib/bytes.ts'
 import { crc32, rowChecksum } from '../../../src/lib/crc.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
-import type { Random } from '../../../src/lib/prng.ts'
+import { Prng, type Random } from '../../../src/lib/prng.ts'
+import { heapMapper } from '../../../src/log/mapped-file.ts'
 import type { Disk } from '../../../src/log/ports.ts'
 import { segmentName, storeSuffix } from '../../../src/log/segment-context.ts'
+import { WarmSegments } from '../../../src/log/warm-segments.ts'
 import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/shard/ports.ts'
 import {
   damagedImage,
@@ -14,9 +17,11 @@ import {
   readPatch,
   readRows,
 } from '../../../src/storage/images/image-blocks.ts'
+import type { PartitionRows } from '../../../src/storage/images/image-upload.ts'
 import {
   directoryOf,
   editionDirectory,
+  openLogs,
   parseRecordPartName,
   type RecordContext,
   type RecordFile,
@@ -43,6 +48,7 @@ import {
   LayeredStateStore,
   type StateBase,
 } from '../../../src/storage/state/state.ts'
+import { SimDisk } from '../../lib/sim-disk.ts'
 
 /**
  * The in-memory counterpart of lmdb-state for simulation and tests: the same layers over a base in memory. Durable data
@@ -224,9 +230,9 @@ class MemoryBase implements StateBase {
     directory: string,
     manifest: Pick<SnapshotManifest, 'parts'>,
     parts: readonly Uint8Array[],
+    disk = this.recordContext?.disk,
   ): void {
-    if (this.recordContext === null) return
-    const { disk } = this.recordContext
+    if (disk === undefined) return
     disk.removeTree(directory)
     for (const [i, { name }] of manifest.parts.entries()) {
       const part = parseRecordPartName(name)
@@ -338,18 +344,24 @@ class MemoryBase implements StateBase {
         const digest = new RowDigest()
         for (const [key, value] of rows.entries()) digest.add(rowChecksum(key, value))
         const edition = (this.record(replica)?.edition ?? firstEdition) + 1
-        const parts = image.parts.map(({ name, bytes }) =>
-          this.readFile({ path: `${imageDirectory(image.id)}/${name}`, bytes }),
-        )
-        this.installRecords(editionDirectory(replica, edition), image, parts)
+        this.installRecords(editionDirectory(replica, edition), image, this.partsOf(image))
         this.stateDisk.tables.set(replica, { record: recordOf(meta, edition, digest), rows })
         flipped()
       })
     return this.transfer?.(image.parts.reduce((sum, { bytes }) => sum + bytes, 0))?.then(load) ?? load()
   }
 
-  /** The records of a simulated image are never damaged before they arrive. */
-  async checkRecords(): Promise<void> {}
+  /** Opens copies on a disk without faults. Unlike LMDB's base, this one keeps no indexes for the load. */
+  async checkRecords(image: Image, partitions: PartitionRows): Promise<void> {
+    const disk = new SimDisk({ schedule: run => run() })
+    this.installRecords('logs', image, this.partsOf(image), disk)
+    const context = { disk, map: heapMapper(disk), random: new Prng(1), warm: new WarmSegments() }
+    openLogs(context, 'logs', partitions).close()
+  }
+
+  private partsOf({ id, parts }: Image): Uint8Array[] {
+    return parts.map(({ name, bytes }) => this.readFile({ path: `${imageDirectory(id)}/${name}`, bytes }))
+  }
 
   discardStaged(replica: number): void {
     this.stateDisk.staged.delete(replica)

@@ -7,7 +7,8 @@ import fc from 'fast-check'
 import { fromUtf8, toUtf8 } from '../../../../src/lib/bytes.ts'
 import { FileDisk } from '../../../../src/log/file-disk.ts'
 import { LmdbStateStore } from '../../../../src/storage/state/lmdb/lmdb-state.ts'
-import { contractSegmentBytes, recordContract } from '../../records/record-contract.ts'
+import { imageContract } from '../../images/image-contract.ts'
+import { contractSegmentBytes, type RecordHarness, recordContract } from '../../records/record-contract.ts'
 import { contractPartBytes, stateContract, transfer } from '../state-contract.ts'
 import { followModel, steps } from '../state-model.ts'
 
@@ -19,14 +20,17 @@ stateContract('LmdbStateStore', () => {
   }
 })
 
-recordContract('LmdbStateStore', () => {
+function withRecords(): RecordHarness {
   const directory = mkdtempSync(join(tmpdir(), 'state-'))
   return {
     disk: new FileDisk(directory),
     open: () => new LmdbStateStore({ directory, replicasMax: 8, streamSegmentBytes: contractSegmentBytes }),
     dispose: async () => rmSync(directory, { recursive: true }),
   }
-})
+}
+
+recordContract('LmdbStateStore', withRecords)
+imageContract('LmdbStateStore', withRecords)
 
 describe('the size of a replica', () => {
   it('is that of its data, whether the rows are in memory, overwritten, scattered or freshly copied', async () => {
