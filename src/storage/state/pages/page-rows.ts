@@ -50,6 +50,7 @@ class PageCopier {
   private readonly file: number
   private readonly pageBytes: number
   private readonly blocks: BlockBuilder
+  private readonly leaves = Buffer.allocUnsafeSlow(2 * scratchBytes)
 
   constructor(file: number, pageBytes: number, blocks: BlockBuilder) {
     this.file = file
@@ -59,22 +60,42 @@ class PageCopier {
 
   copyTree(number: number, depth: number): void {
     if (depth <= 1) {
-      this.copyLeaf(number)
+      this.copyLeaves(number, 1)
       return
     }
-    const branch = Buffer.allocUnsafe(this.pageBytes)
-    const count = this.readPage(number, pageFlags.branch, branch)
-    for (let index = 0; index < count; index++) {
+    const { pageBytes } = this
+    const branch = Buffer.allocUnsafe(pageBytes)
+    this.read(number, 0, branch, 0, pageBytes)
+    const children = Array.from({ length: this.nodeCount(number, pageFlags.branch, branch) }, (_, index) => {
       const node = nodeAt(branch, index)
-      if (node + nodeHeadBytes > this.pageBytes) throw this.damaged(number)
-      this.copyTree(childOf(branch, node), depth - 1)
+      if (node + nodeHeadBytes > pageBytes) throw this.damaged(number)
+      return childOf(branch, node)
+    })
+    for (let index = 0; index < children.length; ) {
+      const first = children[index]!
+      // Leaves that were loaded in key order are mostly adjacent in the file, and share one read.
+      const countMax = depth === 2 ? this.leaves.length / pageBytes : 1
+      let count = 1
+      while (count < countMax && children[index + count] === first + count) count++
+      if (depth === 2) this.copyLeaves(first, count)
+      else this.copyTree(first, depth - 1)
+      index += count
     }
   }
 
-  /** The leaf is read into the builder's scratch space, because a copy within one buffer needs no view. */
+  private copyLeaves(first: number, count: number): void {
+    const { leaves, pageBytes, blocks } = this
+    this.read(first, 0, count === 1 ? blocks.bytes : leaves, 0, count * pageBytes)
+    for (let i = 0; i < count; i++) {
+      if (count > 1) leaves.copy(blocks.bytes, 0, i * pageBytes, (i + 1) * pageBytes)
+      this.copyLeaf(first + i)
+    }
+  }
+
+  /** The leaf is in the builder's scratch space, because a copy within one buffer needs no view. */
   private copyLeaf(number: number): void {
     const { blocks, pageBytes } = this
-    const count = this.readPage(number, pageFlags.leaf, blocks.bytes)
+    const count = this.nodeCount(number, pageFlags.leaf, blocks.bytes)
     for (let index = 0; index < count; index++) {
       const { view, keyAt } = blocks
       const node = headerBytes + view.getUint16(headerBytes + 2 * index, true)
@@ -92,11 +113,9 @@ class PageCopier {
     }
   }
 
-  /** Returns the number of its nodes. */
-  private readPage(number: number, kind: number, into: Buffer): number {
-    this.read(number, 0, into, 0, this.pageBytes)
-    const count = nodeCountOf(into)
-    if (integerAt(into, 0) !== number || kindOf(into) !== kind || headerBytes + 2 * count > this.pageBytes)
+  private nodeCount(number: number, kind: number, page: Buffer): number {
+    const count = nodeCountOf(page)
+    if (integerAt(page, 0) !== number || kindOf(page) !== kind || headerBytes + 2 * count > this.pageBytes)
       throw this.damaged(number)
     return count
   }
