@@ -13,7 +13,9 @@ export const keyAndValueBytes = keyBytes + valueBytes
 const batchKeys = 500
 const okBytes = '+OK\r\n'.length
 
-export const keyOf = (i: number) => `user:${(Math.imul(i, 0x9e3779b1) >>> 0).toString(16).padStart(8, '0')}`
+export const keyPrefix = 'user:'
+export const keyOf = (i: number) =>
+  `${keyPrefix}${(Math.imul(i, 0x9e3779b1) >>> 0).toString(16).padStart(8, '0')}`
 
 export const portOf = ({ nodes }: OwnCluster) => Number(nodes[0]!.address.split(':')[1])
 

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { OwnProcess, removeDirectory, temporaryDirectory } from '../../../src/bench/own-process.ts'
 import { diskBytes, spaceNeeded } from './disk-space.ts'
-import { keyAndValueBytes, loadKeys, portOf, prepare, redisCall } from './large-data.ts'
+import { keyAndValueBytes, keyPrefix, loadKeys, portOf, prepare, redisCall } from './large-data.ts'
 import { copySeconds, type Operation, type PeerSeconds, redisSeconds, sync } from './large-peers.ts'
 import { memoryOfProcess } from './memory.ts'
 import { pause } from './pause.ts'
@@ -15,7 +15,14 @@ import { Records } from './records.ts'
 import { type Cell, type Context, eachOf, failedOf, measure, type Suite, sizeText } from './suite.ts'
 
 const operations = ['join', 'backup', 'restore'] as const
-export const largeRows: readonly string[] = [...operations, 'latency', 'peer']
+/** Restores of keys that cannot pass every row on as it is. */
+const variants = {
+  reshard: { shardCount: 128, flags: [] },
+  prefix: { shardCount: 64, flags: ['--prefix', keyPrefix] },
+} as const
+type Row = Operation | keyof typeof variants
+const rows = [...operations, ...Object.keys(variants)] as Row[]
+export const largeRows: readonly string[] = [...rows, 'latency', 'peer']
 
 type Source =
   | { readonly kind: 'keys'; readonly keys: number }
@@ -35,7 +42,7 @@ interface Measured {
   readonly name: string
   /** The size of the keys and values, or of the records' values. */
   readonly bytes: number
-  readonly usages: Partial<Record<Operation, Usage>>
+  readonly usages: Partial<Record<Row, Usage>>
   readonly peer: PeerSeconds
   readonly latency: readonly Cell[] | null
 }
@@ -100,10 +107,10 @@ export const large: Suite = {
 }
 
 function operationRows({ name, usages, peer }: Measured): Cell[][] {
-  return operations.flatMap(operation => {
+  return rows.flatMap(operation => {
     if (usages[operation] === undefined) return []
     const { seconds, cpuS, nodeMib, cliMib } = usages[operation]
-    const peerS = peer[operation] ?? null
+    const peerS = peer[operation as Operation] ?? null
     const ratio = peerS === null ? null : seconds / peerS
     return [[name, operation, seconds, peerS, ratio, cpuS, nodeMib, cliMib]]
   })
@@ -120,24 +127,27 @@ async function measureSource(context: Context, source: Source, directory: string
       (await Records.create(cluster)).fill(source.bytes, print, signal),
     )
   const usages: Measured['usages'] = {}
-  const note = (operation: Operation, usage: Usage) => {
+  const note = (operation: Row, usage: Usage) => {
     usages[operation] = usage
     print(`${operation}: ${usage.seconds.toFixed(1)} s, ${usage.cpuS.toFixed(1)} s of CPU`)
   }
   const backup = join(directory, 'backup')
   const keys = await withNode(context, loaded, async cluster => {
-    if (wanted.includes('backup') || wanted.includes('restore'))
+    if (rows.some(row => row !== 'join' && wanted.includes(row)))
       note('backup', await runCli(context, cluster, ['backup', backup, '--full-speed']))
     const keys = await keysOf(cluster)
     if (wanted.includes('join')) note('join', await usageOf(cluster, () => joinNode(cluster)))
     return keys
   })
-  if (wanted.includes('restore'))
-    await withNode(context, null, async cluster => {
-      note('restore', await runCli(context, cluster, ['restore', backup]))
+  const restores = { restore: { shardCount: 64, flags: [] }, ...(source.kind === 'keys' ? variants : {}) }
+  for (const [row, { shardCount, flags }] of Object.entries(restores)) {
+    const restore = async (cluster: OwnCluster) => {
+      note(row as Row, await runCli(context, cluster, ['restore', backup, ...flags]))
       const restored = await keysOf(cluster)
       if (restored !== keys) throw new Error(`${restored} of ${keys} keys were restored`)
-    })
+    }
+    if (wanted.includes(row)) await withNode(context, null, restore, shardCount)
+  }
   removeDirectory(backup)
   const latency = wanted.includes('latency')
     ? await withNode(context, loaded, cluster => latencyOf(context, cluster))
@@ -158,12 +168,13 @@ async function withNode<T>(
   { program, options, print, signal }: Context,
   loaded: string | null,
   work: (cluster: OwnCluster) => Promise<T>,
+  shardCount = 64,
 ): Promise<T> {
   print(loaded === null ? 'an empty node starts' : `a node starts from a copy of ${loaded}`)
   const cluster = await OwnCluster.start({
     program,
     nodes: 1,
-    shardCount: 64,
+    shardCount,
     flags: options.largeMemory === 'none' ? [] : ['--memory', options.largeMemory],
     ...(loaded === null ? {} : { copyOf: loaded }),
     signal,
