@@ -17,7 +17,7 @@ import {
   readPatch,
   readRows,
 } from '../../../src/storage/images/image-blocks.ts'
-import type { PartitionRows } from '../../../src/storage/images/image-upload.ts'
+import type { PartitionRows } from '../../../src/storage/images/image-partitions.ts'
 import {
   directoryOf,
   editionDirectory,
