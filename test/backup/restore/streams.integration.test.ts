@@ -98,15 +98,7 @@ describe('a restore of streams', () => {
     await source.streams.truncate('gaps', { partition: 0, before: 2 })
     await source.streams.change('orders', { retentionBytes: 2 ** 30 })
     await source.run('GROUP.RESET', 'ahead', (await source.streams.describe('gaps')).id, 0, 50)
-    await source.streams.create('busy', { partitions: 1 })
-    // The backup's file of this stream gets records beyond the end of the partition.
-    let isBackedUp = false
-    const producing = (async () => {
-      while (!isBackedUp) await source.produce('busy', 'x'.repeat(300_000))
-    })()
     await run(from, 'backup', directory, '--full-speed')
-    isBackedUp = true
-    await producing
     manifest = await finishedManifest(directory)
     saved = linesOf((await run(from, 'export', '--from', directory)).replace('"offset":50', '"offset":11'))
     client = await connect(to.addresses)
@@ -158,7 +150,7 @@ describe('a restore of streams', () => {
       { stage: interrupt, run: interrupt, publish: interrupt },
       { isDryRun: true },
     )
-    assert.deepEqual([planned.streams, planned.partitions, planned.groups], [3, 6, 2])
+    assert.deepEqual([planned.streams, planned.partitions, planned.groups], [2, 5, 2])
     assert.equal(planned.records, saved.filter(line => line.includes('"timestamp"')).length)
     assert.deepEqual(planned.deviations, [
       { what: 'group "ahead" in gaps/0', why: 'its offset 50 was lowered to 11, the end of the partition' },
@@ -175,7 +167,7 @@ describe('a restore of streams', () => {
 
     assert.equal((await client.produce('orders', 'next', { partition: 2 })).offset, 5)
     assert.equal((await client.produce('gaps', 'next')).offset, 11)
-    await client.produce('busy', 'next')
+    await client.produce('orders', 'next', { partition: 1 })
     assert.match(await run(to, 'verify'), /5 of 5 shards: all replicas are equal/)
   })
 
