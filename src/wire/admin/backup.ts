@@ -2,9 +2,11 @@
 
 import type { Checks } from '../../auth/checks.ts'
 import { usedDatabasesOf } from '../../auth/databases.ts'
+import type { Administrator } from '../../auth/operation.ts'
 import { keyObject, objectOf } from '../../auth/rules/rights.ts'
 import { dispose } from '../../lib/disposable.ts'
 import { checkedPartitioner } from '../../metadata/streams.ts'
+import type { NodeService } from '../../node/node-service.ts'
 import { type AdminCalls, invalid } from './call.ts'
 
 const jobIdMax = 64
@@ -20,6 +22,19 @@ function administersStreams(
   { streams }: { streams: readonly { name: string }[] },
 ): void {
   for (const { name } of streams) authorizeAppend('admin', objectOf('stream', name))
+}
+
+/** Replacing a stream deletes it. One that this restore has published is its own, and is not replaced again. */
+async function checkReplacing(
+  names: readonly string[],
+  restoreId: string,
+  { streams }: NodeService,
+  { restrictions }: Administrator,
+): Promise<void> {
+  if (names.length === 0 || !restrictions.has('delete-stream')) return
+  await streams.catchUp()
+  const existing = names.flatMap(name => streams.known(name) ?? [])
+  if (existing.some(stream => stream.restoreId !== restoreId)) throw restrictions.denial('delete-stream')
 }
 
 const namesOf = (streams: readonly { name: string }[]) =>
@@ -100,11 +115,13 @@ export const backupCalls = {
       const holds = holdsClients ? ', and client requests are rejected until it ends' : ''
       return { kind: 'restore', message: note === '' ? 'the restore ended' : `a restore started${holds}` }
     },
-    async run({ note, holdsClients, replacedStreams, restoreId }, { copies }) {
+    async run({ note, holdsClients, replacedStreams, restoreId }, node, caller) {
       if (restoreId.length > jobIdMax) throw invalid('restore_id', `at most ${jobIdMax} characters`)
+      // A restore that would be rejected later fails before it changes anything.
+      await checkReplacing(replacedStreams, restoreId, node, caller)
       const id = restoreId || undefined
       const request = note === undefined ? null : { note: note || null, holdsClients, replacedStreams, id }
-      return { note: await copies.restore(request) }
+      return { note: await node.copies.restore(request) }
     },
   },
   writeImage: {
@@ -146,7 +163,13 @@ export const backupCalls = {
     need: 'admin',
     authorize: administersStreams,
     audit: ({ streams }) => `stage ${namesOf(streams)}`,
-    async run({ restoreId, leastId, streams: given }, { staging }) {
+    async run({ restoreId, leastId, streams: given }, node, caller) {
+      await checkReplacing(
+        given.flatMap(({ name, replace }) => (replace ? [name] : [])),
+        restoreId,
+        node,
+        caller,
+      )
       const streams = given.map(({ name, partitions, slots, ...settings }) => ({
         name,
         partitions,
@@ -156,7 +179,7 @@ export const backupCalls = {
         configs: settings.kafkaConfigs,
         isReplacing: settings.replace,
       }))
-      const staged = await staging.stage({ restoreId, leastId: Number(leastId), streams })
+      const staged = await node.staging.stage({ restoreId, leastId: Number(leastId), streams })
       return {
         streams: staged.map(({ id, slots, isPublished, replacedId }) => ({
           id: BigInt(id),
@@ -175,13 +198,19 @@ export const backupCalls = {
       kind: 'restore',
       message: `a restore published ${namesOf(streams.slice(0, 1))}${streams.length > 1 ? ` and ${streams.length - 1} more` : ''}`,
     }),
-    async run({ restoreId, streams: given }, { staging }) {
+    async run({ restoreId, streams: given }, node, caller) {
+      await checkReplacing(
+        given.map(({ name }) => name),
+        restoreId,
+        node,
+        caller,
+      )
       const streams = given.map(({ name, retentionMs, retentionBytes }) => ({
         name,
         retentionMs: numberOr(retentionMs, null),
         retentionBytes: numberOr(retentionBytes, null),
       }))
-      await staging.publish({ restoreId, streams })
+      await node.staging.publish({ restoreId, streams })
       return {}
     },
   },

@@ -6,11 +6,14 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
 import { actions, restrictions } from '../../../src/auth/rules/rights.ts'
+import { importSubcommand } from '../../../src/cli/backup/import.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { errorCodes } from '../../../src/wire/kafka/errors.ts'
 import { deleteRecordsSchema } from '../../../src/wire/kafka/records/delete-records.ts'
 import { deleteTopicsSchema } from '../../../src/wire/kafka/topics/delete-topics.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
 import { RawKafkaClient } from '../kafka/raw-client.ts'
 import { openSocket } from './endpoints.ts'
 
@@ -93,6 +96,17 @@ for (const [name, settings] of Object.entries(setups))
       socket.destroy()
       for (const { errorCode } of [responses[0]!, topics[0]!.partitions[0]!])
         assert.equal(errorCode, errorCodes.TOPIC_AUTHORIZATION_FAILED)
+      const file = write('lines', ['{"stream": "orders", "partitions": 1}'])
+      const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
+      assert.equal(await runCli(['import', '--overwrite', file], shell, [importSubcommand]), 1)
+      const { admin } = client
+      await assert.rejects(
+        admin.restore({ note: '{}', restoreId: 'r', replacedStreams: ['orders'] }),
+        isDenied,
+      )
+      const streams = [{ name: 'orders', partitions: 1, slots: [], kafkaConfigs: {}, replace: true }]
+      await assert.rejects(admin.stageStreams({ restoreId: 'r', streams }), isDenied)
+      await assert.rejects(admin.publishStreams({ restoreId: 'r', streams }), isDenied)
       const values = []
       for await (const { value } of client.consume('orders', { from: 'earliest', follow: false }))
         values.push(value)
