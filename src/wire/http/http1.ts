@@ -119,6 +119,7 @@ class Http1Session implements Session {
   pace(): void {
     const wasPaused = this.isPaused
     this.isPaused = this.exchanges.size > 1 && this.connection.isCrowded
+    if (this.isPaused && !wasPaused) this.connection.noteDelayed()
     if (this.isPaused) this.connection.socket.pause()
     else if (wasPaused) this.connection.socket.resume()
   }

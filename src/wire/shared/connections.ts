@@ -128,6 +128,11 @@ export class Connection {
     return this.bytes > budget.shareBytesMax || bytes > budget.bytesMax
   }
 
+  /** Counts a pause in reading because it is crowded. */
+  noteDelayed(): void {
+    this.connections.budget.waits++
+  }
+
   get isOverBudget(): boolean {
     return this.connections.budget.isExceeded(this.share)
   }
