@@ -6,7 +6,6 @@ import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/
 import { printJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
-import { attemptMs } from './plan.ts'
 import { pollMs, WaitingNotes } from './waiting.ts'
 
 export const leaveSubcommand: Subcommand = {
@@ -48,7 +47,7 @@ export const leaveSubcommand: Subcommand = {
         allowUnderReplicated: input.options['allow-under-replicated'] === true,
         force: input.options.force === true,
       }
-      await nodes.admin('leave', request, attemptMs)
+      await nodes.admin('leave', request)
       const replicas = before.nodes.find(each => each.nodeId === node)?.replicas ?? 0
       return await watchLeaving(nodes, node, replicas, input.options.output === 'json', shell)
     }),

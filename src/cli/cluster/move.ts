@@ -7,7 +7,6 @@ import { printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 import { followChange } from './follow-change.ts'
-import { attemptMs } from './plan.ts'
 
 const shardOf = (text: string) => integerOf(text, 'shard', 0, shardCountMax - 1)
 
@@ -37,7 +36,7 @@ export const moveSubcommand: Subcommand = {
       const [shardId, toNodeId] = [shardOf(input.positionals[0]!), input.positionals[1]!]
       const role = input.options.leader === true ? 'leader' : 'replica'
       const fromNodeId = String(input.options.from ?? '')
-      await nodes.admin('moveShard', { shardId, role, toNodeId, fromNodeId }, attemptMs)
+      await nodes.admin('moveShard', { shardId, role, toNodeId, fromNodeId })
       let pins: Record<string, unknown>[] = []
       const unfinished = await followChange(nodes, input, shell, {
         label: `shard ${shardId} to ${toNodeId}`,

@@ -19,7 +19,7 @@ export const planOptions = {
 } as const satisfies Record<string, OptionSpec>
 
 /** The node first waits up to two seconds for the sizes from the others. */
-export const attemptMs = 5_000
+const attemptMs = 5_000
 
 function fetchPlan(nodes: Nodes, request: PlanRebalanceRequest): Promise<PlanRebalanceResponse> {
   return nodes.admin('planRebalance', request, attemptMs)

@@ -4,7 +4,6 @@ import { connectionOptions, outputOption, withNodes } from '../core/connection.t
 import { isJson } from '../core/print.ts'
 import type { Subcommand } from '../core/shell.ts'
 import { watchLeaving } from './leave.ts'
-import { attemptMs } from './plan.ts'
 import { watchRebalance } from './rebalance.ts'
 
 export const replaceSubcommand: Subcommand = {
@@ -36,7 +35,7 @@ export const replaceSubcommand: Subcommand = {
           .map(each => each.clientAddress),
       )
       const request = { nodeId: dead, replacement }
-      await nodes.admin('replace', request, attemptMs)
+      await nodes.admin('replace', request)
       if (dead !== replacement) {
         const replicas = before.nodes.find(each => each.nodeId === dead)?.replicas ?? 0
         return await watchLeaving(nodes, dead, replicas, isJson(input), shell)

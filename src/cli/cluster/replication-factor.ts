@@ -9,7 +9,6 @@ import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 import { followChange } from './follow-change.ts'
-import { attemptMs } from './plan.ts'
 
 export const replicationFactorSubcommand: Subcommand = {
   path: ['replication-factor'],
@@ -49,16 +48,12 @@ export const replicationFactorSubcommand: Subcommand = {
           return exitCodes.failed
         }
       }
-      await nodes.admin(
-        'setReplicationFactor',
-        {
-          replicationFactor: wanted,
-          allowLowering,
-          allowUnderReplicated: input.options['allow-under-replicated'] === true,
-          force: input.options.force === true,
-        },
-        attemptMs,
-      )
+      await nodes.admin('setReplicationFactor', {
+        replicationFactor: wanted,
+        allowLowering,
+        allowUnderReplicated: input.options['allow-under-replicated'] === true,
+        force: input.options.force === true,
+      })
       const unfinished = await followChange(nodes, input, shell, {
         label: `replication factor ${wanted}`,
         unit: 'shards',

@@ -614,7 +614,7 @@ describe('leave', () => {
     let replicas = 3
     const node = await start({
       leave: request => {
-        assert.deepEqual(request, { nodeId: 'n2', allowUnderReplicated: true })
+        assert.deepEqual(request, { nodeId: 'n2', allowUnderReplicated: true, force: false })
         return null
       },
       status: () => {
@@ -746,15 +746,22 @@ describe('shards', () => {
 })
 
 describe('health', () => {
-  it('with --wait, returns when enough nodes are up and every shard has a leader', async () => {
+  it('with --wait, returns when enough nodes are up and every shard has a leader and its voters', async () => {
     const map = (ids: Record<string, string>, leaders: string[]) =>
       MapResponse.fromPartial({ nodes: statusOf(ids).nodes, leaders })
     const both = { n1: '', n2: '' }
-    const maps = [map({ n1: '' }, ['n1']), map(both, [''])]
+    const maps = [
+      map({ n1: '' }, ['n1']),
+      map(both, ['']),
+      { ...map(both, ['n2']), missingVoters: 'too few voters' },
+    ]
     const node = await start({ map: () => maps.shift() ?? map(both, ['n2']) })
     const { code, out, err } = await roundhouse([node], 'health', '--wait', '--nodes', '2')
     assert.deepEqual([code, out], [0, `SERVING ${node.address}\n`])
-    assert.equal(err, 'waiting: 1 of 2 nodes up\nwaiting: some shards have no leader\n')
+    assert.equal(
+      err,
+      'waiting: 1 of 2 nodes up\nwaiting: some shards have no leader\nwaiting: too few voters\n',
+    )
   })
 
   it('with --wait, retries an unreachable node until the timeout', async () => {
