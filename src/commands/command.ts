@@ -70,6 +70,8 @@ export interface Command {
   readonly isReplyLong?: boolean
   /** True if an argument packs many values. The value limit then applies to each of them, not to the argument. */
   readonly isPacked?: boolean
+  /** True if it writes stored elements back. A field with its name can be larger than an entry, like the HSET that wrote it. */
+  readonly carriesElements?: true
   /** True for commands that only the cluster proposes. Clients cannot call them. */
   readonly isInternal?: boolean
   /** With `isInternal`: a node builds the command for a client and routes it like any call. */
@@ -144,7 +146,7 @@ const blank: Record<keyof Command, undefined> = {
   touchesAnyKey: undefined, isReplyLong: undefined, isPacked: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
-  prepare: undefined, mayBeLarge: undefined,
+  prepare: undefined, mayBeLarge: undefined, carriesElements: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {

@@ -108,8 +108,8 @@ export function parseSpanningCall(
     bytes += length
   }
   // The size of a packed write is checked without its framing, when it is unpacked.
-  if (command !== packedWrite)
-    checkSize(isTransaction ? 'transaction' : 'command', bytes, max.argumentBytesMax)
+  const { argumentBytesMax } = mayBeLarge && command.carriesElements === true ? commandLimits : max
+  if (command !== packedWrite) checkSize(isTransaction ? 'transaction' : 'command', bytes, argumentBytesMax)
   if (!isChecked) command.check?.(args, database)
   if (command.operations === undefined) return new ResolvedCall(command, args, keyArgs)
   const given = command.operations(args)

@@ -64,7 +64,8 @@ export class ImageUpload {
 
   /** Keeps the node from discarding an upload that has nothing to send. It ignores a chunk that it has already. */
   keepAlive(): void {
-    const chunk = { id: this.id, position: 0, part: '', data: new Uint8Array(0), crc: 0 }
+    // At position 0, a node that has lost the upload would start a new one, and fail it with an error that is not retried.
+    const chunk = { id: this.id, position: 1, part: '', data: new Uint8Array(0), crc: 0 }
     // A failure also fails the next chunk.
     if (this.position > 0) this.sending.then(() => this.node.write(chunk)).catch(() => {})
   }

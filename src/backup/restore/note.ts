@@ -2,6 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import type { Manifest } from '../format/manifest.ts'
 import type { Choice } from './filter.ts'
 import type { Report } from './report.ts'
+import type { Rule } from './run.ts'
 
 /**
  * The progress that the cluster stores during a restore. With it, an interrupted restore can resume from any machine, and
@@ -21,19 +22,24 @@ export interface Note {
 }
 
 export interface ImageProgress {
-  /** What the progress holds for: the rule, and the shards of the backup that were intact. */
-  readonly terms: string
+  /** The progress holds only for this rule. */
+  readonly rule: Rule
   /** The shards of the cluster whose keys are restored and checked, as a bitmap, and their counts. */
   shards: string
   counts: Partial<Report>
   areStreamsPublished: boolean
 }
 
-export const digestOf = (value: unknown) =>
+const digestOf = (value: unknown) =>
   createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 16)
 
 export function newNote(manifest: Manifest, { prefixes, streams, as, database, hasKeys }: Choice): Note {
-  const rest = [...(database === undefined ? [] : [database]), ...(hasKeys === true ? ['keys'] : [])]
+  const rest: unknown[] = [
+    ...(database === undefined ? [] : [database]),
+    ...(hasKeys === true ? ['keys'] : []),
+  ]
+  // What a run has restored without some damaged shards must not pass for complete in a run that has them.
+  if (manifest.shards.length < manifest.shard_count) rest.push(manifest.shards.map(({ shard }) => shard))
   return {
     backup: `${manifest.cluster_id} ${manifest.started}`,
     choice: digestOf([prefixes, streams, as, ...rest]),

@@ -12,11 +12,11 @@ import { type Choice, Filter } from './filter.ts'
 import type { InstallTarget } from './image-upload.ts'
 import { restoreKeys } from './keys/restore-keys.ts'
 import { type Compress, withLinesAsRows } from './line-source.ts'
-import { bitmapOf, digestOf, newNote, parseNote, shardsIn } from './note.ts'
+import { bitmapOf, newNote, parseNote, shardsIn } from './note.ts'
 import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Rule, Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
-import { restoreStreams } from './streams/restore-streams.ts'
+import { restoreStreams, shardsOf } from './streams/restore-streams.ts'
 
 export interface RestoreTarget extends CommandTarget {
   readonly images: InstallTarget
@@ -57,6 +57,7 @@ const replacedPerCallMax = 1_000
 const entriesASecondMax = 100_000
 /** How far this machine's clock may be behind the clock that timed the backup. */
 const clocksApartS = 86_400
+const advice = '--overwrite replaces data that is also in the backup, --keep-existing keeps it'
 
 export async function restore(
   directory: string,
@@ -71,9 +72,10 @@ export async function restore(
     if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
   const level = await target.featureLevel()
   const usesImages = level >= featureLevels.openImages
-  if (!usesImages && (isDryRun || (rule === 'keep' && filter.isAll)))
+  // With commands, a repeated run could not tell its own unfinished streams from those that it must keep.
+  if (!usesImages && (isDryRun || (rule === 'keep' && (filter.isAll || options.streams.length > 0))))
     throw rejection(
-      `${isDryRun ? '--dry-run' : '--keep-existing without a selection'} needs feature level ${featureLevels.openImages}, and the cluster has ${level}; finish its upgrade`,
+      `${isDryRun ? '--dry-run' : '--keep-existing for more than keys'} needs feature level ${featureLevels.openImages}, and the cluster has ${level}; finish its upgrade`,
     )
   const databases = [0, ...databasesOf(manifest.shards)].filter(database => filter.hasKeysIn(database))
   // This fails before anything is written if the cluster does not support databases yet.
@@ -84,7 +86,7 @@ export async function restore(
   const isResumed = earlier?.backup === fresh.backup && earlier.choice === fresh.choice
   if (earlier !== null && !isResumed && rule !== 'overwrite')
     throw rejection(
-      `a restore of another backup (${earlier.backup ?? 'unknown'}) is unfinished on this cluster; --overwrite starts this one instead, and --give-up abandons that one`,
+      `a restore of another backup or selection (${earlier.backup ?? 'unknown'}) is unfinished on this cluster; --overwrite starts this one instead, and --give-up abandons that one`,
     )
   const note = { ...fresh, ...(isResumed ? earlier : {}) }
   // What commands have written for an unfinished restore may be incomplete, and must not be kept.
@@ -114,6 +116,7 @@ export async function restore(
   // The lost cluster kept running after the backup, and issued more revisions and stream IDs.
   const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   const report = emptyReport()
+  const streamRule = hasRemains ? 'overwrite' : rule
   const run: Run = {
     ...options,
     directory,
@@ -123,7 +126,7 @@ export async function restore(
     report,
     save,
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
-    streams: await chooseStreams(manifest, target, filter, hasRemains ? 'overwrite' : rule, report),
+    streams: await chooseStreams({ directory, manifest, filter, rule: streamRule, note, report }, target),
     leastId: seconds + Math.max(0, ...manifest.streams.map(({ id }) => id)),
     keepsRetention: stream => filter.isAll && regainsRetention(stream, manifest),
   }
@@ -151,10 +154,9 @@ async function restoreImages(
   const { filter, note, report, rule, isDryRun, signal, streams } = run
   // A backup in JSON lines has made its progress while it was converted.
   const onProgress = run.directory === directory ? run.onProgress : () => {}
-  const terms = digestOf([rule, manifest.shards.map(({ shard }) => shard)])
-  if (note.images?.terms !== terms)
+  if (note.images?.rule !== rule)
     note.images = {
-      terms,
+      rule,
       shards: '',
       counts: {},
       areStreamsPublished: note.images?.areStreamsPublished ?? false,
@@ -233,22 +235,40 @@ export function regainsRetention(
  * while they have no records, and says so.
  */
 async function chooseStreams(
-  manifest: Manifest,
+  {
+    directory,
+    manifest,
+    filter,
+    rule,
+    note,
+    report,
+  }: Pick<Run, 'directory' | 'manifest' | 'filter' | 'rule' | 'note' | 'report'>,
   target: RestoreTarget,
-  filter: Filter,
-  rule: Rule,
-  { replacedStreams, keptStreams }: Report,
 ): Promise<ChosenStream[]> {
   const existing = await target.streams()
+  const intact = new Set(manifest.shards.map(({ shard }) => shard))
+  const mayBeOwn = note.hasStreams || note.images !== undefined
   const chosen: ChosenStream[] = []
   for (const entry of manifest.streams) {
     const name = filter.stream(entry.name)
     if (name === null) continue
     const exists = existing.has(name)
-    const isReplacing = rule === 'overwrite' || (exists && filter.isAll && (await target.isUnwritten(name)))
-    if (exists && isReplacing) replacedStreams.push(name)
-    if (exists && !isReplacing && rule === 'keep') keptStreams.push(name)
-    else chosen.push({ entry, name, isReplacing })
+    const isWhole = note.hasStreams || shardsOf(entry, manifest).every(shard => intact.has(shard))
+    const mayOverwrite = rule === 'overwrite' && isWhole
+    const isUnwritten = exists && !mayOverwrite && (await target.isUnwritten(name))
+    const isReplacing = mayOverwrite || (isUnwritten && (filter.isAll || rule === 'overwrite'))
+    if (exists && isReplacing) report.replacedStreams.push(name)
+    else if (exists && rule !== 'reject') {
+      report.keptStreams.push(name)
+      const why = 'the existing one is not replaced, because some of its partitions are in damaged files'
+      if (rule === 'overwrite') report.skipped.push({ what: `stream ${name}`, why })
+      continue
+    } else if (exists && !isUnwritten && !mayBeOwn)
+      throw new RoundhouseError('BACKUP', {
+        directory,
+        why: `a client has just written to the stream ${name}; ${advice}`,
+      })
+    chosen.push({ entry, name, isReplacing })
   }
   return chosen
 }
@@ -261,7 +281,6 @@ async function findConflict(
   databases: readonly number[],
 ): Promise<string | null> {
   const existing = await target.streams()
-  const advice = '--overwrite replaces data that is also in the backup, --keep-existing keeps it'
   if (filter.hasAllKeys) {
     const keys = await target.keyCount()
     let streams = 0

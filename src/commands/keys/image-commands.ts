@@ -52,6 +52,7 @@ const merge = write({
   events: 'restore',
   rights: args => rightsOf('write', args[3]!),
   isPacked: true,
+  carriesElements: true,
   touchesAnyKey: true,
   check(args) {
     overwrites(args[2]!)
@@ -123,10 +124,11 @@ function overwrites(rule: Bytes): boolean {
 
 type WholeRow = Exclude<SliceRow, { kind: 'element' }>
 
-function exists(keyspace: Keyspace, row: WholeRow): boolean {
-  return row.kind === 'key'
-    ? keyspace.keys.find(row.name) !== undefined
-    : keyspace.geoObjects.get(row.namespace, row.id) !== undefined
+/** A damaged key exists, and must not fail the restore that is to replace it. */
+function exists({ keys, geoObjects }: Keyspace, row: WholeRow): boolean {
+  if (row.kind === 'geo object') return geoObjects.get(row.namespace, row.id) !== undefined
+  const header = keys.load(row.name)
+  return header !== undefined && keys.isLive(header)
 }
 
 function addElement({ rows }: Keyspace, { name, value }: Extract<SliceRow, { kind: 'element' }>): void {

@@ -24,6 +24,7 @@ export const load = write({
   since: 3,
   sinceOf: args => (args.some((arg, i) => i % 2 === 1 && arg[0] === typeBytes.stream) ? 4 : 3),
   isPacked: true,
+  carriesElements: true,
   check(args) {
     for (let i = 1; i < args.length; i += 2) {
       const { type, elements } = wholeOf(args[i]!)
@@ -51,7 +52,8 @@ function loadKey(
   key: Bytes,
   { type, how, expiresAtMs, elements }: WholeValue,
 ): keyof typeof outcomes {
-  const exists = keyspace.has(key)
+  // A damaged key cannot be read, but it can be replaced.
+  const exists = how !== 'replace' && keyspace.has(key)
   if (how === 'new' && exists) return 'kept'
   // The key has expired since its first elements were loaded.
   if (how === 'more' && !exists) return 'expired'

@@ -8,12 +8,15 @@ import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { credentials } from '@grpc/grpc-js'
 import { readManifest } from '../../../src/backup/format/manifest.ts'
+import { type RestoreOptions, type RestoreTarget, restore } from '../../../src/backup/restore/restore.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/cli/backup/export.ts'
 import { importSubcommand } from '../../../src/cli/backup/import.ts'
 import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
+import { restoreTargetOf } from '../../../src/cli/backup/restore-target.ts'
 import { statusSubcommand } from '../../../src/cli/cluster/status.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
+import { Nodes } from '../../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { AdminClient, type RestoreRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
@@ -36,6 +39,9 @@ describe('a restore', () => {
   let to: Cluster
   let source: Client
   let target: Client
+  let nodes: Nodes
+  let calls: RestoreTarget
+  const { signal } = new AbortController()
   let baseDir: string
   let directory: string
   before(async () => {
@@ -45,10 +51,13 @@ describe('a restore', () => {
     to = await startCluster({ nodes: 1, shardCount: 8 })
     source = await connect(from.addresses)
     target = await connect(to.addresses)
+    nodes = new Nodes(to.addresses, 20_000, signal)
+    calls = restoreTargetOf(nodes, await nodes.connected(), true)
     await fill(source)
     await run(from, 'backup', directory, '--full-speed')
   })
   after(async () => {
+    nodes?.close()
     await Promise.all([source?.close(), target?.close()])
     await Promise.all([from?.stop(), to?.stop()])
     await rm(baseDir, { recursive: true, force: true })
@@ -181,6 +190,49 @@ describe('a restore', () => {
     assert.equal(await target.get('key:1'), 'changed')
     await run(to, 'restore', directory, '--overwrite', '--prefix', 'key:')
     assert.equal(await target.get('key:1'), 'value 1')
+  })
+
+  /** Calls `restore` with all shards of the backup or none, and some changes to the cluster's calls. */
+  const restoreWith = async (
+    hasShards: boolean,
+    options: Partial<RestoreOptions>,
+    changed: Partial<RestoreTarget> = {},
+  ) => {
+    const manifest = (await readManifest(directory, 'manifest.json'))!
+    const given = { prefixes: [], streams: ['orders'], as: null, isDryRun: false, signal, onProgress() {} }
+    return await restore(
+      directory,
+      { ...manifest, shards: hasShards ? manifest.shards : [] },
+      { ...calls, ...changed },
+      { ...given, rule: 'reject', ...options },
+    )
+  }
+
+  it('neither replaces a stream with an incomplete one, nor takes that for complete later', async () => {
+    const before = await target.streams.describe('orders')
+    const { keptStreams, skipped } = await restoreWith(false, { rule: 'overwrite' })
+    assert.deepEqual([keptStreams, skipped.map(({ what }) => what)], [['orders'], ['stream orders']])
+    assert.deepEqual(await target.streams.describe('orders'), before)
+
+    const { staged } = calls
+    const publish: typeof staged.publish = (...args) =>
+      staged.publish(...args).then(() => assert.fail('interrupted'))
+    await assert.rejects(
+      restoreWith(false, { as: 'part' }, { staged: { ...staged, publish } }),
+      /interrupted/,
+    )
+    await assert.rejects(restoreWith(true, { as: 'part' }), /is unfinished/)
+    await restoreWith(true, { as: 'part', rule: 'overwrite' })
+    const endsOf = ({ parts }: typeof before) => parts.map(({ end }) => end)
+    assert.deepEqual(endsOf(await target.streams.describe('part')), endsOf(before))
+    await target.streams.delete('part')
+  })
+
+  it('stops before it writes if a client has filled a stream since the check for conflicts', async () => {
+    let reads = 0
+    const streams = async () => new Map(reads++ === 0 ? [] : [['orders', 1]])
+    await assert.rejects(restoreWith(true, {}, { streams }), /just written to the stream orders; --overwrite/)
+    await run(to, 'restore', '--give-up')
   })
 
   it('does not replace a stream that a fence writes to, and changes nothing until the fence is deleted', async () => {

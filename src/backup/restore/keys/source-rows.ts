@@ -60,6 +60,8 @@ const codeOf = (prefix: string) => prefix.charCodeAt(0)
 const [headerCode, clockCode, geoCode] = [prefixes.header, prefixes.clock, prefixes.geoObject].map(codeOf)
 const [garbageCode, listCode] = [prefixes.garbage, prefixes.element].map(codeOf)
 const noRows = Buffer.alloc(0)
+/** A row must fit into one request. Only a field whose name and value both have nearly the largest size does not. */
+const rowBytesMax = 16 * 1024 * 1024 - 16 * 1024
 
 /**
  * Passes the selected rows of one shard of a backup to the images of their new shards, in key order.
@@ -237,6 +239,7 @@ export class SourceRows {
     if (!isKeyName(name)) return this.skip(`its new name would have ${name.length} bytes`)
     if (header.type !== 'string') {
       const number = this.numberAt(cursor, generationAt(block, cursor.valueAt))
+      if (number < 0) return this.skip(`a field with its name has more than ${rowBytesMax} bytes`)
       if (this.collections!.isShared(number)) return this.skip('it shares its elements with another key')
       this.renumber(generationAt(block, cursor.valueAt), number)
     }
@@ -254,17 +257,22 @@ export class SourceRows {
   private async findCollections(): Promise<void> {
     const collections = new Collections()
     const marked = new Set<string>()
+    const tooLarge = new Set<string>()
     const lists: (readonly [header: ListHeader, database: number])[] = []
     for await (const block of this.source.blocks())
       for (const cursor = new RowCursor(block, this.source.where); cursor.next(); ) {
         const code = block[cursor.namespaceAt]
         if (code === garbageCode && cursor.end > cursor.valueAt) marked.add(cursor.row)
+        if (cursor.end - cursor.start > rowBytesMax)
+          tooLarge.add(`${cursor.database} ${cursor.name.toString('latin1', 0, generationBytes)}`)
         if (code !== headerCode || block[cursor.valueAt] === typeBytes.string || this.isFlushed(cursor))
           continue
         const image = this.imageOf(cursor)
         const header = image === undefined ? null : soundHeader(cursor.value)
         if (header === null || this.hasExpired(header) || !isKeyName(this.name ?? cursor.name)) continue
         const { database } = cursor
+        if (header.type === 'hash' && tooLarge.size > 0 && tooLarge.has(`${database} ${header.generation}`))
+          continue
         const at = generationAt(block, cursor.valueAt)
         collections.add(readNumber(block, at), block.readUInt32BE(at + 8), database, image!.shard)
         if (

@@ -153,14 +153,17 @@ async function stage(
   return staged
 }
 
+/** The shard of the backup that has each partition. */
+export const shardsOf = (entry: StreamEntry, { shard_count }: Manifest) =>
+  slotsOf(entry).map(slot => shardOfSlot(slot, shard_count))
+
 /** Returns the shards that can have partitions or offsets of the streams, and names the partitions of missing shards. */
 function shardsFor(manifest: Manifest, streams: readonly ChosenStream[]) {
   const present = new Set(manifest.shards.map(({ shard }) => shard))
   const used = new Set<number>()
   const deviations: Deviation[] = []
   for (const { entry, name } of streams)
-    for (const [partition, slot] of slotsOf(entry).entries()) {
-      const shard = shardOfSlot(slot, manifest.shard_count)
+    for (const [partition, shard] of shardsOf(entry, manifest).entries()) {
       used.add(shard)
       if (!present.has(shard))
         deviations.push({

@@ -193,6 +193,26 @@ describe('the restore of keys', () => {
     )
   })
 
+  it('replaces a damaged key, and keeps it on request', async () => {
+    const [old, young] = emptyShards(2) as [Shard, Shard]
+    for (const shard of [old, young]) shard.call('HSET', 'cut', 'field', '1')
+    young.rows.put('kcut', young.rows.get('kcut')!.slice(0, -1))
+    assert.equal((await restore([old], [young])).kept, 1)
+    assert.equal((await restore([old], [young], { overwrite: true })).replaced, 1)
+    assert.deepEqual([young.call('HGETALL', 'cut'), young.call('DBSIZE')], [[['field', '1']], 1])
+  })
+
+  it('merges a field that is larger than an entry with its name, and lists one that no request can hold', async () => {
+    const [old, young] = emptyShards(2) as [Shard, Shard]
+    const long = Buffer.alloc(4_300_000, 'x')
+    old.call('HSET', 'wide', long, long)
+    const longest = Buffer.alloc(8 * 1024 * 1024, 'x')
+    old.call('HSET', 'widest', longest, longest)
+    const { keys, skipped } = await restore([old], [young], { wrap: merging })
+    assert.deepEqual([keys, skipped.map(({ what }) => what)], [1, ['key "widest"']])
+    assert.equal(young.call('HSTRLEN', 'wide', long), long.length)
+  })
+
   for (const end of ['repeated', 'abandoned'])
     it(`shows no part of a key when it is interrupted, and leaves no rows once it is ${end}`, async () => {
       const [old, young] = emptyShards(2) as [Shard, Shard]
