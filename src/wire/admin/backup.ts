@@ -24,7 +24,10 @@ function administersStreams(
   for (const { name } of streams) authorizeAppend('admin', objectOf('stream', name))
 }
 
-/** Replacing a stream deletes it. One that this restore has published is its own, and is not replaced again. */
+/**
+ * Replacing a stream deletes it. One that this restore has published is its own, and is not replaced again. One that has
+ * never had a record is no loss, and a reconnecting client that creates its topic must not block the restore.
+ */
 async function checkReplacing(
   names: readonly string[],
   restoreId: string,
@@ -33,8 +36,12 @@ async function checkReplacing(
 ): Promise<void> {
   if (names.length === 0 || !restrictions.has('delete-stream')) return
   await streams.catchUp()
-  const existing = names.flatMap(name => streams.known(name) ?? [])
-  if (existing.some(stream => stream.restoreId !== restoreId)) throw restrictions.denial('delete-stream')
+  for (const stream of names.flatMap(name => streams.known(name) ?? [])) {
+    if (stream.restoreId === restoreId) continue
+    const { partitions } = await streams.describe(stream.name)
+    if (partitions.some(({ end, error }) => end > 0 || error !== null))
+      throw restrictions.denial('delete-stream')
+  }
 }
 
 const namesOf = (streams: readonly { name: string }[]) =>

@@ -113,6 +113,17 @@ for (const [name, settings] of Object.entries(setups))
       assert.deepEqual(values, ['bread'])
     })
 
+    it('let a restore replace a stream that has never had a record', async () => {
+      const { id } = await client.streams.create('unwritten')
+      const { admin } = client
+      await admin.restore({ note: '{}', restoreId: 'r', replacedStreams: ['unwritten'] })
+      const streams = [{ name: 'unwritten', partitions: 1, slots: [], kafkaConfigs: {}, replace: true }]
+      await admin.stageStreams({ restoreId: 'r', leastId: 1n, streams })
+      await admin.publishStreams({ restoreId: 'r', streams })
+      await admin.restore({ note: '' })
+      assert.ok((await client.streams.describe('unwritten')).id > id)
+    })
+
     it('leave scripts their other commands', async () => {
       const script = `redis.call('SET', KEYS[1], 'v'); redis.call('PUBLISH', 'news', 'v'); return redis.call('DEL', KEYS[1], KEYS[2])`
       for (const other of ['{a}2', 'b', 'c']) assert.equal(await redis.eval(script, 2, 'a', other), 1)
