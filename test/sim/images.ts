@@ -210,10 +210,10 @@ class Scene {
     for (const row of state.range(...allRows)) {
       const part = row[0].startsWith(prefixes.partition) ? imageParts.patch : imageParts.rows
       if (isImageRow(Buffer.from(row[0], 'latin1'), 0, row[0].length))
-        await upload.add(part, [packedRows([row])])
+        await upload.add(part, packedRows([row]))
     }
     for (const { name, bytes } of snapshot.manifest.parts)
-      if (!isRowsPart(name)) await upload.add(name, [snapshot.read(name, 0, bytes)])
+      if (!isRowsPart(name)) await upload.add(name, snapshot.read(name, 0, bytes))
     this.outcomes.set(shard, await upload.install(shard, sourceRevision))
     this.checkDurable(shard)
   }

@@ -36,11 +36,12 @@ export async function addPartition(
   const item = Buffer.concat([fromLatin1(numberKey(0)), first])
   await execute('STREAM.LOAD', [...args, pack([item]).bytes, emptyBytes])
   const compacted = { generation: '\0'.repeat(12), to: 1, records: 1, bytes: 0 }
-  await upload.add(imageParts.patch, [
+  await upload.add(
+    imageParts.patch,
     packedRows([[partitionRow(added), encodePartition({ ...found, compacted })]]),
-  ])
+  )
   for (const { name, bytes } of snapshot.manifest.parts)
-    if (!isRowsPart(name)) await upload.add(name.replace('log.1.', 'log.2.'), [snapshot.read(name, 0, bytes)])
+    if (!isRowsPart(name)) await upload.add(name.replace('log.1.', 'log.2.'), snapshot.read(name, 0, bytes))
   if ((await upload.install(shard, 0, 'partitions')) !== 'installed') return false
   const record = encodeRecord({ value: fromUtf8('later'), key: null, headers: [], type: 0 })
   await execute('STREAM.APPEND', [...args, record])

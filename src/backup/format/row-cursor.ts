@@ -40,10 +40,6 @@ export class RowCursor {
     return databaseAt(this.block, this.keyAt)
   }
 
-  get namespace(): string {
-    return String.fromCharCode(this.block[this.namespaceAt]!)
-  }
-
   get row(): string {
     return this.block.toString('latin1', this.keyAt, this.keyEnd)
   }

@@ -10,9 +10,9 @@ import { type StreamEntry, sizeOf } from '../format/manifest.ts'
 import { BackupReader } from './backup-reader.ts'
 import { restoreFences } from './fences.ts'
 import { bitmapOf, shardsIn } from './note.ts'
+import type { Skipped } from './report.ts'
 import type { Run } from './run.ts'
-import type { Deviation } from './streams/ports.ts'
-import { loweredOffset } from './streams/restore-streams.ts'
+import { batchesOf, loweredOffset, offsetsPerCallMax } from './streams/restore-streams.ts'
 import { WriteBack, type WriteTarget } from './write-back.ts'
 
 export interface CommandTarget extends WriteTarget {
@@ -115,18 +115,15 @@ export async function restoreByCommands(run: Run, target: CommandTarget): Promis
   for (const { entry } of streams) if (run.keepsRetention(entry)) await target.restoreRetention(entry)
 }
 
-/** This many offsets fit into one call, even if each has the longest metadata and JSON escapes all of it. */
-const offsetsPerCallMax = 250
-
 /** Returns the offsets that were lowered to `ends`. */
 export async function restoreGroup(
   { group, offsets }: GroupLine,
   target: Pick<WriteTarget, 'run'>,
   ids: ReadonlyMap<string, number>,
   ends: ReadonlyMap<string, number> | null,
-): Promise<Deviation[]> {
+): Promise<Skipped[]> {
   const name = typeof group === 'string' ? Buffer.from(group) : Buffer.from(group.base64, 'base64')
-  const lowered: Deviation[] = []
+  const lowered: Skipped[] = []
   const restored = offsets.flatMap(
     ({ stream, partition, offset, metadata = '', leader_epoch: leaderEpoch }) => {
       const id = ids.get(stream)
@@ -138,8 +135,7 @@ export async function restoreGroup(
         : [{ stream: id, partition, offset: Math.min(offset, end), metadata, leaderEpoch }]
     },
   )
-  for (let from = 0; from < restored.length; from += offsetsPerCallMax) {
-    const batch = restored.slice(from, from + offsetsPerCallMax)
+  for (const batch of batchesOf(restored, offsetsPerCallMax)) {
     const args = batch.flatMap(({ stream, partition, offset }) => [stream, partition, offset].map(String))
     await target.run('GROUP.RESET', [name, 'FORCE', ...args])
     // Only a Kafka commit carries metadata or an epoch. A client that is not a member can commit only while the group is empty.

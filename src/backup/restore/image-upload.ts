@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { crc32 } from '@node-rs/crc32'
+import { hasCode } from '../../errors.ts'
 import type { ImageKind } from '../../keyspace/rows/image.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
@@ -19,6 +20,18 @@ export interface InstallTarget {
   close(): void
 }
 
+const attemptsMax = 5
+
+/** Starts the work over if the node of an upload has restarted or is gone. */
+export async function withRestarts(work: () => Promise<void>): Promise<void> {
+  for (let attempt = 1; ; attempt++)
+    try {
+      return await work()
+    } catch (error) {
+      if (attempt === attemptsMax || !hasCode(error, 'NO_SUCH_TRANSFER', 'UNREACHABLE')) throw error
+    }
+}
+
 /** Sends an image to one node. The next chunk is gathered while the last one is in flight. */
 export class ImageUpload {
   private readonly node: ImageService
@@ -28,24 +41,22 @@ export class ImageUpload {
   private sending: Promise<void> = Promise.resolve()
 
   /** `restoreId` is the first half of the image's ID. */
-  constructor(node: ImageService, restoreId: string) {
+  constructor(node: ImageService, restoreId = randomBytes(8).toString('hex')) {
     this.node = node
     this.id = restoreId + randomBytes(8).toString('hex')
   }
 
-  /** Appends copies of the pieces to a part. A piece is never split. */
-  async add(part: string, pieces: readonly Bytes[]): Promise<void> {
-    for (const piece of pieces) {
-      const before = this.gathered.get(part)
-      if (before !== undefined && before.bytes + piece.length > chunkBytes) await this.send(part)
-      const chunk = this.gathered.get(part) ?? {
-        buffer: disposable(Buffer.allocUnsafeSlow(Math.max(chunkBytes, piece.length))),
-        bytes: 0,
-      }
-      this.gathered.set(part, chunk)
-      chunk.buffer.set(piece, chunk.bytes)
-      chunk.bytes += piece.length
+  /** Appends a copy of the piece to a part. A piece is never split. */
+  async add(part: string, piece: Bytes): Promise<void> {
+    const before = this.gathered.get(part)
+    if (before !== undefined && before.bytes + piece.length > chunkBytes) await this.send(part)
+    const chunk = this.gathered.get(part) ?? {
+      buffer: disposable(Buffer.allocUnsafeSlow(Math.max(chunkBytes, piece.length))),
+      bytes: 0,
     }
+    this.gathered.set(part, chunk)
+    chunk.buffer.set(piece, chunk.bytes)
+    chunk.bytes += piece.length
   }
 
   /** Starts sending what has been added to the part. */

@@ -196,20 +196,16 @@ async function restoreImages(
   for (const { namespace, fence, events } of fences)
     if (report.replacedStreams.includes(events))
       await target.run('GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
-  const {
-    deviations,
-    partitions: _,
-    ...counts
-  } = await restoreStreams(source, target.staged, {
+  const restored = await restoreStreams(source, target.staged, {
     streams,
     restoreId: note.nonce,
     leastId: run.leastId,
     keepsRetention: run.keepsRetention,
     isDryRun,
     signal,
-    onRead: (_shard, bytes) => onProgress(bytes),
+    onProgress,
   })
-  addToReport(report, { ...counts, skipped: [...deviations] })
+  addToReport(report, restored)
   if (!filter.isAll || isDryRun) return
   progress.areStreamsPublished = true
   await run.save()

@@ -10,11 +10,8 @@ const optionalBigInt = (value: number | null | undefined) =>
   typeof value === 'number' ? BigInt(value) : undefined
 
 export function streamsTargetOf(nodes: Nodes, client: Client<Buffer>): StreamsTarget {
-  const { nodeFor, close } = installTargetOf(nodes)
   return {
-    nodeFor,
-    close,
-    shardCount: async () => (await nodes.call('read', AdminClient, admin => admin.map, {})).shardCount,
+    ...installTargetOf(nodes),
     run: (command, args) =>
       client.run(command, ...args).catch((error: unknown) => {
         throw error instanceof CallError && isErrorCode(error.code)

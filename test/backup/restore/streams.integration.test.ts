@@ -135,7 +135,7 @@ describe('a restore of streams', () => {
         keepsRetention: () => true,
         isDryRun: false,
         signal,
-        onRead: () => {},
+        onProgress: () => {},
         ...options,
       },
     )
@@ -150,9 +150,9 @@ describe('a restore of streams', () => {
       { stage: interrupt, run: interrupt, publish: interrupt },
       { isDryRun: true },
     )
-    assert.deepEqual([planned.streams, planned.partitions, planned.groups], [2, 5, 2])
+    assert.deepEqual([planned.streams, planned.groups], [2, 2])
     assert.equal(planned.records, saved.filter(line => line.includes('"timestamp"')).length)
-    assert.deepEqual(planned.deviations, [
+    assert.deepEqual(planned.skipped, [
       { what: 'group "ahead" in gaps/0', why: 'its offset 50 was lowered to 11, the end of the partition' },
     ])
     await start()
@@ -242,11 +242,11 @@ describe('a restore of streams', () => {
   })
 
   it('names the partitions of a shard that is missing from the backup', async () => {
-    const { records, deviations } = await restore(
+    const { records, skipped } = await restore(
       {},
       { ...only('gaps', 'gaps'), isDryRun: true },
       { ...manifest, shards: [] },
     )
-    assert.deepEqual([records, deviations.map(({ what }) => what)], [0, ['gaps/0']])
+    assert.deepEqual([records, skipped.map(({ what }) => what)], [0, ['gaps/0']])
   })
 })

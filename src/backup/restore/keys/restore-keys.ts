@@ -4,7 +4,6 @@
  * Shard counts are powers of two and shards are ranges of slots, so a shard of the backup is kept, split, or merged with its
  * neighbors. A *job* restores some adjacent shards of the cluster from the shards of the backup that can have their keys.
  */
-import { randomBytes } from 'node:crypto'
 import { shardOfDatabase } from '../../../api/databases.ts'
 import { slotsOfShard, tagOfSlot } from '../../../api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../errors.ts'
@@ -16,7 +15,7 @@ import { inParallel } from '../../../lib/in-parallel.ts'
 import type { ShardEntry } from '../../format/manifest.ts'
 import { CallWindow } from '../call-window.ts'
 import type { Filter } from '../filter.ts'
-import { ImageUpload, type InstallTarget } from '../image-upload.ts'
+import { ImageUpload, type InstallTarget, withRestarts } from '../image-upload.ts'
 import type { Report } from '../report.ts'
 import { KeyImage } from './key-image.ts'
 import { type RowKind, SourceRows, type SourceShard } from './source-rows.ts'
@@ -56,8 +55,6 @@ const slices = {
   bytesInFlightMax: 1024 * 1024,
   gatheredBytesMax: 32 * 1024 * 1024,
 } as const
-/** A job starts over if its node has restarted or is gone. */
-const attemptsMax = 5
 /** A node discards an upload after a minute without a request. */
 const keepAliveMs = 15_000
 
@@ -76,7 +73,7 @@ export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promi
     1,
     Math.min(jobsAtOnce, uploadsMax / width, mayLoad ? sourcesAtOnce * ratio : jobsAtOnce),
   )
-  await inParallel(jobs, atOnce, job => job.run(mayLoad))
+  await inParallel(jobs, atOnce, job => withRestarts(() => job.run(mayLoad)))
 }
 
 class Job {
@@ -97,14 +94,10 @@ class Job {
   }
 
   async run(mayLoad: boolean): Promise<void> {
-    for (let attempt = 1; this.left.size > 0; attempt++)
-      try {
-        this.nowMs = (await this.target.images.describe()).timeMs
-        if (mayLoad) await this.load()
-        if (this.left.size > 0) await this.merge()
-      } catch (error) {
-        if (attempt === attemptsMax || !hasCode(error, 'NO_SUCH_TRANSFER', 'UNREACHABLE')) throw error
-      }
+    if (this.left.size === 0) return
+    this.nowMs = (await this.target.images.describe()).timeMs
+    if (mayLoad) await this.load()
+    if (this.left.size > 0) await this.merge()
   }
 
   /** A shard without keys takes its image as a whole. One that gets a key meanwhile stays unchanged, and is left to `merge`. */
@@ -114,12 +107,12 @@ class Job {
     await inParallel([...this.left], uploadsMax, async shard => {
       if (!(await nodes.isVacant(shard))) return
       const image = await this.open(shard)
-      const upload = new ImageUpload(await nodes.nodeFor(shard), randomBytes(8).toString('hex'))
+      const upload = new ImageUpload(await nodes.nodeFor(shard))
       image.sink = {
         rowsMax: Number.POSITIVE_INFINITY,
         bytesMax: chunkBytes,
-        rows: packed => upload.add(imageParts.rows, [packed]),
-        beside: packed => upload.add(imageParts.patch, [packed]),
+        rows: packed => upload.add(imageParts.rows, packed),
+        beside: packed => upload.add(imageParts.patch, packed),
       }
       uploads.set(image, upload)
     })

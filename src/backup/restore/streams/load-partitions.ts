@@ -1,5 +1,4 @@
 /** Moves partitions from a backup into the shards of their staged streams, and checks what the shards hold afterward. */
-import { createHash } from 'node:crypto'
 import { loadedItemsMax } from '../../../commands/streams/stream-load.ts'
 import { hasCode, RoundhouseError } from '../../../errors.ts'
 import { imageParts } from '../../../keyspace/rows/image.ts'
@@ -18,7 +17,7 @@ import { recordPartName } from '../../../storage/records/record-logs.ts'
 import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
 import type { ShardEntry } from '../../format/manifest.ts'
 import { freeing, readPart } from '../../format/snapshot-file.ts'
-import { ImageUpload } from '../image-upload.ts'
+import { ImageUpload, withRestarts } from '../image-upload.ts'
 import type { StreamsOptions, StreamsSource, StreamsTarget } from './ports.ts'
 import { type SavedPartition, StreamsReader } from './read-streams.ts'
 
@@ -38,8 +37,6 @@ export const shardsAtOnce = 8
 const loadBytesMax = 1024 * 1024
 /** An image is closed at this size, so that an interruption loses little. A partition is never split. */
 const imageBytes = 1024 * 1024 * 1024
-/** An upload starts over if its node has restarted or is gone. */
-const attemptsMax = 5
 
 export class PartitionLoader {
   private readonly source: StreamsSource
@@ -107,25 +104,22 @@ export class PartitionLoader {
 
   private async install(shard: number, transfers: readonly Transfer[]): Promise<void> {
     let reportedBytes = 0
-    for (let attempt = 1; ; attempt++)
-      try {
-        let readBytes = 0
-        return await this.upload(shard, transfers, (from, bytes) => {
-          readBytes += bytes
-          if (readBytes > reportedBytes) this.options.onRead(from, readBytes - reportedBytes)
-          reportedBytes = Math.max(reportedBytes, readBytes)
-        })
-      } catch (error) {
-        if (hasCode(error, 'NO_SPACE'))
-          throw this.failure(`shard ${shard}: ${error.message}: free some and repeat the command`)
-        if (attempt === attemptsMax || !hasCode(error, 'NO_SUCH_TRANSFER', 'UNREACHABLE')) throw error
-      }
+    await withRestarts(() => {
+      let readBytes = 0
+      return this.upload(shard, transfers, bytes => {
+        readBytes += bytes
+        if (readBytes > reportedBytes) this.options.onProgress(readBytes - reportedBytes)
+        reportedBytes = Math.max(reportedBytes, readBytes)
+      })
+    }).catch((error: unknown) => {
+      if (!hasCode(error, 'NO_SPACE')) throw error
+      throw this.failure(`shard ${shard}: ${error.message}: free some and repeat the command`)
+    })
   }
 
-  private async upload(shard: number, transfers: readonly Transfer[], onRead: StreamsOptions['onRead']) {
-    const { restoreId, signal } = this.options
-    const idPrefix = createHash('sha256').update(restoreId).digest('hex').slice(0, 16)
-    const upload = new ImageUpload(await this.target.nodeFor(shard), idPrefix)
+  private async upload(shard: number, transfers: readonly Transfer[], onRead: (bytes: number) => void) {
+    const { signal } = this.options
+    const upload = new ImageUpload(await this.target.nodeFor(shard))
     for (const transfer of transfers) {
       const { to, compacted, compactedRecords: records } = transfer
       const id = { stream: to.id, partition: to.partition }
@@ -137,12 +131,12 @@ export class PartitionLoader {
       })
       const packed = Buffer.allocUnsafe(packedBytes(row, value))
       packRow(packed, 0, row, value)
-      await upload.add(imageParts.patch, [packed])
+      await upload.add(imageParts.patch, packed)
       for (const file of transfer.files) {
         const name = recordPartName({ log: partitionLog(id, transfer.birth), baseOffset: file.baseOffset })
         for await (const chunk of freeing(readPart(this.source.directory, transfer.shard, file), signal)) {
-          await upload.add(name, [chunk])
-          onRead(transfer.shard, chunk.length)
+          await upload.add(name, chunk)
+          onRead(chunk.length)
         }
         await upload.send(name)
       }

@@ -1,8 +1,8 @@
-/** What the restore of streams needs and returns. It needs feature level 7. */
+/** What the restore of streams needs. It needs feature level 7. */
 import type { Bytes } from '../../../lib/bytes.ts'
 import type { StagedStream, StreamToPublish, StreamToStage } from '../../../metadata/staged-streams.ts'
-import type { ImageService } from '../../../node/backup/ports.ts'
-import type { Manifest, ShardEntry, StreamEntry } from '../../format/manifest.ts'
+import type { Manifest, StreamEntry } from '../../format/manifest.ts'
+import type { InstallTarget } from '../image-upload.ts'
 
 /** A physical backup. Its manifest may lack shards; their partitions are then restored empty. */
 export interface StreamsSource {
@@ -21,8 +21,8 @@ export interface StreamsOptions {
   /** Reads the backup and counts, but makes no call that changes the cluster. */
   readonly isDryRun: boolean
   readonly signal: AbortSignal
-  /** Called with each further number of bytes of the shard's record files that is done. */
-  readonly onRead: (shard: ShardEntry, bytes: number) => void
+  /** Called with each further number of bytes of the record files that is done. */
+  readonly onProgress: (bytes: number) => void
 }
 
 export interface ChosenStream {
@@ -33,30 +33,10 @@ export interface ChosenStream {
   readonly isReplacing: boolean
 }
 
-export interface StreamsResult {
-  readonly streams: number
-  readonly partitions: number
-  readonly records: number
-  readonly groups: number
-  /** Everything that was skipped or changed. */
-  readonly deviations: readonly Deviation[]
-}
-
-export interface Deviation {
-  /** For example `group "billing", orders/3`. */
-  readonly what: string
-  readonly why: string
-}
-
 /** The cluster. Every call can be repeated, and is retried after a transient failure. */
-export interface StreamsTarget {
-  shardCount(): Promise<number>
+export interface StreamsTarget extends InstallTarget {
   /** Returns the streams in the order of the request. */
   stage(restoreId: string, leastId: number, streams: readonly StreamToStage[]): Promise<StagedStream[]>
   publish(restoreId: string, streams: readonly StreamToPublish[]): Promise<void>
   run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
-  /** Chooses the node for an upload. Its calls throw UNREACHABLE at once if the connection fails. */
-  nodeFor(shard: number): Promise<ImageService>
-  /** Closes the connections of uploads. */
-  close(): void
 }

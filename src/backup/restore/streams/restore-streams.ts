@@ -10,34 +10,28 @@ import { partitionKey, slotsByName } from '../../../metadata/partition-slots.ts'
 import { type StagedStream, type StreamToStage, stagedPerCallMax } from '../../../metadata/staged-streams.ts'
 import { withCompression } from '../../../metadata/topic-configs.ts'
 import type { Manifest, StreamEntry } from '../../format/manifest.ts'
+import type { Report, Skipped } from '../report.ts'
 import { callsAtOnce, PartitionLoader, recordsOf, shardsAtOnce, type Transfer } from './load-partitions.ts'
-import type {
-  ChosenStream,
-  Deviation,
-  StreamsOptions,
-  StreamsResult,
-  StreamsSource,
-  StreamsTarget,
-} from './ports.ts'
+import type { ChosenStream, StreamsOptions, StreamsSource, StreamsTarget } from './ports.ts'
 import { type SavedOffset, StreamsReader } from './read-streams.ts'
 
 /** By their IDs in the backup. */
 type Streams = ReadonlyMap<number, ChosenStream & StagedStream>
 
 /** This many offsets fit into one call, even if each has the longest metadata. */
-const offsetsPerCallMax = 250
+export const offsetsPerCallMax = 250
 
 export async function restoreStreams(
   source: StreamsSource,
   target: StreamsTarget,
   options: StreamsOptions,
-): Promise<StreamsResult> {
+): Promise<Pick<Report, 'streams' | 'records' | 'groups' | 'skipped'>> {
   const { manifest } = source
   const { restoreId, isDryRun, signal } = options
-  const shardCount = await target.shardCount()
+  const { shardCount } = await target.describe()
   const streams = await stage(manifest, target, options, shardCount)
   const isPending = (id: number) => !isDryRun && !streams.get(id)!.isPublished
-  const { shards, deviations } = shardsFor(manifest, options.streams)
+  const { shards, skipped } = shardsFor(manifest, options.streams)
 
   const reader = new StreamsReader(source, signal)
   const catalogs = await inParallel(shards, shardsAtOnce, shard => reader.catalogOf(shard, streams))
@@ -61,8 +55,8 @@ export async function restoreStreams(
     const [, end] = await loader.held(transfer)
     transfer.isWanted = end === 0
   })
-  for (const { isWanted, shard, files } of transfers)
-    if (!isWanted) for (const { bytes } of files) options.onRead(shard, bytes)
+  for (const { isWanted, files } of transfers)
+    if (!isWanted) for (const { bytes } of files) options.onProgress(bytes)
   await inParallel([...grouped(transfers, each => each.shard)], shardsAtOnce, each =>
     loader.loadRows(...each),
   )
@@ -76,7 +70,7 @@ export async function restoreStreams(
     catalogs.flatMap(each => each.offsets),
     transfers,
     streams,
-    deviations,
+    skipped,
   )
   const unwritten = grouped(
     offsets.filter(({ stream }) => isPending(stream)),
@@ -102,13 +96,12 @@ export async function restoreStreams(
       some.map(({ entry, name }) => ({ name, ...retentionOf(entry) })),
     )
   }
-  await inParallel([...unwritten], callsAtOnce, each => evictReaders(target, streams, deviations, ...each))
+  await inParallel([...unwritten], callsAtOnce, each => evictReaders(target, streams, skipped, ...each))
   return {
     streams: streams.size,
-    partitions: options.streams.reduce((sum, { entry }) => sum + entry.partitions, 0),
     records: transfers.reduce((sum, each) => sum + recordsOf(each), 0),
     groups: new Set(offsets.map(({ group }) => group)).size,
-    deviations,
+    skipped,
   }
 }
 
@@ -161,26 +154,26 @@ export const shardsOf = (entry: StreamEntry, { shard_count }: Manifest) =>
 function shardsFor(manifest: Manifest, streams: readonly ChosenStream[]) {
   const present = new Set(manifest.shards.map(({ shard }) => shard))
   const used = new Set<number>()
-  const deviations: Deviation[] = []
+  const skipped: Skipped[] = []
   for (const { entry, name } of streams)
     for (const [partition, shard] of shardsOf(entry, manifest).entries()) {
       used.add(shard)
       if (!present.has(shard))
-        deviations.push({
+        skipped.push({
           what: `${name}/${partition}`,
           why: `it is empty, because shard ${shard} of the backup was skipped`,
         })
     }
   // A partition whose records are all gone counts none, but still has its offsets.
   const shards = manifest.shards.filter(each => used.has(each.shard) || each.records + each.groups > 0)
-  return { shards: streams.length === 0 ? [] : shards, deviations }
+  return { shards: streams.length === 0 ? [] : shards, skipped }
 }
 
 /**
  * A group and its partitions were copied at different moments. An offset beyond a partition's end is lowered to the end,
  * because the next records would otherwise be skipped silently.
  */
-export const loweredOffset = (group: Bytes, partition: string, offset: number, end: number): Deviation => ({
+export const loweredOffset = (group: Bytes, partition: string, offset: number, end: number): Skipped => ({
   what: `group ${quote(group)} in ${partition}`,
   why: `its offset ${offset} was lowered to ${end}, the end of the partition`,
 })
@@ -189,16 +182,14 @@ function lowered(
   offsets: readonly SavedOffset[],
   transfers: readonly Transfer[],
   streams: Streams,
-  deviations: Deviation[],
+  skipped: Skipped[],
 ): SavedOffset[] {
   const ends = new Map(transfers.map(({ stream, partition, end }) => [`${stream}/${partition}`, end]))
   return offsets.map(saved => {
     const { group, stream, partition, offset } = saved
     const end = ends.get(`${stream}/${partition}`) ?? 0
     if (offset <= end) return saved
-    deviations.push(
-      loweredOffset(fromLatin1(group), `${streams.get(stream)!.name}/${partition}`, offset, end),
-    )
+    skipped.push(loweredOffset(fromLatin1(group), `${streams.get(stream)!.name}/${partition}`, offset, end))
     return { ...saved, offset: end }
   })
 }
@@ -207,7 +198,7 @@ function lowered(
 async function evictReaders(
   target: StreamsTarget,
   streams: Streams,
-  deviations: Deviation[],
+  skipped: Skipped[],
   group: string,
   offsets: readonly SavedOffset[],
 ): Promise<void> {
@@ -224,7 +215,7 @@ async function evictReaders(
   } catch (error) {
     if (!hasCode(error, 'DENIED')) throw error
     const why = `its running consumers keep their positions until they restart: ${error.message}`
-    deviations.push({ what: `group ${quote(fromLatin1(group))}`, why })
+    skipped.push({ what: `group ${quote(fromLatin1(group))}`, why })
   }
 }
 
@@ -238,6 +229,6 @@ function grouped<Key, Item>(items: readonly Item[], keyOf: (item: Item) => Key):
   return groups
 }
 
-function* batchesOf<Item>(items: readonly Item[], countMax: number): Generator<readonly Item[]> {
+export function* batchesOf<Item>(items: readonly Item[], countMax: number): Generator<readonly Item[]> {
   for (let at = 0; at < items.length; at += countMax) yield items.slice(at, at + countMax)
 }
