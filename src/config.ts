@@ -175,7 +175,6 @@ export function checkFile(file: SettingsFile): {
   return { problems, notes: emptyNote(file), count: found.size, settings }
 }
 
-/** Finds a certificate without a key or the reverse. The files are not opened, since they may be on another machine. */
 function awaitErrors({ awaitRestore, featureLevelMax }: Settings): string[] {
   const level = featureLevels.awaitedRestores
   return awaitRestore && featureLevelMax < level
@@ -183,6 +182,7 @@ function awaitErrors({ awaitRestore, featureLevelMax }: Settings): string[] {
     : []
 }
 
+/** Finds a certificate without a key or the reverse. The files are not opened, since they may be on another machine. */
 function halfTls(settings: Settings): string[] {
   const { server, peer } = tlsFilesOf(settings) ?? { server: null, peer: null }
   const halves = [server, peer].flatMap(files => (files === null ? [] : halfOf(files)))

@@ -167,7 +167,8 @@ export class GrpcCalls implements RequestService {
       try {
         // Nodes pull snapshots and forward calls through the methods that clients use.
         const isNode = need === 'client' && peerProof !== undefined && principal.may('node')
-        const passes = !connection.isHeld || passesRestoreHold(path, headerOf(headers, 'user-agent'))
+        const passes =
+          connection.restoreHold === null || passesRestoreHold(path, headerOf(headers, 'user-agent'))
         connection.admit(principal, isNode ? 'node' : need, description, passes)
       } catch (error) {
         return deny(error)

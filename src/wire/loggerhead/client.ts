@@ -143,6 +143,9 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
    * router retries for them under a session of this node, and the write is applied once.
    */
   private async execute(command: string, args: readonly Uint8Array[], order?: CallOrder) {
+    // The node itself accepts GEO.SAVE during a restore, which may use it.
+    const { restoreHold } = this.connection
+    if (restoreHold !== null) throw restoreHold
     const { service } = this
     const { messageTimeoutMs, node } = this.options
     const call = plainCall(

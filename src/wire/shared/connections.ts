@@ -102,13 +102,13 @@ export class Connection {
     }
     if (need === 'node') this.accepted.isNode = true
     if (need !== 'client') return
-    const error = (passesHold ? null : this.connections.restoreHold()) ?? this.capacityError()
+    const error = (passesHold ? null : this.restoreHold) ?? this.capacityError()
     if (error !== null) throw error
   }
 
-  /** Whether a restore holds off clients. */
-  get isHeld(): boolean {
-    return this.connections.restoreHold() !== null
+  /** The error for clients while a restore holds them off, or null. */
+  get restoreHold(): Error | null {
+    return this.connections.restoreHold()
   }
 
   /** Whether new requests should wait for those in flight. Other nodes slow down their own clients instead. */

@@ -48,9 +48,10 @@ describe('lines', () => {
 
 describe('Loggerhead’s ports', () => {
   let h: HttpHarness
+  let hold: Error | null = null
   const ports = { read: 0, write: 0 }
   before(async () => {
-    h = await startHttp({ loggerhead: { connectionsMax: 8, eofWaitMs: 300 } })
+    h = await startHttp({ loggerhead: { connectionsMax: 8, eofWaitMs: 300 }, restoreHold: () => hold })
     h.service.onExecute = async call => {
       const { plan } = commands.get(call.command)!
       if (plan === undefined) return runOn(h.shard, call)
@@ -76,6 +77,13 @@ describe('Loggerhead’s ports', () => {
       socket.on('error', reject)
       socket.end(text)
     })
+
+  it('save nothing while a restore holds off clients', async () => {
+    hold = new RoundhouseError('RESTORING', { isAwaited: true })
+    const response = await call('write', 'SAVE held a 1 2\n').finally(() => (hold = null))
+    assert.match(response, /^1\.0,".*waiting for a backup/)
+    assert.equal(await call('read', 'GET held a\n'), '1.0,done\n')
+  })
 
   it('respond to each line in order after the client has ended its input', async () => {
     assert.equal(
