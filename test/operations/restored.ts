@@ -1,7 +1,7 @@
 /** What a restore or an import does to the model. */
 
 import type { Copy, Model, Value } from './model.ts'
-import { type Item, itemOf, kafkaTopic, nameOf } from './state.ts'
+import { type Item, itemOf, nameOf } from './state.ts'
 import type { ExpectedStream } from './stream-model.ts'
 
 export interface Selection {
@@ -62,14 +62,14 @@ export function select(copy: Copy, selection: Selection): Selected {
 
 export interface Rule {
   readonly overwrites: boolean
-  /** A stream without records does not count as existing. */
+  /** A stream that has never had a record does not count as existing. */
   readonly replacesEmptyStreams: boolean
   /** The command has not finished, so each item and each stream is either restored or unchanged. */
   readonly isPartial: boolean
 }
 
 export const isEmpty = ({ partitions }: Pick<ExpectedStream, 'partitions'>) =>
-  partitions.every(({ start, end }) => start === end)
+  partitions.every(({ end }) => end === 0)
 
 export function expectRestored(
   model: Model,
@@ -83,7 +83,8 @@ export function expectRestored(
       if (!isReplaced(stream)) return [stream]
       // Only --overwrite may drop a record that was acknowledged.
       const restored = { ...saved, isReplacement: overwrites }
-      return isPartial ? [stream, restored] : [restored]
+      const mayHaveRecords = stream !== null && model.appends.some(each => each.stream === name && each.outcome !== 'rejected')
+      return isPartial || (!overwrites && mayHaveRecords) ? [restored, stream] : [restored]
     })
   model.change((item, value) => {
     const saved = values.get(nameOf(item)) ?? [null]
@@ -96,7 +97,7 @@ export function expectRestored(
     // An offset beyond the end of the restored partition moves to the end.
     const end = stream.partitions[item.partition]?.end ?? 0
     const lowered = (offset: number) => Array.from({ length: offset - end }, (_, i) => String(end + i))
-    const mayBeKept = isPartial || (!overwrites && model.mayAutoCreate && item.stream === kafkaTopic)
+    const mayBeKept = isPartial || (!overwrites && model.appends.some(each => each.stream === item.stream))
     return [...saved, ...saved.flatMap(each => lowered(Number(each))), ...(mayBeKept ? [value] : [])]
   }, values.keys())
 }

@@ -67,7 +67,7 @@ async function restore(
   const { model, site } = world
   const selected = select(copy, selection)
   const isFull = selection === everything
-  const rule = { overwrites: flag === '--overwrite', replacesEmptyStreams: isFull && flag === '' && isNew }
+  const rule = { overwrites: flag === '--overwrite', replacesEmptyStreams: isFull && isNew }
   const isDry = isNew && world.dice.chance(0.1)
   const line = `restore ${path} ${selection.flags} ${flag} ${isDry ? '--dry-run' : ''}`
   const unlimited = withSettings(selected, () => ({ retentionMs: null }))
@@ -116,7 +116,7 @@ function checkConflict(
     ...[...state.streams].filter(
       ([name, stream]) =>
         streams.has(name) &&
-        !(selection === everything && (isEmpty(stream) || stream.settings.retentionMs !== null)),
+        !(selection === everything && isEmpty(stream)),
     ),
   ]
   if (!isRejected && collisions.length > 0) throw new Fault('a restore ignores a conflict', collisions[0]![0])
@@ -145,7 +145,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
   },
 
   restore: {
-    weight: 6,
+    weight: 9,
     async run(world, dice) {
       const backup = world.backups.at(dice.pick([-1, -1, -1, 0]))
       if (backup === undefined) return
@@ -155,8 +155,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
   },
 
   /** The cluster is lost, and its applications reconnect to a new one, which may have another shape. */
-  disaster: {
-    weight: 1,
+  disaster: { weight: 1.5,
     async run(world, dice) {
       const backup = world.backups.at(-1)
       if (backup === undefined) return

@@ -1,8 +1,10 @@
 /** Operations on nodes and placement. None of them may change any data. */
 
 import { deepStrictEqual, equal } from 'node:assert/strict'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { expectedReplicas, unsettledReason } from '../../../src/api/cluster-readiness.ts'
 import { fetchStatus } from '../../../src/cli/core/calls.ts'
+import { AdminClient, LeaveRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { eventually } from '../fault.ts'
 import type { Site } from '../site.ts'
 import type { Operation, World } from '../world.ts'
@@ -52,11 +54,33 @@ export const clusterOperations: Readonly<Record<string, Operation>> = {
       const { site } = world
       if (site.members.length === 1) return
       const node = dice.pick(site.members)
-      await follow(world, `leave ${node.id} --allow-under-replicated`, /has left|no node/)
+      const isPinned = [...site.pins.values()].includes(node.id)
+      await follow(world, `leave ${node.id} --allow-under-replicated ${isPinned ? '--force' : ''}`, /has left|no node/)
       site.members = site.members.filter(each => each !== node)
       for (const [shard, id] of site.pins) if (id === node.id) site.pins.delete(shard)
       await eventually('a node that has left keeps running', async () => equal(node.isRunning, false))
       await world.withoutClients(() => site.disconnect())
+      await settled(site)
+    },
+  },
+
+  /** Paused moves keep the node from leaving before the cancellation. */
+  'cancel-leave': {
+    weight: 0.7,
+    async run(world, dice) {
+      const { site } = world
+      await settled(site)
+      const { nodes } = await fetchStatus(site.node(site.addresses[0]!))
+      const mayLeave = (id: string) => nodes.some(each => each.nodeId === id && each.replicas > 0) && ![...site.pins.values()].includes(id)
+      const node = dice.pickWhere(site.members, each => mayLeave(each.id))
+      if (site.members.length === 1 || node === undefined) return
+      await world.run('rebalance pause')
+      const request = { nodeId: node.id, allowUnderReplicated: true }
+      world.note(`Admin.Leave ${JSON.stringify(request)}`)
+      await site.node(dice.pick(site.addresses)).call('read', AdminClient, admin => admin.leave, LeaveRequest.fromPartial(request))
+      await sleep(dice.below(500))
+      await world.run(`leave ${node.id} --cancel`)
+      await world.run('rebalance resume')
       await settled(site)
     },
   },

@@ -139,7 +139,7 @@ export const streamOperations: Readonly<Record<string, Operation>> = {
 
   /** Turns compaction or retention on for as long as it takes to start deleting, and then off. */
   'clean-up': {
-    weight: 1.5,
+    weight: 2,
     async run(world, dice) {
       const stream = world.someStream(dice)
       if (stream === undefined) return
