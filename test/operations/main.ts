@@ -20,7 +20,7 @@ Performs random sequences of operations on in-process clusters with running clie
   --without A,B      skip these operations: ${Object.keys(operations).join(', ')}
   --jobs N           number of processes (default: one per core)
   --overlap N        number of seeds that a process runs at a time (default: 4)
-  --shrink SECONDS   time to spend on shortening each kind of failure (default: 120)
+  --shrink SECONDS   time to spend on shortening the failures (default: 120)
   --verbose          print the operations and the logs of the nodes`
 
 const memoryBytesMin = 2 * 1024 ** 3
@@ -112,8 +112,8 @@ async function campaign(): Promise<boolean> {
     .filter(run => run.fault !== null)
     .sort((a, b) => b.plan.steps.length - a.plan.steps.length)
   const seconds = Math.round((performance.now() - startedMs) / 1_000)
-  for (const run of new Map(failed.map(run => [run.fault!.rule, run])).values())
-    console.log(`\n${failureText(await shortestRun(run, shrinkMs))}`)
+  const shortestOfKinds = new Map(failed.map(run => [run.fault!.rule, run])).values()
+  await Promise.all(Array.from(shortestOfKinds, async run => console.log(`\n${failureText(await shortestRun(run, shrinkMs))}`)))
   const totals = new Map<string, number>()
   for (const [name, count] of runs.flatMap(run => Object.entries(run.counts)))
     totals.set(name, (totals.get(name) ?? 0) + count)
