@@ -1,9 +1,9 @@
 /** Operations that copy data out of a cluster and back into one. Each of them is sometimes interrupted and repeated. */
 
-import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
-import { fetchStatus } from '../../../src/cli/core/calls.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Dice } from '../dice.ts'
 import { Fault } from '../fault.ts'
+import type { Model } from '../model.ts'
 import {
   allKeys,
   everything,
@@ -16,10 +16,10 @@ import {
   someKeys,
 } from '../restored.ts'
 import { someShape } from '../site.ts'
-import { databases, itemOf, prefixes, type Settings, streamNames } from '../state.ts'
+import { databases, itemOf, prefixes,  streamNames } from '../state.ts'
 import type { Backup, Operation, World } from '../world.ts'
 
-const isNew = 'keep-existing' in restoreSubcommand.options!
+const conflict = /not restored because/
 
 function someSelection(dice: Dice, streams: ReadonlyMap<string, unknown>, mayRename: boolean): Selection {
   const [prefix, database, isRenamed] = [
@@ -48,52 +48,42 @@ async function copyWith(world: World, line: string, options: Parameters<World['r
   return world.model.copy()
 }
 
-const withSettings = (
-  { values, streams }: Selected,
-  changes: (name: string) => Partial<Settings>,
-): Selected => ({
+const withoutRetention = ({ values, streams }: Selected): Selected => ({
   values,
-  streams: new Map(
-    [...streams].map(([name, each]) => [name, { ...each, settings: { ...each.settings, ...changes(name) } }]),
-  ),
+  streams: new Map([...streams].map(([name, each]) => [name, { ...each, settings: { ...each.settings, retentionMs: null } }])),
 })
 
-async function restore(
-  world: World,
-  { path, copy }: Backup,
-  selection: Selection,
-  flag: string,
-): Promise<void> {
-  const { model, site } = world
+/** Returns false if the restore was rejected because the cluster has data. */
+async function restore(world: World, { path, copy }: Backup, selection: Selection, flag: string): Promise<boolean> {
+  const { model, dice } = world
   const selected = select(copy, selection)
-  const isFull = selection === everything
-  const rule = { overwrites: flag === '--overwrite', replacesEmptyStreams: isFull && isNew }
-  const isDry = isNew && world.dice.chance(0.1)
-  const line = `restore ${path} ${selection.flags} ${flag} ${isDry ? '--dry-run' : ''}`
-  const unlimited = withSettings(selected, () => ({ retentionMs: null }))
-  let wasRepeated = false
-  const resume = async () => {
-    wasRepeated = true
-    if (!isNew || (await fetchStatus(site.node(site.addresses[0]!))).restoring) return line
-    const partly = model.clone()
-    if (!isDry)
-      for (const each of [selected, unlimited]) expectRestored(partly, each, { ...rule, isPartial: true })
-    await world.withoutClients(() =>
-      world.check(Object.assign(partly, { mayAutoCreate: model.mayAutoCreate })),
-    )
-    return line
+  const rule = { overwrites: flag === '--overwrite', replacesEmptyStreams: selection === everything }
+  // Retention stays off until the operator has run the commands that a finished restore prints.
+  const expectPart = (model: Model) => {
+    for (const each of [selected, withoutRetention(selected)]) expectRestored(model, each, { ...rule, isPartial: true })
   }
-  const { status, text } = await world.run(line, { resume, mayFail: flag === '' ? /--overwrite/ : undefined })
-  if (flag === '' && !isDry) checkConflict(world, selected, selection, status !== 0, wasRepeated)
-  if (isDry || (status !== 0 && !wasRepeated)) return
-  const retentionCommands = Array.from(
-    text.matchAll(/npx roundhouse (stream change .*)/g),
-    match => match[1]!,
-  )
-  for (const command of retentionCommands) await world.run(command)
+  const line = `restore ${path} ${selection.flags} ${flag}`
+  let [wasInterrupted, hasGivenUp] = [false, false]
+  const resume = async () => {
+    wasInterrupted = true
+    hasGivenUp ||= dice.chance(0.15)
+    // A full restore holds all clients, so only giving it up shows what it has left.
+    if (selection !== everything) {
+      const partly = model.clone()
+      expectPart(partly)
+      await world.check(partly)
+    }
+    return hasGivenUp ? 'restore --give-up' : line
+  }
+  const { status, text } = await world.run(line, { resume, mayFail: flag === '' ? conflict : undefined })
+  if (flag === '' && !hasGivenUp) checkConflict(world, selected, selection, status !== 0, wasInterrupted)
   // A conflict after an interruption may be with the restore's own data, if only its last response was missing.
-  if (status !== 0) expectRestored(model, unlimited, { ...rule, isPartial: true })
-  expectRestored(model, selected, { ...rule, isPartial: status !== 0 })
+  if (hasGivenUp || (status !== 0 && wasInterrupted)) expectPart(model)
+  else if (status === 0) {
+    for (const [, command] of text.matchAll(/npx roundhouse (stream change .*)/g)) await world.run(command!)
+    expectRestored(model, selected, { ...rule, isPartial: false })
+  }
+  return status === 0
 }
 
 /** Without a rule, a restore is rejected if it would replace data, and only if the selection has data. */
@@ -124,13 +114,13 @@ function checkConflict(
     !selection.flags.startsWith('--stream') &&
     [...state.values.keys()].some(name => itemOf(name).kind !== 'offset')
   const hasStreams = [...state.streams].some(([name, stream]) =>
-    selection === everything ? !isNew || !isEmpty(stream) : streams.has(name),
+    selection === everything ? !isEmpty(stream) : streams.has(name),
   )
   if (isRejected && !hasKeys && !hasStreams && !wasRepeated && !clients.areRunning && writes.length === 0)
     throw new Fault('a restore reports a conflict with nothing', selection.flags)
 }
 
-const someRule = (dice: Dice) => dice.pick(['', '--overwrite', '--overwrite', isNew ? '--keep-existing' : ''])
+const someRule = (dice: Dice) => dice.pick(['', '--overwrite', '--overwrite', '--keep-existing'])
 
 export const backupOperations: Readonly<Record<string, Operation>> = {
   backup: {
@@ -149,8 +139,10 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
     async run(world, dice) {
       const backup = world.backups.at(dice.pick([-1, -1, -1, 0]))
       if (backup === undefined) return
-      const selection = dice.chance(0.15) && isNew ? allKeys : someSelection(dice, backup.copy.streams, true)
-      await restore(world, backup, selection, someRule(dice))
+      const selection = dice.chance(0.15) ? allKeys : someSelection(dice, backup.copy.streams, true)
+      const flag = someRule(dice)
+      if (dice.chance(0.9)) await restore(world, backup, selection, flag)
+      else await world.run(`restore ${backup.path} ${selection.flags} ${flag} --dry-run`, { mayFail: conflict })
     },
   },
 
@@ -160,12 +152,19 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       const backup = world.backups.at(-1)
       if (backup === undefined) return
       const [shape, flag] = [someShape(dice), someRule(dice)]
-      const awaits = dice.chance(0.4) && isNew
+      const awaits = dice.chance(0.4)
       await world.withoutClients(async () => {
         await world.site.stop()
         world.site = await world.startSite(awaits ? { ...shape, settings: { await_restore: 'true' } } : shape)
       })
-      await restore(world, backup, everything, flag)
+      if (awaits) {
+        await sleep(dice.below(200))
+        const written = [...world.model.writes, ...world.model.appends].find(each => each.outcome === 'acknowledged')
+        if (written !== undefined) throw new Fault('a cluster that awaits its restore accepts a write', JSON.stringify(written))
+      }
+      if (await restore(world, backup, everything, flag)) return
+      await world.check()
+      await restore(world, backup, everything, '--keep-existing')
     },
   },
 
@@ -181,7 +180,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       await world.withoutClients(() => world.clients.write(dice, 3))
       await world.check()
       // An export has no retention, and it has groups only if it has everything.
-      const { values, streams } = withSettings(select(copy, selection), () => ({ retentionMs: null }))
+      const { values, streams } = withoutRetention(select(copy, selection))
       const exported = [...values].filter(
         ([name]) => selection === everything || itemOf(name).kind !== 'offset',
       )
