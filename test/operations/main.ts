@@ -113,7 +113,11 @@ async function campaign(): Promise<boolean> {
     .sort((a, b) => b.plan.steps.length - a.plan.steps.length)
   const seconds = Math.round((performance.now() - startedMs) / 1_000)
   const shortestOfKinds = new Map(failed.map(run => [run.fault!.rule, run])).values()
-  await Promise.all(Array.from(shortestOfKinds, async run => console.log(`\n${failureText(await shortestRun(run, shrinkMs))}`)))
+  await Promise.all(
+    Array.from(shortestOfKinds, async run =>
+      console.log(`\n${failureText(await shortestRun(run, shrinkMs))}`),
+    ),
+  )
   const totals = new Map<string, number>()
   for (const [name, count] of runs.flatMap(run => Object.entries(run.counts)))
     totals.set(name, (totals.get(name) ?? 0) + count)

@@ -6,7 +6,6 @@ import { failureText, runPlan, shortestRun } from './run.ts'
 const seeds = [11, 16]
 const shrinkMs = 60_000
 
-
 it('keeps every key, record, setting and offset through random operations', async () => {
   const runs = await Promise.all(seeds.map(seed => runPlan(planOf(seed))))
   const failed = runs.find(run => run.fault !== null)

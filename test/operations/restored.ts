@@ -83,7 +83,8 @@ export function expectRestored(
       if (!isReplaced(stream)) return [stream]
       // Only --overwrite may drop a record that was acknowledged.
       const restored = { ...saved, isReplacement: overwrites }
-      const mayHaveRecords = stream !== null && model.appends.some(each => each.stream === name && each.outcome !== 'rejected')
+      const mayHaveRecords =
+        stream !== null && model.appends.some(each => each.stream === name && each.outcome !== 'rejected')
       return isPartial || (!overwrites && mayHaveRecords) ? [restored, stream] : [restored]
     })
   model.change((item, value) => {

@@ -33,6 +33,7 @@ export interface CommandOptions {
 export interface Backup {
   readonly path: string
   readonly format: string
+  readonly site: Site
   readonly copy: Copy
 }
 

@@ -16,7 +16,8 @@ import {
   someKeys,
 } from '../restored.ts'
 import { someShape } from '../site.ts'
-import { databases, itemOf, prefixes,  streamNames } from '../state.ts'
+import { databases, itemOf, prefixes, streamNames } from '../state.ts'
+import type { Result } from '../subcommand.ts'
 import type { Backup, Operation, World } from '../world.ts'
 
 const conflict = /not restored because/
@@ -50,17 +51,28 @@ async function copyWith(world: World, line: string, options: Parameters<World['r
 
 const withoutRetention = ({ values, streams }: Selected): Selected => ({
   values,
-  streams: new Map([...streams].map(([name, each]) => [name, { ...each, settings: { ...each.settings, retentionMs: null } }])),
+  streams: new Map(
+    [...streams].map(([name, each]) => [
+      name,
+      { ...each, settings: { ...each.settings, retentionMs: null } },
+    ]),
+  ),
 })
 
 /** Returns false if the restore was rejected because the cluster has data. */
-async function restore(world: World, { path, copy }: Backup, selection: Selection, flag: string): Promise<boolean> {
+async function restore(
+  world: World,
+  { path, copy }: Backup,
+  selection: Selection,
+  flag: string,
+): Promise<boolean> {
   const { model, dice } = world
   const selected = select(copy, selection)
   const rule = { overwrites: flag === '--overwrite', replacesEmptyStreams: selection === everything }
   // Retention stays off until the operator has run the commands that a finished restore prints.
   const expectPart = (model: Model) => {
-    for (const each of [selected, withoutRetention(selected)]) expectRestored(model, each, { ...rule, isPartial: true })
+    for (const each of [selected, withoutRetention(selected)])
+      expectRestored(model, each, { ...rule, isPartial: true })
   }
   const line = `restore ${path} ${selection.flags} ${flag}`
   let [wasInterrupted, hasGivenUp] = [false, false]
@@ -104,9 +116,7 @@ function checkConflict(
         !writes.some(each => each.name === name),
     ),
     ...[...state.streams].filter(
-      ([name, stream]) =>
-        streams.has(name) &&
-        !(selection === everything && isEmpty(stream)),
+      ([name, stream]) => streams.has(name) && !(selection === everything && isEmpty(stream)),
     ),
   ]
   if (!isRejected && collisions.length > 0) throw new Fault('a restore ignores a conflict', collisions[0]![0])
@@ -127,10 +137,10 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
     weight: 3,
     async run(world, dice) {
       const [path, format] = [world.newPath('backup'), dice.pick(['physical', 'physical', 'jsonl'])]
-      const earlier = world.backups.findLast(each => each.format === format)
+      const earlier = world.backups.findLast(each => each.format === format && each.site === world.site)
       const since = dice.chance(0.4) && earlier !== undefined ? `--since ${earlier.path}` : ''
       const line = `backup ${path} --format ${format} ${dice.pick(['--full-speed', '--barrier'])} ${since}`
-      world.backups.push({ path, format, copy: await copyWith(world, line) })
+      world.backups.push({ path, format, site: world.site, copy: await copyWith(world, line) })
     },
   },
 
@@ -142,12 +152,14 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       const selection = dice.chance(0.15) ? allKeys : someSelection(dice, backup.copy.streams, true)
       const flag = someRule(dice)
       if (dice.chance(0.9)) await restore(world, backup, selection, flag)
-      else await world.run(`restore ${backup.path} ${selection.flags} ${flag} --dry-run`, { mayFail: conflict })
+      else
+        await world.run(`restore ${backup.path} ${selection.flags} ${flag} --dry-run`, { mayFail: conflict })
     },
   },
 
   /** The cluster is lost, and its applications reconnect to a new one, which may have another shape. */
-  disaster: { weight: 1.5,
+  disaster: {
+    weight: 1.5,
     async run(world, dice) {
       const backup = world.backups.at(-1)
       if (backup === undefined) return
@@ -159,8 +171,11 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       })
       if (awaits) {
         await sleep(dice.below(200))
-        const written = [...world.model.writes, ...world.model.appends].find(each => each.outcome === 'acknowledged')
-        if (written !== undefined) throw new Fault('a cluster that awaits its restore accepts a write', JSON.stringify(written))
+        const written = [...world.model.writes, ...world.model.appends].find(
+          each => each.outcome === 'acknowledged',
+        )
+        if (written !== undefined)
+          throw new Fault('a cluster that awaits its restore accepts a write', JSON.stringify(written))
       }
       if (await restore(world, backup, everything, flag)) return
       await world.check()
@@ -187,12 +202,14 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       const overwrites = dice.chance(0.5) || streams.size > 0
       const line = `import ${path} ${overwrites ? '--overwrite' : ''}`
       let fromLine = ''
-      await world.run(line, {
-        resume: ({ text }) => {
-          fromLine = /--from-line \d+/.exec(text)?.[0] ?? fromLine
-          return `${line} ${fromLine}`
-        },
-      })
+      const resume = ({ text }: Result) => {
+        fromLine = /--from-line \d+/.exec(text)?.[0] ?? fromLine
+        return `${line} ${fromLine}`
+      }
+      // Unlike a restore, an import does not keep producers out. It fails if one gets in its way.
+      const mayFail = world.clients.areRunning ? /another writer has taken|stream exists/ : undefined
+      if ((await world.run(line, { resume, mayFail })).status !== 0)
+        await world.withoutClients(async () => void (await world.run(line)))
       expectRestored(
         world.model,
         { values: new Map(exported), streams },

@@ -55,7 +55,11 @@ export const clusterOperations: Readonly<Record<string, Operation>> = {
       if (site.members.length === 1) return
       const node = dice.pick(site.members)
       const isPinned = [...site.pins.values()].includes(node.id)
-      await follow(world, `leave ${node.id} --allow-under-replicated ${isPinned ? '--force' : ''}`, /has left|no node/)
+      await follow(
+        world,
+        `leave ${node.id} --allow-under-replicated ${isPinned ? '--force' : ''}`,
+        /has left|no node/,
+      )
       site.members = site.members.filter(each => each !== node)
       for (const [shard, id] of site.pins) if (id === node.id) site.pins.delete(shard)
       await eventually('a node that has left keeps running', async () => equal(node.isRunning, false))
@@ -71,13 +75,16 @@ export const clusterOperations: Readonly<Record<string, Operation>> = {
       const { site } = world
       await settled(site)
       const { nodes } = await fetchStatus(site.node(site.addresses[0]!))
-      const mayLeave = (id: string) => nodes.some(each => each.nodeId === id && each.replicas > 0) && ![...site.pins.values()].includes(id)
+      const mayLeave = (id: string) =>
+        nodes.some(each => each.nodeId === id && each.replicas > 0) && ![...site.pins.values()].includes(id)
       const node = dice.pickWhere(site.members, each => mayLeave(each.id))
       if (site.members.length === 1 || node === undefined) return
       await world.run('rebalance pause')
       const request = { nodeId: node.id, allowUnderReplicated: true }
       world.note(`Admin.Leave ${JSON.stringify(request)}`)
-      await site.node(dice.pick(site.addresses)).call('read', AdminClient, admin => admin.leave, LeaveRequest.fromPartial(request))
+      await site
+        .node(dice.pick(site.addresses))
+        .call('read', AdminClient, admin => admin.leave, LeaveRequest.fromPartial(request))
       await sleep(dice.below(500))
       await world.run(`leave ${node.id} --cancel`)
       await world.run('rebalance resume')
