@@ -101,7 +101,7 @@ async function campaign(): Promise<boolean> {
   const report = (run: Report) => {
     runs.push(run as Run)
     if (run.fault !== null) console.log(`seed ${run.plan.seed}: ${run.fault.message.split('\n')[0]}`)
-    else if (runs.length % 25 === 0) console.log(`${runs.length} of ${seeds.length} seeds`)
+    else if (runs.length % 10 === 0) console.log(`${runs.length} of ${seeds.length} seeds`)
   }
   await Promise.all(
     Array.from({ length: jobs }, (_, job) =>

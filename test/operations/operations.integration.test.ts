@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { planOf } from './plan.ts'
 import { failureText, runPlan, shortestRun } from './run.ts'
 
-const seeds = [11, 16]
+const seeds = [3, 34]
 const shrinkMs = 60_000
 
 it('keeps every key, record, setting and offset through random operations', async () => {
