@@ -96,8 +96,15 @@ async function runJob(job: number, report: (run: Report) => void): Promise<void>
 const shareOf = (job: number) => seeds.filter((_, i) => i % jobs === job)
 
 async function campaign(): Promise<boolean> {
-  const startedMs = performance.now()
+  let endedMs: number | undefined
   const runs: Run[] = []
+  process.on('exit', () => {
+    const passed = runs.filter(run => run.fault === null).length
+    const unfinished = runs.length < seeds.length ? `, ${seeds.length - runs.length} did not finish` : ''
+    console.log(
+      `${passed} of ${seeds.length} seeds passed in ${Math.round((endedMs ?? performance.now()) / 1_000)} s${unfinished}`,
+    )
+  })
   const report = (run: Report) => {
     runs.push(run as Run)
     if (run.fault !== null) console.log(`seed ${run.plan.seed}: ${run.fault.message.split('\n')[0]}`)
@@ -111,7 +118,7 @@ async function campaign(): Promise<boolean> {
   const failed = runs
     .filter(run => run.fault !== null)
     .sort((a, b) => b.plan.steps.length - a.plan.steps.length)
-  const seconds = Math.round((performance.now() - startedMs) / 1_000)
+  endedMs = performance.now()
   const shortestOfKinds = new Map(failed.map(run => [run.fault!.rule, run])).values()
   await Promise.all(
     Array.from(shortestOfKinds, async run =>
@@ -127,9 +134,7 @@ async function campaign(): Promise<boolean> {
       .map(([name, count]) => `${name} ${count}`)
       .join(', ')}`,
   )
-  const passed = runs.length - failed.length
-  console.log(`${passed} of ${seeds.length} seeds passed in ${seconds} s`)
-  return passed === seeds.length
+  return runs.length === seeds.length && failed.length === 0
 }
 
 // Syncing to a real disk would take most of the time, and no run loses power.
