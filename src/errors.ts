@@ -530,3 +530,6 @@ export function hasCode(
   const isExpected = error instanceof RoundhouseError || error instanceof RemoteError
   return isExpected && (codes.length === 0 || codes.includes(error.code))
 }
+
+export const invalid = (what: string, accepted: string) =>
+  new RoundhouseError('INVALID_ARGUMENT', { what, accepted })

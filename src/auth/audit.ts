@@ -14,7 +14,7 @@ export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, ti
 /** A session is replaced at this age, because shards reject old sessions that they do not know. */
 const sessionMsMax = 40 * 60_000
 
-interface AuditOptions {
+export interface AuditOptions {
   readonly stream: string
   readonly nodeId: string
   readonly clock: Clock

@@ -175,11 +175,7 @@ class UserCredentials implements Credentials {
       throw new RoundhouseError('UNAUTHENTICATED', {
         why: 'the authorization header must use the Basic scheme',
       })
-    return this.logIn(text.slice(0, colon), text.slice(colon + 1), header)
-  }
-
-  login(user: string, password: string): Principal | Promise<Principal> {
-    return this.logIn(user, password, null)
+    return this.login(text.slice(0, colon), text.slice(colon + 1), header)
   }
 
   lapse(): string | null {
@@ -192,7 +188,7 @@ class UserCredentials implements Credentials {
     this.secrets = null
   }
 
-  private logIn(user: string, text: string, header: string | null): Principal | Promise<Principal> {
+  login(user: string, text: string, header: string | null = null): Principal | Promise<Principal> {
     const settle = ({ identity, password }: Login, isCallOpen: boolean) => {
       const principal = this.principalOf(identity)
       this.use(password, isCallOpen)

@@ -6,14 +6,11 @@
  */
 import { createHash } from 'node:crypto'
 import { RoundhouseError } from '../errors.ts'
-import type { Clock } from '../lib/clock.ts'
-import type { Logger } from '../lib/logger.ts'
-import type { Random } from '../lib/prng.ts'
 import { textOf } from '../lib/saved-text.ts'
 import { systemReason } from '../lib/system-reason.ts'
 import type { StreamService } from '../node/streams/ports.ts'
 import { AccessControl, type AccessFiles } from './access.ts'
-import { AuditTrail } from './audit.ts'
+import { type AuditOptions, AuditTrail } from './audit.ts'
 import { intersectRules, loadRules } from './casbin.ts'
 import { accessEvents } from './events.ts'
 import { noPeerProof, peerProofByCertificate, proofOf } from './peer-proof.ts'
@@ -42,16 +39,12 @@ export interface Access {
   close(): void
 }
 
-interface Options {
+interface Options extends Omit<AuditOptions, 'stream'> {
   readonly paths: AccessPaths
   /** True if callers are verified against a CA, so peers can authenticate with certificates. */
   readonly haveCertificates: boolean
   /** The operations that the node forbids to every caller. */
   readonly forbidden?: readonly string[]
-  readonly nodeId: string
-  readonly clock: Clock
-  readonly random: Random
-  readonly log: Logger
 }
 
 /** Returns every error that `openAccess` would report for these settings. */

@@ -187,6 +187,7 @@ function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: nu
   return { ...reply, items: reply.items.filter(({ key }) => rights.may('read', object(key!))) }
 }
 
+type FirstOf<Method> = Method extends (first: infer First, ...others: never[]) => unknown ? First : never
 type Authorize = (action: Action, object: string) => void
 
 function guardedStreams(
@@ -198,7 +199,17 @@ function guardedStreams(
   const authorizeKnown = (name: string) => {
     if (!knows(name)) authorize('consume', object(name))
   }
+  const authorizeAny = () => void guard.rights()
   const consume = ({ stream }: { readonly stream: string }) => authorize('consume', object(stream))
+  /** The method rejects if `check` throws for its first argument. */
+  const checked = <Name extends keyof StreamService>(
+    name: Name,
+    check: (first: FirstOf<StreamService[Name]>) => void,
+  ) =>
+    (async (...args: never[]) => {
+      check(args[0]!)
+      return (streams[name] as (...args: never[]) => unknown)(...args)
+    }) as StreamService[Name]
   return {
     ...streamChanges(streams, async ({ stream, audit }, run) => {
       authorize('admin', object(stream))
@@ -213,18 +224,9 @@ function guardedStreams(
       const found = streams.known(stream)
       return found !== undefined && knows(found.name) ? found : undefined
     },
-    async current(name) {
-      authorizeKnown(name)
-      return streams.current(name)
-    },
-    async catchUp() {
-      guard.rights()
-      return streams.catchUp()
-    },
-    async describe(name) {
-      authorizeKnown(name)
-      return streams.describe(name)
-    },
+    current: checked('current', authorizeKnown),
+    catchUp: checked('catchUp', authorizeAny),
+    describe: checked('describe', authorizeKnown),
     async produce(batch) {
       authorizeAppend('produce', object(batch.stream))
       return streams.produce(batch)
@@ -234,22 +236,10 @@ function guardedStreams(
       return streams.produceEncoded(batch)
     },
     keepsCompression: stream => streams.keepsCompression(stream),
-    async newProducerId() {
-      guard.rights()
-      return streams.newProducerId()
-    },
-    async search(location, timestampMs) {
-      consume(location)
-      return streams.search(location, timestampMs)
-    },
-    async copy(stream, ...args) {
-      authorizeAppend('admin', object(stream))
-      return streams.copy(stream, ...args)
-    },
-    async operationOf(stream, ...args) {
-      authorizeAppend('produce', object(stream))
-      return streams.operationOf(stream, ...args)
-    },
+    newProducerId: checked('newProducerId', authorizeAny),
+    search: checked('search', consume),
+    copy: checked('copy', name => authorizeAppend('admin', object(name))),
+    operationOf: checked('operationOf', name => authorizeAppend('produce', object(name))),
     async find(name, ...args) {
       authorizeKnown(name)
       return streams.find(name, ...args)
@@ -260,14 +250,8 @@ function guardedStreams(
       consume(location)
       return found
     },
-    async seek(location, timestampMs) {
-      consume(location)
-      return streams.seek(location, timestampMs)
-    },
-    async rangeOf(location, timeoutMs) {
-      consume(location)
-      return streams.rangeOf(location, timeoutMs)
-    },
+    seek: checked('seek', consume),
+    rangeOf: checked('rangeOf', consume),
     async wait(location, offset, timeoutMs, signal) {
       consume(location)
       const changed = guard.changed()

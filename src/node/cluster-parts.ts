@@ -1,6 +1,5 @@
 import { thisRelease } from '../commands/machine/release.ts'
 import { Detector, defaultSettings } from '../gossip/detector.ts'
-import type { Bytes } from '../lib/bytes.ts'
 import { Intervals } from '../lib/intervals.ts'
 import { metaCommands } from '../metadata/commands.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
@@ -22,7 +21,6 @@ import { replicaEvent } from './event-log/replica-events.ts'
 import { SilentLeaders } from './event-log/silent-leaders.ts'
 import type { NodeOptions } from './node-options.ts'
 import { callPeer } from './peer-methods.ts'
-import type { Transfer } from './ports.ts'
 import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
 import { SessionPressure } from './session-pressure.ts'
@@ -47,20 +45,20 @@ export abstract class ClusterParts {
   protected readonly silentLeaders: SilentLeaders
   /** They run from `start` until the node stops. */
   readonly intervals: Intervals
-  protected readonly options: NodeOptions
-  protected readonly nodes: NodeTable
+  readonly options: NodeOptions
+  readonly nodes: NodeTable
   protected readonly view: ClusterView
-  protected readonly membership: Membership
+  readonly membership: Membership
   protected readonly heartbeats: Heartbeats
   abstract readonly administration: Administration
-  protected readonly sizes: SizeSurvey
-  protected readonly verifier: Verifier
+  readonly sizes: SizeSurvey
+  readonly verifier: Verifier
   protected readonly sessionPressure: SessionPressure
   protected readonly clusterClock: ClusterClock
   protected readonly ticker: Ticker
   protected isStopping = false
   protected isReady = false
-  protected readonly processGuard: ProcessGuard
+  readonly processGuard: ProcessGuard
   protected readonly context: NodeContext
 
   constructor(options: NodeOptions) {
@@ -155,7 +153,8 @@ export abstract class ClusterParts {
       tableOf: group => (group === metaGroup ? metaCommands : commands),
       clusterMs: voters => this.clusterClock.nowMs(voters),
       level: () => this.controller.metadata?.level ?? 1,
-      fetch: (node, request) => this.fetch(node, request),
+      fetch: async (node, request) =>
+        peers.fetchChunk(requireAddress(node, nodes.addressOf(node)), request, requestTimeoutMs * 3),
       fetchBytesPerSecond: options.rebalanceBytesPerSecond,
       yieldsToClients: () => this.view.yieldsToClients(),
       isHurried: group => this.view.isHurried(group),
@@ -269,7 +268,7 @@ export abstract class ClusterParts {
       overdueLocks: () => this.overdueLocks(),
     })
     peers.onRefused(node => {
-      host.onConnectionRefused(node)
+      host.elections.noteDead(node)
       this.view.noteRefused(node)
       this.observer.refused(node)
     })
@@ -283,11 +282,6 @@ export abstract class ClusterParts {
   protected abstract hasCalls(): boolean
   protected abstract operations(): number
   protected abstract overdueLocks(): ReturnType<Resolver['overdueLocks']>
-
-  private async fetch(node: string, request: Transfer): Promise<Bytes> {
-    const address = requireAddress(node, this.nodes.addressOf(node))
-    return this.options.peers.fetchChunk(address, request, requestTimeoutMs * 3)
-  }
 
   private reportFailure(node: string, group: number, receiver: number): void {
     const address = this.nodes.addressOf(node)

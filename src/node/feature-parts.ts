@@ -35,15 +35,15 @@ export abstract class FeatureParts extends ClusterParts {
   readonly fences: Fences
   readonly watches: Watches
   readonly geoWatches: GeoWatches
-  protected readonly movements: Watches
+  readonly movements: Watches
   readonly channels: Channels
   readonly scripts: Scripts
   readonly pops: WaitingPops
   readonly keyNotifications: KeyNotifications
   readonly tracking: Tracking
-  protected readonly promptExpiry: PromptExpiry
-  protected readonly termination: Termination
-  protected readonly stopCheck: StopCheck
+  readonly promptExpiry: PromptExpiry
+  readonly termination: Termination
+  readonly stopCheck: StopCheck
   readonly copies: ShardCopies
   readonly images: ImageInstalls
   readonly staging: Streams['staging']
@@ -54,7 +54,7 @@ export abstract class FeatureParts extends ClusterParts {
   readonly scanCursors: ScanCursors
   readonly slowLog: SlowLog
   readonly slowCalls: (query: SlowCallsQuery) => Promise<SlowCalls>
-  protected readonly scriptKill: ScriptKill
+  readonly scriptKill: ScriptKill
 
   constructor(options: NodeOptions) {
     super(options)
@@ -92,7 +92,7 @@ export abstract class FeatureParts extends ClusterParts {
     this.fences = new Fences({
       ...context,
       execute: call => this.router.execute(call),
-      streamInAllShards: (name, maySpread) => this.streams.inAllShards(name, maySpread),
+      streamInAllShards: (name, maySpread) => this.streams.changes.inAllShards(name, maySpread),
     })
     this.watches = new Watches({ ...context, router: this.router, ringsBytesMax: memory?.changesBytes })
     this.movements = new Watches(
@@ -158,11 +158,7 @@ export abstract class FeatureParts extends ClusterParts {
       bytesPerSecondMax: options.rebalanceBytesPerSecond,
       survey: () => this.sizes.collect(),
     })
-    this.administration = new Administration(options, this.controller, nodes, this.verifier, {
-      catchUp: () => this.placement.catchUp(),
-      preview: change => this.placement.preview(change),
-      witnessOf: node => this.stopCheck.witnessOf(node),
-    })
+    this.administration = new Administration(this)
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
     this.scanCursors = new ScanCursors({
       ...context,
@@ -178,7 +174,7 @@ export abstract class FeatureParts extends ClusterParts {
     this.controller.progressed(replica)
     this.router.shards.gate.progressed(replica)
     this.router.transactions.resolver.progressed(replica)
-    this.streams.progressed(replica)
+    this.streams.tails.progressed(replica)
     this.watches.progressed(replica)
     this.movements.progressed(replica)
   }
@@ -224,8 +220,8 @@ export abstract class FeatureParts extends ClusterParts {
       stream_reads: this.streams.counters.reads,
       ...this.tracking.stats(),
       blocked_pops: this.pops.size,
-      stream_waiting: this.streams.waiting,
-      stream_maintenance_failing: this.streams.failing,
+      stream_waiting: this.streams.tails.size,
+      stream_maintenance_failing: this.streams.maintenance.failing,
       watches: this.watches.size + this.movements.size,
       snapshots_sent: this.host.snapshotter.counters.sent,
       snapshots_received: this.host.snapshotReceiver.counters.received,

@@ -1,8 +1,10 @@
 import type { CopyService, ImageService } from './backup/ports.ts'
 import type { Administration } from './cluster/administration.ts'
+import type { MetricsSampler } from './cluster/metrics.ts'
 import type { ClusterPasswordUse } from './cluster/password-use.ts'
-import type { MetricsService, PlacementService, StopBlocker } from './cluster/ports.ts'
-import type { EventLogService } from './event-log/ports.ts'
+import type { PlacementChanges } from './cluster/placement-changes.ts'
+import type { StopBlocker } from './cluster/ports.ts'
+import type { EventLog } from './event-log/event-log.ts'
 import type { Service } from './service.ts'
 import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
 import type { StreamStaging } from './streams/staging.ts'
@@ -10,9 +12,9 @@ import type { StreamStaging } from './streams/staging.ts'
 /** The whole node. A caller reaches what this adds to `Service` only through an operation (auth/operation.ts). */
 export interface NodeService extends Service {
   readonly administration: Pick<Administration, keyof Administration>
-  readonly placement: PlacementService
-  readonly eventLog: EventLogService
-  readonly metrics: MetricsService
+  readonly placement: Pick<PlacementChanges, keyof PlacementChanges>
+  readonly eventLog: Pick<EventLog, 'list' | 'record' | 'backupMs'>
+  readonly metrics: Pick<MetricsSampler, 'of' | 'ring' | 'report'>
   readonly copies: CopyService
   readonly images: ImageService
   readonly staging: Pick<StreamStaging, 'stage' | 'publish'>

@@ -51,31 +51,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     super(options)
     this.ended = this.end.promise
     this.peerCommands = peerCommands(this.router, this.channels)
-    this.peerRequests = new PeerRequests({
-      scriptKill: this.scriptKill,
-      slowLog: this.slowLog,
-      passwordUse: () => options.passwordUse?.() ?? [],
-      processGuard: this.processGuard,
-      host: this.host,
-      controller: this.controller,
-      membership: this.membership,
-      verifier: this.verifier,
-      metrics: this.metrics,
-      sizes: this.sizes,
-      replication: this.replication,
-      resolver: this.router.transactions.resolver,
-      scanCursors: this.scanCursors,
-      copies: this.copies,
-      images: this.images,
-      streams: this.streams,
-      watches: this.watches,
-      movements: this.movements,
-      channels: this.channels,
-      promptExpiry: this.promptExpiry,
-      termination: this.termination,
-      stopCheck: this.stopCheck,
-      isMetadataCurrent: () => this.isReady && !this.heartbeats.isMetadataStale(),
-    })
+    this.peerRequests = new PeerRequests(this, () => this.isReady && !this.heartbeats.isMetadataStale())
   }
 
   // --- Start and stop -----------------------------------------------------------------------------------------------
@@ -86,7 +62,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
    */
   async start(): Promise<void> {
     const { options, controller, membership, intervals } = this
-    this.host.recover(options.recovered)
+    this.host.recovery.recover(options.recovered)
     if (options.clusterId !== null) void membership.checkSeeds()
     this.ticker.start()
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
@@ -103,8 +79,8 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     intervals.every(SizeSurvey.intervalMs, () => this.sizes.tick())
     intervals.every(ClusterClock.tickMs, () => this.clusterClock.tick())
     intervals.every(SessionPressure.checkMs, () => this.sessionPressure.check())
-    intervals.every(Streams.retainMs, () => this.streams.retain())
-    intervals.every(Streams.sweepMs, () => this.streams.sweep())
+    intervals.every(Streams.retainMs, () => this.streams.maintenance.startRound())
+    intervals.every(Streams.sweepMs, () => this.streams.maintenance.sweep())
     intervals.every(Fences.sweepMs, () => void this.fences.sweep())
     intervals.every(Watches.fitMs, () => {
       this.watches.fit()
@@ -149,12 +125,12 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     const startedMs = clock.now()
     this.observer.stopping()
     this.isReady = false
-    this.streams.stop()
+    this.streams.tails.stop()
     this.watches.stop()
     this.movements.stop()
     this.copies.stop()
     this.promptExpiry.stop()
-    this.host.standDown()
+    this.host.elections.isStandingDown = true
     this.heartbeats.announceStop()
     // `handOver` returns 0 immediately if no follower can take over.
     while (this.controller.handOver() > 0 && clock.now() < startedMs + handOverMsMax) await sleep(clock, 50)
@@ -262,7 +238,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
   }
 
   isHealthy(): boolean {
-    return this.isReady && !this.host.isDiskHung && !this.host.isReplaying
+    return this.isReady && !this.host.isDiskHung && !this.host.recovery.isReplaying
   }
 
   announceTermination(): Promise<boolean> {

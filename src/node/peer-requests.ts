@@ -2,18 +2,7 @@ import { RoundhouseError } from '../errors.ts'
 import { type JoinRequest, metaCommands } from '../metadata/commands.ts'
 import { levelOfNode } from '../metadata/feature-level.ts'
 import { expectedOf, type NodeRecord } from '../metadata/metadata.ts'
-import type { Host } from '../shard/loop/host.ts'
-import type { ImageInstalls } from './backup/image-installs.ts'
-import type { ShardCopies } from './backup/shard-copies.ts'
-import type { Controller } from './cluster/controller.ts'
-import type { Membership } from './cluster/membership.ts'
-import type { MetricsSampler } from './cluster/metrics.ts'
-import type { ProcessGuard } from './cluster/process-guard.ts'
-import type { Replication } from './cluster/replication.ts'
-import type { SizeSurvey } from './cluster/size-survey.ts'
-import type { StopCheck } from './cluster/stop-check.ts'
-import type { Termination } from './cluster/termination.ts'
-import type { Verifier } from './cluster/verifier.ts'
+import type { FeatureParts } from './feature-parts.ts'
 import {
   type ClusterResponse,
   isPeerMethod,
@@ -24,15 +13,7 @@ import {
   parsePeerRequest,
 } from './peer-methods.ts'
 import type { Identity } from './ports.ts'
-import type { Channels } from './pubsub/channels.ts'
-import type { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { requireJoined } from './require.ts'
-import type { ScanCursors } from './routing/scan-cursors.ts'
-import type { ScriptKill } from './scripts/kill.ts'
-import type { SlowLog } from './slow-log/slow-log.ts'
-import type { Streams } from './streams/streams.ts'
-import type { Resolver } from './transactions/resolver.ts'
-import type { Watches } from './watch/watches.ts'
 
 type Handlers = {
   readonly [Name in PeerMethod]: (
@@ -44,54 +25,30 @@ type Handlers = {
 /** The methods that a node may call before it is a member. */
 const openMethods: ReadonlySet<string> = new Set<PeerMethod>(['cluster', 'join'])
 
-interface PeerRequestsOptions {
-  readonly host: Host
-  readonly controller: Controller
-  readonly membership: Membership
-  readonly processGuard: ProcessGuard
-  readonly termination: Termination
-  readonly stopCheck: StopCheck
-  readonly verifier: Verifier
-  readonly metrics: MetricsSampler
-  readonly sizes: SizeSurvey
-  readonly slowLog: SlowLog
-  readonly passwordUse: () => PeerResponse<'passwords'>
-  readonly replication: Replication
-  readonly resolver: Resolver
-  readonly scriptKill: ScriptKill
-  readonly scanCursors: ScanCursors
-  readonly copies: ShardCopies
-  readonly images: ImageInstalls
-  readonly streams: Streams
-  readonly watches: Watches
-  readonly movements: Watches
-  readonly channels: Channels
-  readonly promptExpiry: PromptExpiry
-  /** True if this node's cluster metadata lists all members. */
-  readonly isMetadataCurrent: () => boolean
-}
-
 /** The server side of `peer-methods.ts`: checks who is calling, and runs the method's handler. */
 export class PeerRequests {
-  private readonly options: PeerRequestsOptions
+  private readonly parts: FeatureParts
+  /** True if this node's cluster metadata lists all members. */
+  private readonly isMetadataCurrent: () => boolean
   private readonly handlers: Handlers
 
-  constructor(options: PeerRequestsOptions) {
-    this.options = options
-    const { host, controller, verifier, copies } = options
+  constructor(parts: FeatureParts, isMetadataCurrent: () => boolean) {
+    this.parts = parts
+    this.isMetadataCurrent = isMetadataCurrent
+    const { host, controller, verifier, copies } = parts
     this.handlers = {
       cluster: (_, from) => this.clusterFor(from),
       join: (request, from) => this.join(request, from),
-      process: request => options.processGuard.respond(request),
+      process: request => parts.processGuard.respond(request),
       meta: ({ command, request }) => {
         if (!metaCommands.has(command)) throw new RoundhouseError('UNKNOWN_COMMAND', { command })
         return controller.execute(command, request, 1)
       },
-      figures: ({ after }) => options.metrics.own(after),
-      sizes: () => options.sizes.report(),
-      'slow-log': ({ limit }) => options.slowLog.list(limit),
-      passwords: () => options.passwordUse(),
-      termination: () => ({ isPending: options.termination.isPending }),
+      figures: ({ after }) => parts.metrics.own(after),
+      sizes: () => parts.sizes.report(),
+      'slow-log': ({ limit }) => parts.slowLog.list(limit),
+      passwords: () => parts.options.passwordUse?.() ?? [],
+      termination: () => ({ isPending: parts.termination.isPending }),
 
       transfer: ({ group, to }) => controller.balanceLeader(group, to),
       'snapshot-failed': ({ group, receiver }) => {
@@ -101,43 +58,42 @@ export class PeerRequests {
       verify: ({ group }) => verifier.verify(group, 1),
       digest: request => verifier.digestAt(request),
       odd: request => verifier.halt(request),
-      replication: ({ shards }) => options.replication.report(shards),
-      sync: () => options.stopCheck.report(),
+      replication: ({ shards }) => parts.replication.report(shards),
+      sync: () => parts.stopCheck.report(),
       busy: ({ shard }) => ({ isBusy: host.group(shard)?.isBusyLeader === true }),
 
-      'renew-leases': ({ ids }) => options.resolver.renew(ids),
+      'renew-leases': ({ ids }) => parts.router.transactions.resolver.renew(ids),
 
-      'kill-scripts': () => ({ killed: options.scriptKill.killLocally() }),
+      'kill-scripts': () => ({ killed: parts.scriptKill.killLocally() }),
 
-      'SCAN.POSITION': ({ id }) => ({ position: options.scanCursors.cached(id) }),
+      'SCAN.POSITION': ({ id }) => ({ position: parts.scanCursors.cached(id) }),
 
       cut: ({ step }) => copies.runBarrierStep(step),
       'copy-shard': ({ shard, index }) => copies.createLocally(shard, index ?? null),
       'drop-copy': ({ id }) => copies.held.release(id),
-      'install-image': request => options.images.lead(request),
-      'fetch-image': request => options.images.fetch(request),
+      'install-image': request => parts.images.lead(request),
+      'fetch-image': request => parts.images.fetch(request),
 
-      'STREAM.WAIT': request => options.streams.serveWait(request),
-      'WATCH.READ': request => options.watches.serveRead(request),
-      'WATCH.THINGS': request => options.movements.serveRead(request),
+      'STREAM.WAIT': request => parts.streams.tails.handle(request),
+      'WATCH.READ': request => parts.watches.serveRead(request),
+      'WATCH.THINGS': request => parts.movements.serveRead(request),
 
-      'KEYS.HEARD': () => options.promptExpiry.noteRemoteListeners(),
-      'CHANNEL.COUNT': query => options.channels.countLocally(query),
+      'KEYS.HEARD': () => parts.promptExpiry.noteRemoteListeners(),
+      'CHANNEL.COUNT': query => parts.channels.countLocally(query),
     }
   }
 
   /** Throws when the node may not send Raft messages. */
   admit({ clusterId, nodeId, storeId }: Identity): void {
-    const { controller, isMetadataCurrent } = this.options
     this.checkCluster(clusterId)
-    const { metadata } = controller
+    const { metadata } = this.parts.controller
     // A joining node has no metadata until its first messages arrive, so it can check only the cluster ID.
     if (metadata === null) return
     const known = metadata.nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) {
       // The local metadata may predate the caller's admission. The caller may even lead the meta shard, if it joined
       // while this node was down.
-      if (isMetadataCurrent()) throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
+      if (this.isMetadataCurrent()) throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
       return
     }
     if (known.state === 'left') throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
@@ -150,7 +106,7 @@ export class PeerRequests {
   }
 
   private checkCluster(theirs: string): void {
-    const { clusterId } = this.options.membership
+    const { clusterId } = this.parts.membership
     if (clusterId === null || theirs !== clusterId)
       throw new RoundhouseError('WRONG_CLUSTER', { ours: clusterId ?? 'none yet', theirs })
   }
@@ -158,7 +114,7 @@ export class PeerRequests {
   async respond(from: Identity, method: string, body: string): Promise<string> {
     if (!openMethods.has(method)) {
       // This node may be a member that lost its volume. The error is transient, so the caller tries another node.
-      requireJoined(this.options.membership.clusterId)
+      requireJoined(this.parts.membership.clusterId)
       this.checkCluster(from.clusterId)
     }
     if (!isPeerMethod(method)) throw new RoundhouseError('UNKNOWN_COMMAND', { command: method })
@@ -171,14 +127,14 @@ export class PeerRequests {
   }
 
   private clusterFor(from: Identity): ClusterResponse {
-    const { controller, membership } = this.options
+    const { controller, membership } = this.parts
     const known = controller.metadata?.nodes.find(node => node.nodeId === from.nodeId)
     const hasLeft = known?.storeId === from.storeId && known.state === 'left'
     return { clusterId: membership.clusterId, hasLeft }
   }
 
   private async join(request: JoinRequest, from: Identity): Promise<JoinResponse> {
-    const { controller, membership } = this.options
+    const { controller, membership } = this.parts
     const { nodeId, storeId, peerAddress, clientAddress, zone } = request
     // A certificate is valid for one node only.
     if (nodeId !== from.nodeId)

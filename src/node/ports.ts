@@ -137,6 +137,13 @@ export interface PeerService {
   handleRequest(from: Identity, method: string, body: string): Promise<string>
 }
 
+/** The dependencies of a component that calls all other nodes. */
+export interface OtherNodes {
+  readonly peers: Pick<Peers, 'request'>
+  /** The addresses of the other nodes that are not down. */
+  readonly others: () => readonly string[]
+}
+
 /** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
 export interface Peers extends Outbox {
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */

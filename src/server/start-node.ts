@@ -357,7 +357,7 @@ async function bind(
   const reclaimer = new SpaceReclaimer({
     clock: systemClock,
     log,
-    state,
+    state: state.upkeep,
     journal,
     isShort: () => space.isShort,
     checkpointSoon: () => host.checkpointer.checkpointSoon(),
@@ -371,14 +371,14 @@ async function bind(
     intervalMs: settings.scrubIntervalMs,
     bytesPerSecond: settings.scrubBytesPerSecond,
     isSuspect: !directory.wasClean,
-    replicas: () => state.replicas().filter(replica => !host.quarantined.has(replica)),
+    replicas: () => state.replicas().filter(replica => !host.replicas.quarantined.has(replica)),
     journal,
     onBrokenState: (replica, reason) => {
       state.declareLost(replica)
-      host.declareLost(replica, reason)
+      host.recovery.declareLost(replica, reason)
     },
     onBrokenEntry: (replica, index, reason) => host.entryLost(replica, index, reason),
-    onReaderGone: () => state.forgetDeadReaders(),
+    onReaderGone: () => state.upkeep.forgetDeadReaders(),
   })
   opened.push(async () => {
     await scrubber.close()

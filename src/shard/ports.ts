@@ -161,12 +161,9 @@ export interface RowProbe extends RowStore {
   load(done: () => void): boolean
 }
 
-export interface SnapshotManifest {
+export interface SnapshotManifest extends CheckpointMeta {
   /** A unique id chosen by the sender. A receiver resumes a transfer only for the same id. */
   readonly id: string
-  readonly index: number
-  readonly term: number
-  readonly configuration: Bytes
   readonly parts: readonly Part[]
 }
 

@@ -460,7 +460,7 @@ describe('a failed replica', () => {
       replica !== undefined &&
       replica !== old &&
       others.length === 0 &&
-      !host.knows(old) &&
+      !host.replicas.has(old) &&
       host.replica(replica)?.halted === null
     )
   }
@@ -608,7 +608,7 @@ describe('the replicas of a shard', () => {
       replicas.filter(each => each.state === 'odd').map(each => [each.node, each.replica]),
       [[odd.nodeId, old.id]],
     )
-    await until(created, 'rebuilt', () => created.isSettled(3) && !odd.node!.host.knows(old.id))
+    await until(created, 'rebuilt', () => created.isSettled(3) && !odd.node!.host.replicas.has(old.id))
     created.compareReplicas()
     assert.equal((await verified(created, odd, 0)).verdict, 'equal')
   })
@@ -639,7 +639,12 @@ describe('the replicas of a shard', () => {
     const odd = cluster.machines.find(machine => !machine.node!.host.group(2)!.isLeader)!
     const old = odd.node!.host.group(2)!
     old.state.put('z of no entry', new Uint8Array([1]))
-    await until(cluster, 'rebuilt', () => cluster.isSettled(3) && !odd.node!.host.knows(old.id), 300_000)
+    await until(
+      cluster,
+      'rebuilt',
+      () => cluster.isSettled(3) && !odd.node!.host.replicas.has(old.id),
+      300_000,
+    )
   })
 
   it('are not compared if the node knows no leader or the shard does not exist', async () => {

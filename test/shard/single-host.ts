@@ -131,7 +131,7 @@ export class SingleHost {
   /** Starts a process that recovers the previous state and ticks. */
   start(): ProcessRun {
     const incarnation = this.open()
-    incarnation.host.recover(incarnation.recovered)
+    incarnation.host.recovery.recover(incarnation.recovered)
     const tick = () => {
       incarnation.host.tick()
       incarnation.clock.after(tickMs, tick)
@@ -166,7 +166,7 @@ export class SingleHost {
 
   /** Creates a single-replica group and waits until it has a leader. */
   async found(group: number, replica: number): Promise<void> {
-    await this.waitFor(this.host.found(group, replica))
+    await this.waitFor(this.host.replicas.found(group, replica))
     await this.led(replica)
   }
 

@@ -199,7 +199,7 @@ describe('the event log of a simulated cluster', () => {
     assert.deepEqual(await causes(), ['node4 has been down for longer than node_down_after'])
     const { host } = machines[1].node!
     machines[1].isDamaged = true
-    host.declareLost(host.group(2)!.id, 'a row is damaged')
+    host.recovery.declareLost(host.group(2)!.id, 'a row is damaged')
     await pass(20_000)
     assert.deepEqual(await causes(), ['the replica on node2 was quarantined'])
     assert.deepEqual(lines(await events('node_joined', 'node_left', 'quarantine')), [

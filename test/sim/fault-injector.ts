@@ -196,7 +196,7 @@ export class FaultInjector {
     // It must not have skipped entries that it did not understand.
     const waiting = new Map<number, number>()
     for (const replica of older.node?.host.all() ?? [])
-      if (replica.halted !== null && !older.node!.host.quarantined.has(replica.id))
+      if (replica.halted !== null && !older.node!.host.replicas.quarantined.has(replica.id))
         waiting.set(replica.id, replica.appliedIndex)
     if (waiting.size > 0) coverage.see('entryNotUnderstood')
     older.release = this.newest

@@ -79,7 +79,10 @@ export class Invariants extends Ledgers {
         this.violated(`${message.kind} from replica ${message.from}, which has nothing on disk`)
         continue
       }
-      if (node?.host.quarantined.has(message.from) || node?.host.replica(message.from)?.halted != null)
+      if (
+        node?.host.replicas.quarantined.has(message.from) ||
+        node?.host.replica(message.from)?.halted != null
+      )
         this.violated(`${message.kind} from replica ${message.from}, which is quarantined`)
       else if (ledger.isQuarantineNoted)
         this.violated(`${message.kind} from replica ${message.from}, which was quarantined once`)
@@ -123,7 +126,7 @@ export class Invariants extends Ledgers {
 
   check(node: Node): void {
     this.responses.watchNode(node)
-    for (const [id, { reason }] of node.host.quarantined) {
+    for (const [id, { reason }] of node.host.replicas.quarantined) {
       const ledger = this.ledgers.get(id)
       if (ledger === undefined || ledger.isQuarantined) continue
       ledger.isQuarantined = true

@@ -98,7 +98,7 @@ export class ResultChecks {
       const route = `${from}>${node.nodeId} ${frame.epoch} ${frame.number}`
       if (frame.kind === 'request') {
         // After a change of addresses, a node can also receive the request that the same round sent to another node.
-        const isForNode = frame.cells.some((id, at) => at % queryCells === 0 && node.host.knows(id))
+        const isForNode = frame.cells.some((id, at) => at % queryCells === 0 && node.host.replicas.has(id))
         if (isForNode || !this.queries.has(route)) this.queries.set(route, frame.cells)
       }
       for (const prove of this.proofs.get(frame) ?? []) prove()

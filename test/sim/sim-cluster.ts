@@ -530,7 +530,7 @@ export class SimMachine {
     for (const replica of this.stateDisk.broken()) {
       if (node.host.replica(replica)?.halted !== null) continue
       this.cluster.coverage.see('corruptRowScrubbed')
-      node.host.declareLost(replica, 'the scrub found broken rows')
+      node.host.recovery.declareLost(replica, 'the scrub found broken rows')
     }
   }
 

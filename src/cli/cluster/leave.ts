@@ -35,22 +35,24 @@ export const leaveSubcommand: Subcommand = {
     withNodes(input, shell, async nodes => {
       const node = input.positionals[0]!
       if (input.options.cancel === true) return await cancelLeave(nodes, node, input, shell)
-      const before = await fetchStatus(nodes)
-      // The leaving node cannot report that it has left, so other nodes must be reachable.
-      nodes.also(
-        before.nodes
-          .filter(each => each.nodeId !== node && each.clientAddress !== '')
-          .map(each => each.clientAddress),
-      )
+      const replicas = await prepareRemoval(nodes, node)
       const request = {
         nodeId: node,
         allowUnderReplicated: input.options['allow-under-replicated'] === true,
         force: input.options.force === true,
       }
       await nodes.admin('leave', request)
-      const replicas = before.nodes.find(each => each.nodeId === node)?.replicas ?? 0
       return await watchLeaving(nodes, node, replicas, input.options.output === 'json', shell)
     }),
+}
+
+/** Returns the number of the node's replicas. It cannot report that it has left, so this adds the others' addresses. */
+export async function prepareRemoval(nodes: Nodes, node: string): Promise<number> {
+  const { nodes: all } = await fetchStatus(nodes)
+  nodes.also(
+    all.filter(each => each.nodeId !== node && each.clientAddress !== '').map(each => each.clientAddress),
+  )
+  return all.find(each => each.nodeId === node)?.replicas ?? 0
 }
 
 async function cancelLeave(nodes: Nodes, nodeId: string, input: Input, shell: Shell): Promise<number> {

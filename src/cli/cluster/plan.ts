@@ -1,7 +1,7 @@
 /** `rebalance plan`. */
 import { planJson } from '../../api/json/plan.ts'
 import { parseNewNode, replicationFactorMax } from '../../api/placement.ts'
-import type { PlanRebalanceRequest, PlanRebalanceResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { PlanRebalanceResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount } from '../../lib/plural.ts'
 import { bytesText, secondsText } from '../../lib/units.ts'
 import { type Colors, colorsFor } from '../core/colors.ts'
@@ -21,18 +21,15 @@ export const planOptions = {
 /** The node first waits up to two seconds for the sizes from the others. */
 const attemptMs = 5_000
 
-function fetchPlan(nodes: Nodes, request: PlanRebalanceRequest): Promise<PlanRebalanceResponse> {
-  return nodes.admin('planRebalance', request, attemptMs)
-}
-
 export async function showPlan(nodes: Nodes, input: Input, shell: Shell): Promise<void> {
   const { add, remove, shards, 'replication-factor': factor } = input.options
-  const plan = await fetchPlan(nodes, {
+  const request = {
     add: listOf(add).map(parseNewNode),
     remove: listOf(remove),
     replicationFactor:
       factor === undefined ? undefined : integerOf(factor, '--replication-factor', 1, replicationFactorMax),
-  })
+  }
+  const plan = await nodes.admin('planRebalance', request, attemptMs)
   const colors = colorsFor(shell.stdout, shell.env)
   const parts = [planSummary(plan), nodesTable(colors, plan)]
   const broken = plan.brokenRules.map(

@@ -3,11 +3,11 @@ import { isDown, seesMajority } from '../../api/health/availability.ts'
 import { verdictOf } from '../../api/health/verdict.ts'
 import { nodeJson, rebalanceJson } from '../../api/json/status.ts'
 import { isTransient } from '../../errors.ts'
-import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import { RebalanceStatus, type StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { amount } from '../../lib/plural.ts'
 import { secondsText } from '../../lib/units.ts'
-import { fetchStatus, rebalance } from '../core/calls.ts'
+import { fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { isJson, printResult } from '../core/print.ts'
@@ -57,7 +57,7 @@ export const rebalanceSubcommand: Subcommand = {
         throw new UsageError([`--${foreign} does not apply to "rebalance ${action}"`])
       if (action === 'plan') return await showPlan(nodes, input, shell)
       if (action !== 'show' || input.options.watch !== true) {
-        const state = await rebalance(nodes, action)
+        const state = (await nodes.admin('rebalance', { action })).rebalance ?? RebalanceStatus.create()
         const text = rebalanceText(colorsFor(shell.stdout, shell.env), state)
         printResult(input, shell, rebalanceJson(state), text)
       }

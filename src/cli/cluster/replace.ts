@@ -1,9 +1,8 @@
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
-import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { isJson } from '../core/print.ts'
 import type { Subcommand } from '../core/shell.ts'
-import { watchLeaving } from './leave.ts'
+import { prepareRemoval, watchLeaving } from './leave.ts'
 import { watchRebalance } from './rebalance.ts'
 
 export const replaceSubcommand: Subcommand = {
@@ -28,18 +27,10 @@ export const replaceSubcommand: Subcommand = {
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const [dead, replacement] = [input.positionals[0]!, input.positionals[1]!]
-      const before = await fetchStatus(nodes)
-      nodes.also(
-        before.nodes
-          .filter(each => each.nodeId !== dead && each.clientAddress !== '')
-          .map(each => each.clientAddress),
-      )
+      const replicas = await prepareRemoval(nodes, dead)
       const request = { nodeId: dead, replacement }
       await nodes.admin('replace', request)
-      if (dead !== replacement) {
-        const replicas = before.nodes.find(each => each.nodeId === dead)?.replicas ?? 0
-        return await watchLeaving(nodes, dead, replicas, isJson(input), shell)
-      }
+      if (dead !== replacement) return await watchLeaving(nodes, dead, replicas, isJson(input), shell)
       if (!isJson(input)) {
         shell.stdout.write(
           `the old data of ${dead} is discarded; start ${dead} with an empty data directory now\n`,

@@ -1,7 +1,7 @@
 /** Calls shared by several subcommands. */
 import { commands } from '../../commands/table.ts'
 import { RemoteError } from '../../errors.ts'
-import { RebalanceStatus, type StatsResponse, type StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { StatsResponse, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import type { Nodes } from './connection.ts'
 import { suggest } from './usage.ts'
 
@@ -12,11 +12,6 @@ export function fetchStatus(nodes: Nodes): Promise<StatusResponse> {
 /** Fetches the statistics of one node. */
 export function fetchStats(nodes: Nodes): Promise<StatsResponse> {
   return nodes.admin('stats', {})
-}
-
-export async function rebalance(nodes: Nodes, action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus> {
-  const { rebalance } = await nodes.admin('rebalance', { action })
-  return rebalance ?? RebalanceStatus.create()
 }
 
 /** Rewrites an unknown-command error to point to the help. Nodes of older releases list every command in it. */

@@ -15,13 +15,21 @@ import type { NodeOptions } from '../node-options.ts'
 import { requireJoined } from '../require.ts'
 import type { Controller } from './controller.ts'
 import type { NodeTable } from './node-table.ts'
+import type { PlacementChanges } from './placement-changes.ts'
 import { objection, type Waivers } from './placement-rules.ts'
-import type { PlacementService, VerifyResult } from './ports.ts'
+import type { VerifyResult } from './ports.ts'
 import type { StopCheck } from './stop-check.ts'
 import type { Verifier } from './verifier.ts'
 
-/** What a decision is based on. Each of these fails on a node that reaches no majority. */
-export type Checks = Pick<PlacementService, 'catchUp' | 'preview'> & Pick<StopCheck, 'witnessOf'>
+interface Parts {
+  readonly options: NodeOptions
+  readonly controller: Controller
+  readonly nodes: NodeTable
+  readonly verifier: Verifier
+  /** What a decision is based on. These two fail on a node that reaches no majority. */
+  readonly placement: Pick<PlacementChanges, 'catchUp' | 'preview'>
+  readonly stopCheck: Pick<StopCheck, 'witnessOf'>
+}
 
 /** An attempt fails only if another change of the members has succeeded. */
 const removalAttemptsMax = 64
@@ -31,33 +39,19 @@ const removalAttemptsMax = 64
  * across an election.
  */
 export class Administration {
-  private readonly options: NodeOptions
-  private readonly controller: Controller
-  private readonly nodes: NodeTable
-  private readonly verifier: Verifier
-  private readonly checks: Checks
+  private readonly parts: Parts
 
-  constructor(
-    options: NodeOptions,
-    controller: Controller,
-    nodes: NodeTable,
-    verifier: Verifier,
-    checks: Checks,
-  ) {
-    this.options = options
-    this.controller = controller
-    this.nodes = nodes
-    this.verifier = verifier
-    this.checks = checks
+  constructor(parts: Parts) {
+    this.parts = parts
   }
 
   /** Runs a metadata command. */
   execute<Response>(command: string, request: unknown): Promise<Response> {
-    return this.retry(() => this.controller.execute<Response>(command, request))
+    return this.retry(() => this.parts.controller.execute<Response>(command, request))
   }
 
   private async retry<Response>(work: () => Promise<Response>): Promise<Response> {
-    const { clock, messageTimeoutMs } = this.options
+    const { clock, messageTimeoutMs } = this.parts.options
     const untilMs = clock.now() + messageTimeoutMs
     for (;;) {
       try {
@@ -86,7 +80,11 @@ export class Administration {
       const members = memberIdsOf(nodes)
       if (recordOf(nodes, node).state === 'leaving') return
       if (members.every(member => member === node)) throw reject('it is the last member')
-      const { brokenRules } = await this.checks.preview({ add: [], remove: [node], replicationFactor: null })
+      const { brokenRules } = await this.parts.placement.preview({
+        add: [],
+        remove: [node],
+        replicationFactor: null,
+      })
       // A move to a node that is down only waits, and the leaving node keeps its votes meanwhile.
       const why = objection(brokenRules, { ...waivers, nodes_up: true })
       if (why !== null) throw reject(why)
@@ -106,7 +104,7 @@ export class Administration {
         `cancel the removal of ${node}`,
         'it has already left; it can rejoin with an empty data directory',
       )
-    await this.checks.catchUp()
+    await this.parts.placement.catchUp()
   }
 
   /**
@@ -117,10 +115,10 @@ export class Administration {
     const reject = (why: string) => new RoundhouseError('REPLACE_REFUSED', { node: dead, why })
     const { nodes, level } = await this.current()
     const [lost, successor] = [recordOf(nodes, dead), recordOf(nodes, replacement)]
-    if (!this.nodes.isDown(dead))
+    if (!this.parts.nodes.isDown(dead))
       throw reject('it is not dead; use leave instead, or stop it and wait until status shows it as dead')
     // Just after a partition has healed, this node has a majority again but still considers the others dead.
-    const witness = lost.storeId === storeExpected ? null : await this.checks.witnessOf(dead)
+    const witness = lost.storeId === storeExpected ? null : await this.parts.stopCheck.witnessOf(dead)
     if (witness !== null) throw reject(`it is not dead: ${witness} still hears from it`)
     if (dead === replacement) {
       const request: ReplaceRequest = { nodeId: dead }
@@ -130,33 +128,34 @@ export class Administration {
       )
       return
     }
-    if (successor.state !== 'member' || this.nodes.isDown(replacement))
+    if (successor.state !== 'member' || this.parts.nodes.isDown(replacement))
       throw reject(`${replacement} is not a live member`)
     await this.remove(dead, {}, why => reject(`${why}, or use leave, which can waive the rule`))
   }
 
   /** The metadata with every change that was acknowledged before. Throws NO_MAJORITY. */
   private async current(): Promise<ClusterMetadata> {
-    await this.checks.catchUp()
-    return requireJoined(this.controller.metadata)
+    await this.parts.placement.catchUp()
+    return requireJoined(this.parts.controller.metadata)
   }
 
   async verify(shard: number): Promise<VerifyResult> {
-    const { shardCount } = requireJoined(this.controller.metadata).settings
+    const { shardCount } = requireJoined(this.parts.controller.metadata).settings
     if (shard !== metaGroup && !(Number.isInteger(shard) && shard >= 0 && shard < shardCount))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `shard ${shard}`,
         accepted: `0 to ${shardCount - 1}, or ${metaGroup} for the meta shard`,
       })
-    return this.retry(() => this.verifier.verify(shard))
+    return this.retry(() => this.parts.verifier.verify(shard))
   }
 
   /** Resolves when the local metadata shows the change, or at most one second after the change was committed. */
   async pauseRebalance(isPaused: boolean): Promise<void> {
-    const { clock } = this.options
+    const { clock } = this.parts.options
     await this.execute('META.PAUSE', { isPaused })
     const untilMs = clock.now() + 1_000
-    while (this.controller.metadata?.isPaused !== isPaused && clock.now() < untilMs) await sleep(clock, 10)
+    while (this.parts.controller.metadata?.isPaused !== isPaused && clock.now() < untilMs)
+      await sleep(clock, 10)
   }
 }
 

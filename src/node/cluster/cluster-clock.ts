@@ -1,5 +1,4 @@
-import type { Clock } from '../../lib/clock.ts'
-import type { Logger } from '../../lib/logger.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { ClockMemory } from './ports.ts'
 
 /**
@@ -38,10 +37,7 @@ const ownClockToleranceMs = 500
 /** How long a resumed process ignores heartbeats. The old ones in its sockets would set its time back. */
 const resumeGraceMs = 3_000
 
-export interface ClusterClockOptions {
-  readonly nodeId: string
-  readonly clock: Clock
-  readonly log: Logger
+export interface ClusterClockOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log'> {
   /** The latest timestamp in this node's logs, in ms since 1970, or 0 if there is none. */
   readonly stampedMs: () => number
   /** Whether this node knows of other members, running or not. */

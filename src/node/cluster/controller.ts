@@ -31,7 +31,7 @@ import { callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { nextStep } from './next-step.ts'
 import type { QuarantineStore } from './ports.ts'
-import { planRebalance, type RebalancePlan, targetPlacement } from './rebalancer.ts'
+import { planRebalance, type RebalanceInput, type RebalancePlan, targetPlacement } from './rebalancer.ts'
 
 /**
  * Carries out the decisions of the meta shard. The controller has three roles. Each is evaluated from scratch in every
@@ -41,14 +41,8 @@ import { planRebalance, type RebalancePlan, targetPlacement } from './rebalancer
  *   a shard's leader     takes the next step of the shard's operation
  *   the meta leader      opens operations, admits and removes nodes, and balances leadership
  */
-export interface ControllerOptions extends NodeContext {
-  /** The maximum number of open operations. */
-  readonly movesMax: number
+export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'metadata'> {
   readonly quarantine: QuarantineStore
-  /** Whether the node has been down for so long that its replicas must be replaced. */
-  readonly isLost: (node: string) => boolean
-  /** Whether the node reports a full or nearly full disk. Such a node gets no new replicas. */
-  readonly isFull: (node: string) => boolean
   /** Whether the node reports a full or hung disk. Shards that it leads would stall. */
   readonly isDiskUnusable: (node: string) => boolean
   /** Whether the node has announced that it is stopping. */
@@ -188,15 +182,16 @@ export class Controller {
     for (const [group, { operation, birth }] of isFresh && this.hasOpenWork ? metadata.shards : []) {
       if (operation === null) continue
       for (const { node, replica } of [...operation.voters, ...operation.learners]) {
-        if (node !== nodeId || host.knows(replica)) continue
+        if (node !== nodeId || host.replicas.has(replica)) continue
         this.once(`create ${replica}`, async () => {
-          await host.create(group, replica, birth)
+          await host.replicas.create(group, replica, birth)
           log.debug('replica created', { group, replica })
         })
       }
     }
-    for (const [id, { group }] of host.unreadable) if (group !== null) this.destroyIfOut(metadata, group, id)
-    for (const [id, unfit] of host.quarantined) {
+    for (const [id, { group }] of host.replicas.unreadable)
+      if (group !== null) this.destroyIfOut(metadata, group, id)
+    for (const [id, unfit] of host.replicas.quarantined) {
       // If the replica's configuration is lost, the metadata may still name its group.
       const group = unfit.group ?? groupNaming(metadata, id)
       if (group === null) continue
@@ -254,7 +249,8 @@ export class Controller {
       const { metaReplica } = await this.execute<UnfitResponse>('META.UNFIT', { group, replica })
       this.options.log.info('requested a replacement replica', { group, unfit: replica })
       // The lost replica was the source of the metadata, so its replacement must be created here.
-      if (group === metaGroup && metaReplica !== null) await this.options.host.create(metaGroup, metaReplica)
+      if (group === metaGroup && metaReplica !== null)
+        await this.options.host.replicas.create(metaGroup, metaReplica)
     })
   }
 

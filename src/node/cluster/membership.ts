@@ -74,7 +74,7 @@ export class Membership {
     if (node === null) return
     const metaReplica =
       hadCluster && node.state !== 'joining' ? await this.usableMetaReplica(node) : node.metaReplica
-    await this.host.create(metaGroup, metaReplica)
+    await this.host.replicas.create(metaGroup, metaReplica)
     log.info('joined', { cluster: this.clusterId, metaReplica })
   }
 
@@ -86,7 +86,7 @@ export class Membership {
   async enterAgain(): Promise<void> {
     const node = await this.join()
     if (node === null || this.host.group(metaGroup)?.halted == null) return
-    await this.host.create(metaGroup, await this.usableMetaReplica(node))
+    await this.host.replicas.create(metaGroup, await this.usableMetaReplica(node))
   }
 
   /**
@@ -118,18 +118,18 @@ export class Membership {
 
   /** Returns the ID of the meta replica for a member that could not open its own. A corrupt one is replaced. */
   private async usableMetaReplica({ nodeId, metaReplica }: NodeRecord): Promise<number> {
-    const unfit = this.host.quarantined
+    const unfit = this.host.replicas.quarantined
     // If the configuration is lost too, the group is unknown and only the ID identifies the replica.
     const isCorrupt = unfit.has(metaReplica) || [...unfit.values()].some(({ group }) => group === metaGroup)
     // Its files were unreadable at startup and will be retried, so nothing is lost yet.
-    if (!isCorrupt && this.host.knows(metaReplica)) return metaReplica
+    if (!isCorrupt && this.host.replicas.has(metaReplica)) return metaReplica
     // There is no trace of the replica. The journal is lost, along with votes and acknowledged entries.
     if (!isCorrupt) {
       const why = `the replica of the meta shard is missing; to rebuild this node from the others, run "roundhouse replace ${nodeId} ${nodeId}", then start it with an empty directory`
       throw new RoundhouseError('STORAGE_FAILED', { what: 'journal', why })
     }
     // An earlier process requested the replacement and exited before it created it.
-    if (!this.host.knows(metaReplica)) return metaReplica
+    if (!this.host.replicas.has(metaReplica)) return metaReplica
     const request = { group: metaGroup, replica: metaReplica }
     const response = await this.retry(() => this.controller.execute<UnfitResponse>('META.UNFIT', request))
     return response?.metaReplica ?? metaReplica
@@ -199,7 +199,7 @@ export class Membership {
     await Promise.all(
       groups
         .filter(({ replica }) => host.replica(replica) === undefined)
-        .map(each => host.found(each.group, each.replica)),
+        .map(each => host.replicas.found(each.group, each.replica)),
     )
     const request: BootstrapRequest = {
       clusterId,

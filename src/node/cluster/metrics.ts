@@ -8,35 +8,30 @@
 import type { Job } from '../../api/byte-progress.ts'
 import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
-import type { CommandTable } from '../../commands/command.ts'
 import { databaseSizes, sizesIn } from '../../commands/server/databases.ts'
 import { equalBytes } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
-import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
-import { type Hash64, Ring } from '../../ring/ring.ts'
+import { metaGroup } from '../../metadata/metadata.ts'
+import { Ring } from '../../ring/ring.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { Jobs } from '../backup/jobs.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { Peers } from '../ports.ts'
 import { requireAddress } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
-import type { MetricsService, NodeMetrics, RingLayout } from './ports.ts'
+import type { NodeMetrics, RingLayout } from './ports.ts'
 
 type Sizes = NonNullable<NodeMetrics['sizes']>
 
-interface MetricsSamplerOptions {
-  readonly nodeId: string
+interface MetricsSamplerOptions
+  extends Pick<
+    NodeContext,
+    'nodeId' | 'peers' | 'hash64' | 'commands' | 'metadata' | 'addressOf' | 'timeMs'
+  > {
   readonly host: Pick<Host, 'all'>
-  readonly peers: Peers
   readonly clock: Pick<Clock, 'now'>
-  readonly hash64: Hash64
-  readonly commands: CommandTable
   readonly router: Pick<Router, 'durations' | 'failuresByCommand' | 'slotCalls'>
-  readonly metadata: () => ClusterMetadata | null
-  readonly addressOf: (node: string) => string | null
-  /** The cluster time in ms since 1970, or 0 if it is not known yet. */
-  readonly timeMs: () => number
   readonly clockAheadMs: () => number
   readonly stats: () => Readonly<Record<string, number>>
 }
@@ -57,7 +52,7 @@ const background = new Set([
 const ringNodesMax = 32
 const noSlotCalls = new Uint8Array(slotCount * Uint32Array.BYTES_PER_ELEMENT)
 
-export class MetricsSampler implements MetricsService {
+export class MetricsSampler {
   static readonly pollMs = 1_000
   private readonly options: MetricsSamplerOptions
   private readonly rows: (readonly number[])[] = []
@@ -75,6 +70,7 @@ export class MetricsSampler implements MetricsService {
     this.jobs = new Jobs(options.clock)
   }
 
+  /** Adds a backup or a restore to this node's metrics for a few seconds. */
   async report(job: Job): Promise<void> {
     this.jobs.report(job)
   }
@@ -101,6 +97,7 @@ export class MetricsSampler implements MetricsService {
     if (this.rows.length > secondsMax) this.rows.splice(0, this.rows.length - secondsMax)
   }
 
+  /** Returns a node's metrics after the second `after`, or all of them for 0. Rejects if the node does not respond. */
   async of(node: string, after: number): Promise<NodeMetrics> {
     const { nodeId, peers, addressOf } = this.options
     if (node === nodeId) return this.own(after)
@@ -108,6 +105,7 @@ export class MetricsSampler implements MetricsService {
     return callPeer(peers, address, 'figures', { after }, requestTimeoutMs)
   }
 
+  /** Returns null until the cluster metadata is known. */
   ring(): RingLayout | null {
     const metadata = this.options.metadata()
     if (metadata === null) return null

@@ -4,18 +4,11 @@ import { listText } from '../../lib/plural.ts'
 import { type ClusterMetadata, membersOf, type PinRecord } from '../../metadata/metadata.ts'
 import { pinnedNodes, pinsOf, rejection, type ShardPin } from '../../metadata/placement.ts'
 import type { Placement, ShardPlacement } from '../../ring/placement.ts'
+import { requireShard } from '../require.ts'
 import type { MoveRequest, PinStatus } from './ports.ts'
 import { type RebalanceInput, targetPlacement } from './rebalancer.ts'
 
 type Input = Omit<RebalanceInput, 'movesMax'>
-
-export function checkShard({ settings: { shardCount } }: ClusterMetadata, shard: number): void {
-  if (!Number.isInteger(shard) || shard < 0 || shard >= shardCount)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `shard ${shard}`,
-      accepted: `0 to ${shardCount - 1}`,
-    })
-}
 
 /** Returns all pins that the shard has after the move. Throws if the placement would not follow them. */
 export function pinsAfterMove(input: Input, request: MoveRequest): ShardPin[] {
@@ -83,7 +76,7 @@ export function pinsAfterMove(input: Input, request: MoveRequest): ShardPin[] {
 }
 
 function checkRequest(metadata: ClusterMetadata, { shard, role, to, from }: MoveRequest): void {
-  checkShard(metadata, shard)
+  requireShard(shard, metadata.settings.shardCount)
   if (from !== null && (role === 'leader' || from === to))
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `from '${from}'`,

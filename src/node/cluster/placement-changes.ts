@@ -14,13 +14,13 @@ import {
   pinsOf,
   rejection,
 } from '../../metadata/placement.ts'
-import { requireJoined } from '../require.ts'
+import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { requireMajority } from './majority.ts'
 import type { Survey } from './next-sizes.ts'
-import { checkShard, pinsAfterMove } from './pins.ts'
+import { pinsAfterMove } from './pins.ts'
 import { objection } from './placement-rules.ts'
-import type { ClusterChange, MoveRequest, PlacementService } from './ports.ts'
+import type { ClusterChange, MoveRequest } from './ports.ts'
 import { type PreviewInput, previewChange, rulesBrokenByMove } from './preview.ts'
 import type { RebalanceInput } from './rebalancer.ts'
 
@@ -35,13 +35,15 @@ const catchUpMsMax = 2_000
 /** An attempt fails only if another change to the same shard's pins has succeeded. */
 const moveAttemptsMax = 8
 
-export class PlacementChanges implements PlacementService {
+/** A change resolves when it is committed, and the status then shows its progress. Each one can be repeated. */
+export class PlacementChanges {
   private readonly options: PlacementChangesOptions
 
   constructor(options: PlacementChangesOptions) {
     this.options = options
   }
 
+  /** Changes nothing. */
   async preview(change: ClusterChange): Promise<RebalancePlan> {
     await this.catchUp()
     return previewChange(await this.measured(), change)
@@ -52,6 +54,7 @@ export class PlacementChanges implements PlacementService {
     return { ...this.options, metadata: requireJoined(this.options.metadata()), survey }
   }
 
+  /** `isForced` overrides the rules on disk space and zones. */
   async setFactor({ isForced = false, ...request }: FactorRequest & { isForced?: boolean }): Promise<void> {
     const { meta, log } = this.options
     const { factor, allowUnderReplicated } = request
@@ -93,12 +96,14 @@ export class PlacementChanges implements PlacementService {
     throw rejection(`pin shard ${shard}`, 'other requests keep changing its pins')
   }
 
+  /** Null unpins all shards. */
   async unpin(shard: number | null): Promise<void> {
     const metadata = await this.current('unpinning a shard')
-    if (shard !== null) checkShard(metadata, shard)
+    if (shard !== null) requireShard(shard, metadata.settings.shardCount)
     await this.reach(await this.options.meta<Epoch>('META.UNPIN', { shard }))
   }
 
+  /** Resolves when this node's status shows every change that was acknowledged before the call, through any node. */
   async catchUp(): Promise<void> {
     const { nodeId, metadata, meta, isSilent } = this.options
     const voters =

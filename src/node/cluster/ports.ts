@@ -1,10 +1,9 @@
 /** The cluster as operators see and change it: its status, metrics and placement. */
 
 import type { Job } from '../../api/byte-progress.ts'
-import type { NewNode, PinRole, PinState, RebalancePlan } from '../../api/placement.ts'
+import type { NewNode, PinRole, PinState } from '../../api/placement.ts'
 import type { DiskState, MemberRecord, ReplicaLag } from '../../gossip/member.ts'
 import type { BackupRecord, PinRecord } from '../../metadata/metadata.ts'
-import type { FactorRequest } from '../../metadata/placement.ts'
 import type { ReplicaState, RowsDigest } from '../../shard/ports.ts'
 
 export interface ReplicationService {
@@ -13,16 +12,6 @@ export interface ReplicationService {
    * timeout or the signal. Returns the lowest number of such followers in any shard.
    */
   wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number>
-}
-
-/** Node metrics and the ring layout, for display to operators. */
-export interface MetricsService {
-  /** Returns a node's metrics after the second `after`, or all of them for 0. Rejects if the node does not respond. */
-  of(node: string, after: number): Promise<NodeMetrics>
-  /** Returns null until the cluster metadata is known. */
-  ring(): RingLayout | null
-  /** Adds a backup or a restore to this node's metrics for a few seconds. */
-  report(job: Job): Promise<void>
 }
 
 export interface NodeMetrics {
@@ -200,19 +189,6 @@ export interface VerifyResult {
   /** `incomplete` means that the digests received agree, but some are missing. */
   readonly verdict: 'equal' | 'differs' | 'incomplete'
   readonly replicas: readonly ReplicaDigest[]
-}
-
-/** A change resolves when it is committed, and the status then shows its progress. Each one can be repeated. */
-export interface PlacementService {
-  /** Resolves when this node's status shows every change that was acknowledged before the call, through any node. */
-  catchUp(): Promise<void>
-  /** Changes nothing. */
-  preview(change: ClusterChange): Promise<RebalancePlan>
-  /** `isForced` overrides the rules on disk space and zones. */
-  setFactor(request: FactorRequest & { readonly isForced?: boolean }): Promise<void>
-  move(request: MoveRequest): Promise<void>
-  /** Null unpins all shards. */
-  unpin(shard: number | null): Promise<void>
 }
 
 export interface MoveRequest {

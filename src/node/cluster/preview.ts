@@ -4,7 +4,7 @@
  * move, and the order in which moves complete can change a few of its choices.
  */
 import type { BrokenRule, RebalancePlan } from '../../api/placement.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import type { ClusterMetadata, NodeRecord } from '../../metadata/metadata.ts'
 import { checkFactor } from '../../metadata/placement.ts'
 import { membersMax } from '../../ring/placement.ts'
@@ -167,6 +167,3 @@ const shardsOn = (placement: readonly (readonly string[])[], node: string) =>
   [...placement.keys()].filter(shard => placement[shard]!.includes(node))
 
 const sum = (numbers: readonly number[]) => numbers.reduce((total, each) => total + each, 0)
-
-const invalid = (what: string, accepted: string) =>
-  new RoundhouseError('INVALID_ARGUMENT', { what, accepted })

@@ -4,13 +4,10 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { Peers } from '../ports.ts'
+import type { OtherNodes } from '../ports.ts'
 
-export interface TerminationOptions {
+export interface TerminationOptions extends OtherNodes {
   readonly clock: Clock
-  readonly peers: Pick<Peers, 'request'>
-  /** The addresses of the other live nodes. */
-  readonly others: () => readonly string[]
 }
 
 /** The hook calls every second, and stops the node five seconds after its last call. */

@@ -8,12 +8,12 @@
 
 import { clusterEventKinds } from '../../api/event-log/cluster-event.ts'
 import { featureLevels } from '../../feature-levels.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
+import { sleep } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
-import type { Logger } from '../../lib/logger.ts'
 import { reportsPerEntryMax } from '../../metadata/event-log/append.ts'
 import { bounded, clipped, type EventReport, queueOf } from '../../metadata/event-log/rows.ts'
-import type { BacklogStore, EventLogService, EventPage, EventQuery, NewEvent } from './ports.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { BacklogStore, EventPage, EventQuery, NewEvent } from './ports.ts'
 import { type MetaRows, readEvents, readIndex } from './read-events.ts'
 
 export const backlogMax = 1_000
@@ -22,22 +22,17 @@ const pauseMs = 200
 const retryMs = 1_000
 const confirmationMsMax = 1_000
 
-export interface EventLogOptions {
-  readonly nodeId: string
+export interface EventLogOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'timeMs'> {
   readonly startCount: number
   readonly version: string
-  readonly clock: Clock
-  readonly log: Logger
   readonly store: BacklogStore | undefined
-  /** The cluster time, or 0 if it is not known. */
-  readonly timeMs: () => number
   readonly level: () => number
   readonly rows: MetaRows
   readonly hasLeader: () => boolean
   readonly send: (reports: readonly EventReport[]) => Promise<unknown>
 }
 
-export class EventLog implements EventLogService {
+export class EventLog {
   private readonly options: EventLogOptions
   /** Distinguishes the keys of this process, even if its directory is a copy that repeats a start count. */
   private readonly keyPrefix: string
@@ -90,6 +85,7 @@ export class EventLog implements EventLogService {
     void this.send()
   }
 
+  /** Never fails. Resolves when the event is in the log, or after a short time if it has to wait for a quorum. */
   async record(event: NewEvent): Promise<void> {
     this.note(event)
     if (this.state !== 'sending' || !this.canSend) return
@@ -97,12 +93,14 @@ export class EventLog implements EventLogService {
     await Promise.race([this.emptied.promise, sleep(this.options.clock, confirmationMsMax)])
   }
 
+  /** Reads the node's own copy of the log, so it needs no quorum. */
   async list(query: EventQuery): Promise<EventPage> {
     const { rows, clock, hasLeader } = this.options
     const page = await readEvents(rows, this.backlog, query, () => sleep(clock, 0))
     return { ...page, isCurrent: page.isCurrent && hasLeader() }
   }
 
+  /** When the latest successful backup of any kind finished, or null if the log has never had one. */
   backupMs(): number | null {
     return readIndex(this.options.rows)?.backupMs ?? null
   }

@@ -29,15 +29,6 @@ export interface EventPage {
   readonly isCurrent: boolean
 }
 
-export interface EventLogService {
-  /** Reads the node's own copy of the log, so it needs no quorum. */
-  list(query: EventQuery): Promise<EventPage>
-  /** Never fails. Resolves when the event is in the log, or after a short time if it has to wait for a quorum. */
-  record(event: NewEvent): Promise<void>
-  /** When the latest successful backup of any kind finished, or null if the log has never had one. */
-  backupMs(): number | null
-}
-
 /** What a node's next process needs to know. */
 export interface EventBacklog {
   /** The version of the program. */

@@ -8,16 +8,14 @@ import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Logger } from '../../lib/logger.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { Call, CallResult, Peers } from '../ports.ts'
+import type { Call, CallResult, OtherNodes, Peers } from '../ports.ts'
 import { PeerOutbox } from './peer-outbox.ts'
 import type { ChannelCounts, ChannelKind, ChannelQuery, ChannelService, Subscriber } from './ports.ts'
 
 /** A subscriber, with the pattern that matched if it subscribed by pattern. */
 type Listener = readonly [subscriber: Subscriber, pattern: string | null]
 
-export interface ChannelsOptions {
-  /** The addresses of the other live nodes. */
-  readonly others: () => readonly string[]
+export interface ChannelsOptions extends OtherNodes {
   readonly peers: Peers
   readonly log: Logger
   /** Overrides the limit of the messages that wait for one node. */

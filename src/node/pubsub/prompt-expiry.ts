@@ -1,16 +1,13 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { Peers } from '../ports.ts'
+import type { OtherNodes } from '../ports.ts'
 
 /**
  * An expiry is reported only when a sweep removes the key, and sweeps normally run once per `cleanup_interval`. While any node
  * has subscribers to key notifications, all nodes sweep frequently. That node renews a short lease on the other nodes.
  */
-export interface PromptExpiryOptions {
+export interface PromptExpiryOptions extends OtherNodes {
   readonly clock: Clock
-  readonly peers: Pick<Peers, 'request'>
-  /** The addresses of the other live nodes. */
-  readonly others: () => readonly string[]
   readonly hasListeners: () => boolean
   /** Removes expired keys from the shards that this node leads. */
   readonly sweep: () => void

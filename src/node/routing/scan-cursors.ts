@@ -24,7 +24,7 @@ import { callPeer } from '../peer-methods.ts'
 import {
   type Call,
   type CallResult,
-  type Peers,
+  type OtherNodes,
   plainCall,
   type Scan,
   type ScanCursorService,
@@ -32,10 +32,9 @@ import {
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from './context.ts'
 
-export interface ScanCursorsOptions extends Pick<NodeContext, 'hash64' | 'shardCount' | 'timeoutMsMax'> {
-  readonly peers: Pick<Peers, 'request'>
-  /** The addresses of the other live nodes. */
-  readonly others: () => readonly string[]
+export interface ScanCursorsOptions
+  extends Pick<NodeContext, 'hash64' | 'shardCount' | 'timeoutMsMax'>,
+    OtherNodes {
   readonly execute: (call: Call) => Promise<CallResult>
   readonly cacheBytesMax?: number | undefined
 }

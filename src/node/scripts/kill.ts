@@ -2,16 +2,13 @@
 import { done } from '../../commands/shared/replies.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { CallResult, Peers } from '../ports.ts'
+import type { CallResult, OtherNodes } from '../ports.ts'
 import type { ScriptThreads } from './ports.ts'
 
 const requestTimeoutMs = 2_000
 
-interface ScriptKillOptions {
+interface ScriptKillOptions extends OtherNodes {
   readonly threads: Pick<ScriptThreads, 'killScripts'> | undefined
-  readonly peers: Pick<Peers, 'request'>
-  /** The addresses of the other nodes that are not down. */
-  readonly others: () => readonly string[]
 }
 
 export class ScriptKill {

@@ -23,9 +23,7 @@ import { argsOf, partitionKey } from '../../metadata/partition-slots.ts'
 import { newProducerId } from '../../metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../metadata/topic-configs.ts'
-import type { Replica } from '../../shard/replica/replica.ts'
 import type { NewEvent } from '../event-log/ports.ts'
-import type { WaitRequest } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -89,11 +87,11 @@ const shownMsMax = 1_000
 
 export class Streams implements StreamService {
   private readonly options: StreamsOptions
-  private readonly tails: StreamTails
-  private readonly maintenance: StreamMaintenance
+  readonly tails: StreamTails
+  readonly maintenance: StreamMaintenance
   private readonly appends: AppendQueue
   private readonly names: StreamNames
-  private readonly changes: CatalogChanges
+  readonly changes: CatalogChanges
   private readonly sync: CatalogSync
   readonly staging: StreamStaging
   private streams: ClusterMetadata['streams'] = new Map()
@@ -111,12 +109,8 @@ export class Streams implements StreamService {
     this.staging = new StreamStaging(options, () => this.sync.run())
     this.tails = new StreamTails(options)
     this.maintenance = new StreamMaintenance({
-      nodeId: options.nodeId,
+      ...options,
       names: this.names,
-      onEvent: options.onEvent,
-      timeMs: options.timeMs,
-      log: options.log,
-      metadata: options.metadata,
       led: () =>
         [...options.host.all()]
           .filter(each => each.isLeader && each.group !== metaGroup)
@@ -132,57 +126,26 @@ export class Streams implements StreamService {
     this.turn = Math.floor(options.random.next() * 2 ** 20)
   }
 
-  /** The intervals at which the node calls `retain` and `sweep`. */
+  /** The intervals of the maintenance's rounds and sweeps. */
   static readonly retainMs = maintenanceLimits.retainMs
   static readonly sweepMs = maintenanceLimits.sweepMs
-
-  retain(): void {
-    this.maintenance.startRound()
-  }
-
-  sweep(): void {
-    this.maintenance.sweep()
-  }
-
-  /** Called when a local replica has applied entries. */
-  progressed(replica: Replica): void {
-    this.tails.progressed(replica)
-  }
 
   registered(metadata: ClusterMetadata): void {
     const { streams } = metadata
     this.names.registered()
-    if (this.staging.registered(metadata)) this.sweep()
+    if (this.staging.registered(metadata)) this.maintenance.sweep()
     if (streams === this.streams) return
     const gone = [...this.streams.values()].filter(({ name, id }) => streams.get(name)?.id !== id)
     this.streams = streams
     if (gone.length === 0) return
     this.tails.dropped(new Map(gone.map(({ id, name }) => [id, name])))
-    this.sweep()
-  }
-
-  stop(): void {
-    this.tails.stop()
-  }
-
-  /** The number of waiting readers, including the long polls of other nodes. */
-  get waiting(): number {
-    return this.tails.size
-  }
-
-  /** The number of maintenance tasks that keep failing. */
-  get failing(): number {
-    return this.maintenance.failing
+    this.maintenance.sweep()
   }
 
   // --- Metadata -----------------------------------------------------------------------------------------------------
 
   create(options: StreamOptions): Promise<StreamRecord> {
     return this.changes.create(options)
-  }
-
-  inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
-    return this.changes.inAllShards(name, maySpread)
   }
 
   change(name: string, changes: StreamChanges): Promise<StreamRecord> {
@@ -597,11 +560,6 @@ export class Streams implements StreamService {
       checkExists: location => this.checkStreamExists(location),
       catalog: () => metadata()?.streams,
     })
-  }
-
-  /** Serves the long poll of a node that has no replica of the partition. */
-  serveWait(request: WaitRequest): Promise<{ readonly end: number }> {
-    return this.tails.handle(request)
   }
 
   /** Throws NO_SUCH_STREAM if the stream was deleted, even if a new stream has its name. */

@@ -17,12 +17,7 @@ export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptio
   readonly host: Pick<Host, 'readable'>
 }
 
-export interface TailLocation {
-  readonly shard: number
-  /** The stream's ID. */
-  readonly id: number
-  readonly partition: number
-}
+export type TailLocation = Pick<WaitRequest, 'shard' | 'id' | 'partition'>
 
 export const tailLimits = {
   /** Per node, including the long polls of other nodes. */

@@ -1,12 +1,10 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import type { Clock } from '../../lib/clock.ts'
 import type { Durations } from '../../lib/durations.ts'
-import type { Logger } from '../../lib/logger.ts'
 import type { Message, Snapshot as RaftSnapshot } from '../../raft/types.ts'
 import { downloadStaged } from '../../transfer/download.ts'
 import { type Chunk, isTransfer } from '../../transfer/parts.ts'
-import type { OnNotice } from '../loop/notices.ts'
+import type { HostOptions } from '../loop/host-options.ts'
 import type { SnapshotManifest, StagedSnapshot } from '../ports.ts'
 import { initialIndex } from '../replica/configuration.ts'
 import type { Replica } from '../replica/replica.ts'
@@ -20,28 +18,22 @@ import { PullPace } from './pull-pace.ts'
  * Records that this node already has are not downloaded: those of the replica's own logs, and those that an unfinished attempt
  * has left. Such leftovers are deleted once the replica has caught up.
  */
-export type SnapshotFetch = (
-  node: string,
-  request: Chunk & { readonly shard: number; readonly snapshot: string },
-) => Promise<Bytes>
-
-interface SnapshotReceiverOptions {
-  readonly clock: Clock
-  readonly log: Logger
+interface SnapshotReceiverOptions
+  extends Pick<
+    HostOptions,
+    | 'clock'
+    | 'log'
+    | 'fetch'
+    | 'fetchBytesPerSecond'
+    | 'isHurried'
+    | 'yieldsToClients'
+    | 'reportFailure'
+    | 'onNotice'
+  > {
   readonly durations: Durations
-  readonly fetch: SnapshotFetch
-  /** The combined rate limit for all snapshot downloads. */
-  readonly fetchBytesPerSecond: number
-  /** Whether the group's download is exempt from that limit, and from all pauses. */
-  readonly isHurried: (group: number) => boolean
-  /** Whether downloads pause in favor of clients. Otherwise only the limit applies. */
-  readonly yieldsToClients: () => boolean
   /** Returns the current journal write latency. */
   readonly syncMs: () => number
-  /** Notifies the node that offered a snapshot that the download failed. */
-  readonly reportFailure: (node: string, group: number, receiver: number) => void
   readonly touch: (replica: Replica) => void
-  readonly onNotice?: OnNotice
 }
 
 /** The payload of MsgSnap. */

@@ -1,11 +1,10 @@
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import type { Clock } from '../../lib/clock.ts'
 import { crc32 } from '../../lib/crc.ts'
 import type { Durations } from '../../lib/durations.ts'
-import type { Logger } from '../../lib/logger.ts'
 import type { Snapshot as RaftSnapshot } from '../../raft/types.ts'
-import type { FreeSpace, Snapshot } from '../ports.ts'
+import type { HostOptions } from '../loop/host-options.ts'
+import type { Snapshot } from '../ports.ts'
 import { decodeConfiguration } from '../replica/configuration.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Offer } from './snapshot-receiver.ts'
@@ -17,13 +16,9 @@ import type { Offer } from './snapshot-receiver.ts'
  * whose configuration includes that follower, copies it to files, and offers the manifest in MsgSnap. The copy is retained
  * until its receivers no longer need it, or until the log no longer continues from its end. catch-up.ts retains that log.
  */
-interface SnapshotterOptions {
-  readonly nodeId: string
-  readonly clock: Clock
-  readonly log: Logger
+interface SnapshotterOptions extends Pick<HostOptions, 'nodeId' | 'clock' | 'log' | 'freeSpace'> {
   readonly touch: (replica: Replica) => void
   readonly durations: Durations
-  readonly freeSpace?: FreeSpace
 }
 
 /** The state of one follower's snapshot, from Raft's request until the follower has acknowledged it. */

@@ -28,6 +28,10 @@ export class Elections {
   /** Ticks until the replica campaigns. */
   private readonly campaigns = new Map<Replica, number>()
   private deadNodes: string[] = []
+  /**
+   * Stops all campaigns, including requested transfers, because this node is shutting down and leadership would only
+   * move again. Current leaders keep leading, and a sole voter leads until the end.
+   */
   isStandingDown = false
 
   constructor(options: HostOptions, loop: Loop, replicas: Replicas, journal: JournalWriter) {

@@ -1,27 +1,19 @@
 import type { CommandTable } from '../../commands/command.ts'
-import type { Clock } from '../../lib/clock.ts'
-import type { Logger } from '../../lib/logger.ts'
-import type { Random } from '../../lib/prng.ts'
-import type { SnapshotFetch } from '../catch-up/snapshot-receiver.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Chunk } from '../../transfer/parts.ts'
 import type { LongRunner } from '../jobs/long-runner.ts'
-import type { FreeSpace, Journal, Outbox, StateStore } from '../ports.ts'
+import type { FreeSpace, Outbox, StateStore } from '../ports.ts'
 import type { Replica } from '../replica/replica.ts'
-import type { RaftSettings } from '../replica/replica-options.ts'
+import type { SharedOptions } from '../replica/replica-options.ts'
 import type { Delays } from './delays.ts'
 import type { DirtyReplicas } from './dirty-replicas.ts'
 import type { OnNotice } from './notices.ts'
 
 /** The ports, limits and node callbacks of a host (host.ts). */
-export interface HostOptions {
+export interface HostOptions extends SharedOptions {
   readonly nodeId: string
-  readonly journal: Journal
   readonly state: StateStore
   readonly outbox: Outbox
-  readonly clock: Clock
-  readonly random: Random
-  readonly log: Logger
-  readonly raft: RaftSettings
-  readonly tickMs: number
   /** The limit on uncommitted bytes across all groups. Defaults to nodeUncommittedBytesMax. */
   readonly uncommittedBytesMax?: number | undefined
   /** The memtables of all replicas together. No limit by default. */
@@ -33,10 +25,10 @@ export interface HostOptions {
   /** If absent, the host gets every tick on time. */
   readonly ticker?: TickSource
   readonly tableOf: (group: number) => CommandTable
-  readonly clusterMs: (voters: readonly string[]) => number
-  /** The cluster's feature level as far as this node knows it. */
-  readonly level: () => number
-  readonly fetch: SnapshotFetch
+  readonly fetch: (
+    node: string,
+    request: Chunk & { readonly shard: number; readonly snapshot: string },
+  ) => Promise<Bytes>
   /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
   /** Whether snapshots pause in favor of clients. */

@@ -7,10 +7,9 @@ import { Images } from '../catch-up/images.ts'
 import { SnapshotReceiver } from '../catch-up/snapshot-receiver.ts'
 import { Snapshotter } from '../catch-up/snapshotter.ts'
 import { leaderRunLimits } from '../jobs/leader-runs.ts'
-import type { PeerMessage, ReplicaRecovery, RoundFrame } from '../ports.ts'
+import type { PeerMessage, RoundFrame } from '../ports.ts'
 import { ReadRounds } from '../reads/read-rounds.ts'
 import { Applier } from '../replica/applier.ts'
-import type { Member } from '../replica/configuration.ts'
 import type { Replica } from '../replica/replica.ts'
 import { BackgroundBudget } from '../upkeep/background.ts'
 import { Checkpointer } from '../upkeep/checkpointer.ts'
@@ -26,7 +25,7 @@ import { JournalWriter } from './journal-writer.ts'
 import { Prefetcher } from './prefetcher.ts'
 import { ReadyHandler } from './ready.ts'
 import { Recovery } from './recovery.ts'
-import { type Quarantined, Replicas, type Unreadable } from './replicas.ts'
+import { Replicas } from './replicas.ts'
 
 const isBatchDue = (replica: Replica) => replica.writes.isBatchDue
 
@@ -61,10 +60,11 @@ export class Host implements Loop {
   private readonly options: HostOptions
   private readonly limits: HostLimits
   private readonly journal: JournalWriter
-  private readonly replicas: Replicas
+  /** Destroy a replica with the host's `destroy`, which also makes the other components forget it. */
+  readonly replicas: Replicas
   private readonly compactor: Compactor
-  private readonly recovery: Recovery
-  private readonly elections: Elections
+  readonly recovery: Recovery
+  readonly elections: Elections
   private readonly sweeps: SweepScheduler
   private readonly ready: ReadyHandler
   private readonly rounds: ReadRounds
@@ -153,11 +153,6 @@ export class Host implements Loop {
 
   // --- Replicas -----------------------------------------------------------------------------------------------------
 
-  /** Opens the replicas on disk. Must be called once, before any other method. */
-  recover(recoveries: readonly ReplicaRecovery[]): void {
-    this.recovery.recover(recoveries)
-  }
-
   replica(id: number): Replica | undefined {
     return this.replicas.get(id)
   }
@@ -191,27 +186,6 @@ export class Host implements Loop {
     return this.replicas.all()
   }
 
-  /** Whether this node has the replica, in any state. */
-  knows(id: number): boolean {
-    return this.replicas.has(id)
-  }
-
-  get quarantined(): ReadonlyMap<number, Quarantined> {
-    return this.replicas.quarantined
-  }
-
-  get unreadable(): ReadonlyMap<number, Unreadable> {
-    return this.replicas.unreadable
-  }
-
-  found(group: number, id: number): Promise<void> {
-    return this.replicas.found(group, id)
-  }
-
-  create(group: number, id: number, first: Member | null = null): Promise<void> {
-    return this.replicas.create(group, id, first)
-  }
-
   destroy(id: number): Promise<void> {
     const replica = this.replicas.get(id)
     const destroyed = this.replicas.destroy(id)
@@ -223,11 +197,6 @@ export class Host implements Loop {
       this.snapshotReceiver.forget(replica)
     }
     return destroyed
-  }
-
-  /** Quarantines a replica whose rows were found corrupt, so that it is replaced. */
-  declareLost(id: number, reason: string): void {
-    this.recovery.declareLost(id, reason)
   }
 
   /** Handles a journal entry that was found unreadable. */
@@ -247,10 +216,6 @@ export class Host implements Loop {
 
   get isDiskHung(): boolean {
     return this.journal.isHung
-  }
-
-  get isReplaying(): boolean {
-    return this.recovery.isReplaying
   }
 
   /** The current journal write latency, or 0 if there was no recent write. */
@@ -336,19 +301,6 @@ export class Host implements Loop {
 
   get isHolding(): boolean {
     return this.endHold !== null
-  }
-
-  /** Reports that the process of `node` is down, so that its local followers need not wait for a timeout. */
-  onConnectionRefused(node: string): void {
-    this.elections.noteDead(node)
-  }
-
-  /**
-   * Stops all campaigns, including requested transfers, because this node is shutting down and leadership would only
-   * move again. Current leaders keep leading, and a sole voter leads until the end.
-   */
-  standDown(): void {
-    this.elections.isStandingDown = true
   }
 
   /** Makes every leader sweep until nothing is due. Called once per cleanup_interval. */

@@ -41,6 +41,7 @@ export class Recovery {
     this.onOpen = onOpen
   }
 
+  /** Opens the replicas on disk. Must be called once, before any method of the host. */
   recover(recoveries: readonly ReplicaRecovery[]): void {
     const found: { readonly recovery: ReplicaRecovery; readonly start: StartingPoint }[] = []
     for (const recovery of recoveries)

@@ -1,5 +1,4 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { HardState, Snapshot } from '../../raft/types.ts'
 import { localLongRunner } from '../jobs/local-long-runner.ts'
 import type { ReplicaRecovery } from '../ports.ts'
 import {
@@ -14,15 +13,9 @@ import { Replica } from '../replica/replica.ts'
 import type { ReplicaOptions } from '../replica/replica-options.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
-import type { Prefetcher } from './prefetcher.ts'
 
 /** The initial state of a replica: its state as of index `applied`, and Raft's term and vote. */
-export interface StartingPoint {
-  readonly id: number
-  readonly configuration: Configuration
-  readonly applied: { readonly index: number; readonly term: number }
-  readonly hardState: HardState
-}
+export type StartingPoint = Pick<ReplicaOptions<Replica>, 'id' | 'configuration' | 'applied' | 'hardState'>
 
 /** A replica that must never participate again. `group` is null if its configuration is lost. */
 export interface Quarantined {
@@ -35,13 +28,10 @@ export interface Unreadable {
   readonly recovery: ReplicaRecovery
 }
 
-interface ReplicasOptions {
+interface ReplicasOptions extends Pick<ReplicaOptions<Replica>, 'prefetcher' | 'snapshotFor' | 'loadImage'> {
   readonly host: HostOptions
   readonly loop: Loop
-  readonly prefetcher: Prefetcher
   readonly journal: JournalWriter
-  readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
-  readonly loadImage: ReplicaOptions<Replica>['loadImage']
   readonly onHalt: (replica: Replica) => void
 }
 
@@ -95,7 +85,7 @@ export class Replicas {
    * Creates a replica that waits for its group's leader. Given the group's `first` replica, it starts from the initial
    * configuration. It then needs no snapshot if the group's log is still uncompacted, as in a new cluster.
    */
-  async create(group: number, id: number, first: Member | null): Promise<void> {
+  async create(group: number, id: number, first: Member | null = null): Promise<void> {
     if (this.has(id)) return
     await this.persist(id, first === null ? blankConfiguration(group) : initialConfiguration(group, first))
   }

@@ -5,19 +5,14 @@
 import type { ReadJob } from '../../commands/effects/job.ts'
 import { decodeResult } from '../../commands/shared/entry-result.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
-import type { Clock } from '../../lib/clock.ts'
-import type { LongRunner } from '../jobs/long-runner.ts'
-import type { Delays } from '../loop/delays.ts'
+import type { LeaderRunsOptions } from '../jobs/leader-runs.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { type Read, settledOf } from '../writes/proposal.ts'
 
 /** The most long reads of one replica, including those that wait for a thread. */
 export const longReadsMax = 256
 
-interface LongReadsOptions {
-  readonly longRunner: LongRunner
-  readonly clock: Clock
-  readonly delays: Delays
+interface LongReadsOptions extends Pick<LeaderRunsOptions, 'longRunner' | 'clock' | 'delays'> {
   /** The read must be served again once the rows are whole, and its time is in the log if `needsClock` is true. */
   readonly serveAgain: (read: Read, needsClock: boolean) => void
 }

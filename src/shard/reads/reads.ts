@@ -1,17 +1,16 @@
-import type { ReadResult, StateMachine } from '../../commands/machine/machine.ts'
+import type { ReadResult } from '../../commands/machine/machine.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
-import type { Clock } from '../../lib/clock.ts'
-import type { Logger } from '../../lib/logger.ts'
 import { appended } from '../../lib/short-list.ts'
-import type { LongRunner } from '../jobs/long-runner.ts'
+import type { LeaderRunsOptions } from '../jobs/leader-runs.ts'
 import { runShort } from '../jobs/short-runs.ts'
 import { holdsLocks, stalledError } from '../jobs/stalls.ts'
-import { type Delays, spanOf } from '../loop/delays.ts'
-import { type Prefetcher, slowDiskError } from '../loop/prefetcher.ts'
+import { spanOf } from '../loop/delays.ts'
+import { slowDiskError } from '../loop/prefetcher.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
+import type { ColdWritesOptions } from '../writes/cold-writes.ts'
 import type { Read } from '../writes/proposal.ts'
 import { LongReads } from './long-reads.ts'
 
@@ -24,16 +23,8 @@ const followerPauseMs = 1_000
 const readsBetweenClockChecks = 8
 
 /** The private parts of a replica that its reads need. */
-export interface ReadsOptions {
-  readonly machine: StateMachine
-  readonly clock: Clock
+export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions, 'table'> {
   readonly level: () => number
-  readonly log: Logger
-  readonly longRunner: LongRunner
-  readonly prefetcher: Prefetcher
-  readonly delays: Delays
-  /** Schedules a turn for the replica. */
-  readonly touch: () => void
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
   readonly proposeClock: (stampMs: number) => number | null
 }

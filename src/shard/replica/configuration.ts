@@ -1,6 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { ConfState } from '../../raft/types.ts'
+import type { CheckpointMeta } from '../ports.ts'
 
 /**
  * The members of a group as of one log index. This configuration alone decides who votes; the cluster metadata holds
@@ -97,12 +98,6 @@ export function initialPosition({ index }: Configuration): { readonly index: num
   return index === initialIndex ? { index: initialIndex, term: 1 } : { index: 0, term: 0 }
 }
 
-interface Checkpointed {
-  readonly index: number
-  readonly term: number
-  readonly configuration: Bytes
-}
-
 interface Start {
   readonly configuration: Configuration
   readonly applied: { readonly index: number; readonly term: number }
@@ -112,9 +107,9 @@ interface Start {
  * Returns a replica's starting configuration and applied position. They come from its checkpoint, unless the journal's
  * configuration `noted` was forced later. Returns null if there is no configuration. Throws CORRUPT.
  */
-export function startOf(noted: Configuration, checkpoint: Checkpointed | null): Start
-export function startOf(noted: Configuration | null, checkpoint: Checkpointed | null): Start | null
-export function startOf(noted: Configuration | null, checkpoint: Checkpointed | null): Start | null {
+export function startOf(noted: Configuration, checkpoint: CheckpointMeta | null): Start
+export function startOf(noted: Configuration | null, checkpoint: CheckpointMeta | null): Start | null
+export function startOf(noted: Configuration | null, checkpoint: CheckpointMeta | null): Start | null {
   const saved = checkpoint === null ? noted : decodeConfiguration(checkpoint.configuration)
   const isForced = noted?.forced !== undefined && noted.forced.at !== saved?.forced?.at
   const configuration = isForced ? noted : saved

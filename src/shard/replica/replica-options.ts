@@ -11,22 +11,30 @@ import type { Prefetcher } from '../loop/prefetcher.ts'
 import type { Journal, ReplicaState } from '../ports.ts'
 import type { Configuration } from './configuration.ts'
 
-/** `Replica` is a parameter, because replica.ts imports this file. */
-export interface ReplicaOptions<Replica> {
-  readonly id: number
+/** What a host passes on to all its replicas unchanged. */
+export interface SharedOptions {
   readonly journal: Journal
-  readonly state: ReplicaState
-  readonly table: CommandTable
   readonly clock: Clock
   readonly random: Random
   readonly log: Logger
+  readonly raft: RaftSettings
+  readonly tickMs: number
+  /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
+  readonly clusterMs: (voters: readonly string[]) => number
+  /** The cluster's feature level as far as this node knows it. */
+  readonly level: () => number
+}
+
+/** `Replica` is a parameter, because replica.ts imports this file. */
+export interface ReplicaOptions<Replica> extends SharedOptions {
+  readonly id: number
+  readonly state: ReplicaState
+  readonly table: CommandTable
   readonly longRunner: LongRunner
   readonly prefetcher: Prefetcher
   readonly delays: Delays
   /** Schedules a turn for the replica. */
   readonly touch: (replica: Replica) => void
-  readonly raft: RaftSettings
-  readonly tickMs: number
   readonly hardState: HardState
   /** As of `applied`. */
   readonly configuration: Configuration
@@ -37,10 +45,6 @@ export interface ReplicaOptions<Replica> {
   readonly loadImage: (replica: Replica, load: AwaitedLoad, entry: Entry) => void
   /** Called when the replica halts. A lasting halt must survive restarts. */
   readonly onHalt: (replica: Replica, reason: string, isPermanent: boolean) => void
-  /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
-  readonly clusterMs: (voters: readonly string[]) => number
-  /** The cluster's feature level as far as this node knows it. */
-  readonly level: () => number
   /** Whether the node reports its disk as nearly full. If absent, no disk is. */
   readonly isNearlyFull?: (node: string) => boolean
 }

@@ -4,10 +4,11 @@ import type { Checks } from '../../auth/checks.ts'
 import { usedDatabasesOf } from '../../auth/databases.ts'
 import type { Administrator } from '../../auth/operation.ts'
 import { keyObject, objectOf } from '../../auth/rules/rights.ts'
+import { invalid } from '../../errors.ts'
 import { dispose } from '../../lib/disposable.ts'
 import { checkedPartitioner } from '../../metadata/streams.ts'
 import type { NodeService } from '../../node/node-service.ts'
-import { type AdminCalls, invalid } from './call.ts'
+import type { AdminCalls } from './call.ts'
 
 const jobIdMax = 64
 

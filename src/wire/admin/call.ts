@@ -5,7 +5,6 @@
  * Clients retry every call, so running one twice must be harmless.
  */
 import type { Operation } from '../../auth/operation.ts'
-import { RoundhouseError } from '../../errors.ts'
 import type { AdminService } from '../../gen/roundhouse/v1/admin.ts'
 import type { ClusterStatus } from '../../node/cluster/ports.ts'
 import type { Parameter } from './parameters.ts'
@@ -33,6 +32,3 @@ export type AdminCalls = {
     ReturnType<AdminService[Name]['responseDeserialize']>
   >
 }
-
-export const invalid = (what: string, accepted: string) =>
-  new RoundhouseError('INVALID_ARGUMENT', { what, accepted })

@@ -1,9 +1,10 @@
 /** The calls that show the cluster's state, and those that remove nodes, verify replicas and pause rebalancing. */
 import { nodeJson, pinJson, rebalanceJson, shardJson, statusJson } from '../../api/json/status.ts'
 import { adminChange } from '../../auth/operation.ts'
+import { invalid } from '../../errors.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import type { ClusterStatus } from '../../node/cluster/ports.ts'
-import { type AdminCalls, invalid } from './call.ts'
+import type { AdminCalls } from './call.ts'
 import { flag, nodeId as nodeIdParameter } from './parameters.ts'
 import { blockerMessage, mapMessage, rebalanceMessage, statusMessage } from './status-messages.ts'
 

@@ -4,11 +4,12 @@ import { defaultEventLimit, eventKindNames, kindsOf } from '../../api/event-log/
 import { eventPageJson } from '../../api/json/cluster-events.ts'
 import type { Administrator } from '../../auth/operation.ts'
 import { knowsStream, objectOf } from '../../auth/rules/rights.ts'
+import { invalid } from '../../errors.ts'
 import type { ListEventsRequest, ListEventsResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { backupEvent } from '../../metadata/event-log/changes.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { NodeService } from '../../node/node-service.ts'
-import { type AdminCalls, invalid } from './call.ts'
+import type { AdminCalls } from './call.ts'
 import { integer, list, text, time, timeForms, uint64 } from './parameters.ts'
 
 export const eventLogCalls = {

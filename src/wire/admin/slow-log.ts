@@ -3,9 +3,10 @@ import { slowLogJson } from '../../api/json/slow-calls.ts'
 import { partsOf, slowCallSorts, slowCallsLimit } from '../../api/slow-calls.ts'
 import type { Operation } from '../../auth/operation.ts'
 import { keyObject, knowsStream, type Rights } from '../../auth/rules/rights.ts'
+import { invalid } from '../../errors.ts'
 import type { SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
 import type { SlowCall, SlowCalls, SlowCallsQuery, Subject } from '../../node/slow-log/ports.ts'
-import { type AdminCalls, invalid } from './call.ts'
+import type { AdminCalls } from './call.ts'
 import { integer, microseconds, text, time, timeForms } from './parameters.ts'
 
 const { max, fallback } = slowCallsLimit
@@ -67,23 +68,18 @@ export const slowLogCalls = {
   },
 } satisfies Partial<AdminCalls>
 
-function callMessage(call: SlowCall): ProtoCall {
+function callMessage({ node, subject, error, ...call }: SlowCall): ProtoCall {
   return {
-    nodeId: call.node,
+    ...call,
+    nodeId: node,
     id: BigInt(call.id),
     timeMs: BigInt(call.timeMs),
-    protocol: call.protocol,
-    client: call.client,
-    command: call.command,
-    key: Buffer.from(call.subject?.name ?? '', 'latin1'),
-    keyKind: call.subject?.kind ?? '',
-    database: call.subject?.database ?? 0,
-    errorCode: call.error,
+    key: Buffer.from(subject?.name ?? '', 'latin1'),
+    keyKind: subject?.kind ?? '',
+    database: subject?.database ?? 0,
+    errorCode: error,
     durationUs: BigInt(call.durationUs),
     partsUs: partsOf(part => BigInt(call.partsUs[part])),
-    cause: call.cause,
-    causeNode: call.causeNode,
     shard: call.shard ?? undefined,
-    reason: call.reason,
   }
 }

@@ -93,18 +93,15 @@ function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): Pro
   }
 }
 
-function writeShard(shard: ShardStatus): ProtoShard {
-  const [slotFrom, slotTo] = shard.slots
+function writeShard({ slots: [slotFrom, slotTo], locked, ...shard }: ShardStatus): ProtoShard {
   return {
-    shardId: shard.shardId,
+    ...shard,
     slotFrom,
     slotTo,
     term: BigInt(shard.term),
     leader: shard.leader ?? '',
-    leaderlessMs: shard.leaderlessMs,
-    failuresTolerated: shard.failuresTolerated,
-    lockedKeys: shard.locked?.keys,
-    lockPrimaryShard: shard.locked?.primary,
+    lockedKeys: locked?.keys,
+    lockPrimaryShard: locked?.primary,
     voters: [...shard.voters],
     learners: [...shard.learners],
     applied: BigInt(shard.applied),

@@ -25,6 +25,7 @@ import type { Respond } from '../../net/grpc/server-call.ts'
 import { factsOf, isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Call, CallReceiver, CallResult, Session } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
+import type { Service } from '../../node/service.ts'
 import { Trace } from '../../node/slow-log/trace.ts'
 import {
   decodeRequest,
@@ -42,7 +43,7 @@ import { readAtomic, writeAtomic } from './atomic.ts'
 import type { Call as GrpcCall, Handlers } from './call.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
 import { grpcLimits } from './limits.ts'
-import { type Arrived, fail, rawMethod, respond, timeLeftMs } from './method.ts'
+import { type Arrived, fail, rawMethod, respond, timeLeftMs, unaryOf } from './method.ts'
 import { OrderedWindow, type Sized } from './ordered-window.ts'
 
 export const clusterNodeMethods = {
@@ -69,7 +70,7 @@ export class ClusterNodeHandlers {
 
   handlers(): Handlers<typeof clusterNodeMethods> {
     return {
-      heartbeat: (call, callback) => this.heartbeat(call, callback),
+      heartbeat: unaryOf(this.options.onUnexpected)(exchangeHeartbeats),
       runCommand: (call, callback) => this.runCommand(arrivalOf(call), callback),
       atomic: (call, callback) => this.atomic(call, callback),
       streamAtomic: stream => this.streamAtomic(stream),
@@ -77,36 +78,10 @@ export class ClusterNodeHandlers {
     }
   }
 
-  get openStreams(): number {
-    return this.streams.size
-  }
-
   /** Every open stream responds to the requests it has started, then ends with SHUTTING_DOWN. */
   endStreams(): void {
     const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const window of this.streams) window.finish(status)
-  }
-
-  private heartbeat(call: Unary<HeartbeatRequest>, callback: Respond): void {
-    const { request, principal } = call
-    respond(callback, call.memory, this.options.onUnexpected, () => {
-      if (request.message === null) throw request.error
-      const { self, peers, clusterId, wallMs, clusterMs } = request.message
-      requireIdentity(principal.caller, self?.nodeId ?? '')
-      const heartbeat = {
-        clusterId,
-        view: readMembers(self, peers),
-        wallMs: toSafeInteger(wallMs, 'wall_ms'),
-        clusterMs: toSafeInteger(clusterMs, 'cluster_ms'),
-      }
-      const response = principal.service.heartbeat(heartbeat)
-      return encodeMessage(HeartbeatResponse, {
-        clusterId: response.clusterId,
-        peers: response.view.map(writeMember),
-        wallMs: BigInt(response.wallMs),
-        clusterMs: BigInt(response.clusterMs),
-      })
-    })
   }
 
   /** The fast path for uncompressed RunCommand calls. */
@@ -294,6 +269,23 @@ export class ClusterNodeHandlers {
   private timeoutMs(deadlineMs: number): number {
     return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
   }
+}
+
+function exchangeHeartbeats(request: HeartbeatRequest, service: Service, { caller }: Principal): Buffer {
+  const { self, peers, clusterId, wallMs, clusterMs } = request
+  requireIdentity(caller, self?.nodeId ?? '')
+  const response = service.heartbeat({
+    clusterId,
+    view: readMembers(self, peers),
+    wallMs: toSafeInteger(wallMs, 'wall_ms'),
+    clusterMs: toSafeInteger(clusterMs, 'cluster_ms'),
+  })
+  return encodeMessage(HeartbeatResponse, {
+    clusterId: response.clusterId,
+    peers: response.view.map(writeMember),
+    wallMs: BigInt(response.wallMs),
+    clusterMs: BigInt(response.clusterMs),
+  })
 }
 
 /** Adapts a compressed RunCommand call, which does not take the fast path. */

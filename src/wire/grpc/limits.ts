@@ -17,8 +17,6 @@ export const grpcLimits = {
    */
   windowRequestsMax: 256,
   windowBytesMax: 8 * 1024 * 1024,
-  /** The time allowed for a connection to close at shutdown. */
-  forceCloseMs: 500,
   /** How often the health status is refreshed for watchers. */
   healthRefreshMs: 500,
 } as const

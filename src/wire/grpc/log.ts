@@ -101,10 +101,6 @@ export class LogHandlers {
     }
   }
 
-  get openStreams(): number {
-    return this.producers.size + this.consumers.size
-  }
-
   /**
    * Ends all streaming calls with SHUTTING_DOWN. Producers first get the responses of the batches that have started.
    */

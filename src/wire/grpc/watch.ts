@@ -90,9 +90,9 @@ export class WatchHandlers {
       if (message === null) throw error
       const progressMs = progressOf(message)
       watch = await open(stream.principal.service, message, abort.signal)
-      const sending = new Sending(stream, abort.signal)
+      const writer = new PacedWriter(stream)
       if (abort.signal.aborted) return
-      await new Watching(watch, sending, message.values, progressMs).run()
+      await new Watching(watch, writer, abort.signal, message.values, progressMs).run()
     } catch (cause) {
       end(cause)
     } finally {
@@ -105,39 +105,50 @@ export class WatchHandlers {
 /** Sends changes as messages until the call ends. */
 class Watching {
   private readonly watch: OpenWatch
-  private readonly sending: Sending
+  private readonly writer: PacedWriter
+  private readonly signal: AbortSignal
   private readonly hasValues: boolean
   private readonly progressMs: number
   /** The cursor as the client knows it. */
   private readonly sentCursor = new Map<number, number>()
 
-  constructor(watch: OpenWatch, sending: Sending, hasValues: boolean, progressMs: number) {
+  constructor(
+    watch: OpenWatch,
+    writer: PacedWriter,
+    signal: AbortSignal,
+    hasValues: boolean,
+    progressMs: number,
+  ) {
     this.watch = watch
-    this.sending = sending
+    this.writer = writer
+    this.signal = signal
     this.hasValues = hasValues
     this.progressMs = progressMs
   }
 
   /** Throws the error that ends the watch. */
   async run(): Promise<void> {
-    const { watch, sending } = this
-    await sending.write({ $case: 'created', value: this.unsentPositions(watch.cursor) })
+    const { watch, signal } = this
+    await this.write({ $case: 'created', value: this.unsentPositions(watch.cursor) })
     let dueMs = performance.now() + this.progressMs
     try {
-      while (!sending.isOver) {
+      while (!signal.aborted) {
         const update = await watch.next(
           watchStreamLimits.messageBytes,
           Math.max(0, dueMs - performance.now()),
         )
-        if (sending.isOver) return
+        if (signal.aborted) return
         if (update.kind === 'changes') await this.send(update)
         if (performance.now() < dueMs) continue
         dueMs = performance.now() + this.progressMs
-        await sending.write({ $case: 'progress', value: this.unsentPositions(watch.cursor) })
+        await this.write({ $case: 'progress', value: this.unsentPositions(watch.cursor) })
       }
     } catch (error) {
-      if (isError(error, 'COMPACTED') && !sending.isOver)
-        await sending.last({ $case: 'compacted', value: this.unsentPositions(watch.cursor, true) })
+      if (isError(error, 'COMPACTED') && !signal.aborted) {
+        await this.write({ $case: 'compacted', value: this.unsentPositions(watch.cursor, true) })
+        // The status that follows must not overtake the message.
+        await this.writer.flushed()
+      }
       throw error
     }
   }
@@ -160,19 +171,24 @@ class Watching {
       const next = changes[i + 1]
       if (next === undefined || bytes < watchStreamLimits.messageBytes) continue
       const isPartial = next.index === index
-      await this.sending.write({
+      await this.write({
         $case: 'changes',
         value: { shard, changes: part, place: BigInt(isPartial ? index - 1 : index), isCut: isPartial },
       })
-      if (this.sending.isOver) return
+      if (this.signal.aborted) return
       part = []
       bytes = 0
     }
     this.sentCursor.set(shard, position)
-    await this.sending.write({
+    await this.write({
       $case: 'changes',
       value: { shard, changes: part, place: BigInt(position), isCut: false },
     })
+  }
+
+  /** Waits while the client does not read. */
+  private async write(update: NonNullable<WatchResponse['news']>): Promise<void> {
+    await this.writer.write(encodeMessage(WatchResponse, { news: update }))
   }
 
   /** Returns the positions that the client has not been sent yet, or all of them if `isWhole`. */
@@ -184,31 +200,6 @@ class Watching {
       positions.set(shard, BigInt(position))
     }
     return { places: Object.fromEntries(positions) }
-  }
-}
-
-/** Encodes and writes messages, and waits while the client does not read them. */
-class Sending {
-  private readonly writer: PacedWriter
-  private readonly signal: AbortSignal
-
-  constructor(stream: Stream, signal: AbortSignal) {
-    this.writer = new PacedWriter(stream)
-    this.signal = signal
-  }
-
-  get isOver(): boolean {
-    return this.signal.aborted
-  }
-
-  /** Resolves when the message has been sent, so that a status that follows cannot overtake it. */
-  async last(update: NonNullable<WatchResponse['news']>): Promise<void> {
-    await this.write(update)
-    await this.writer.flushed()
-  }
-
-  async write(update: NonNullable<WatchResponse['news']>): Promise<void> {
-    await this.writer.write(encodeMessage(WatchResponse, { news: update }))
   }
 }
 

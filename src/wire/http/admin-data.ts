@@ -8,19 +8,6 @@ import type { NodeService } from '../../node/node-service.ts'
 import { json } from './exchange.ts'
 import type { Route } from './service.ts'
 
-interface AdminData {
-  readonly Name: string
-  readonly Address: string
-  readonly State: string
-  /** 0 is healthy. */
-  readonly Health: number
-  readonly NodesAlive: number
-  readonly MemStats: { readonly Alloc: number; readonly TotalAlloc: number; readonly Sys: number }
-  readonly CPUs: number
-  readonly GoRoutines: number
-  readonly QueueCount: number
-}
-
 const responseMsMax = 500
 const states: Partial<Record<NodeStatus['state'], string>> = {
   suspect: 'Suspect',
@@ -29,7 +16,7 @@ const states: Partial<Record<NodeStatus['state'], string>> = {
 }
 
 export function adminDataRoute(service: NodeService): Route {
-  const dataOf = async (node: NodeStatus, alive: number): Promise<AdminData> => {
+  const dataOf = async (node: NodeStatus, alive: number) => {
     const state = states[node.state] ?? 'Alive'
     const stats = state === 'Alive' ? await statsOf(service, node.nodeId) : {}
     const megabytes = (name: string) => Math.floor((stats[name] ?? 0) / 2 ** 20)
@@ -38,6 +25,7 @@ export function adminDataRoute(service: NodeService): Route {
       Name: node.nodeId,
       Address: node.clientAddress,
       State: state,
+      // 0 is healthy.
       Health: state === 'Alive' ? 0 : 1,
       NodesAlive: alive,
       MemStats: {

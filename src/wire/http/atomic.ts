@@ -7,7 +7,7 @@ import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
 import { toUtf8 } from '../../lib/bytes.ts'
@@ -102,8 +102,4 @@ async function partitionOf(
   if (key === null)
     throw invalid(where, `a "key" or a "partition", because the stream has ${count} partitions`)
   return ofKey(key)
-}
-
-function invalid(what: string, accepted: string): RoundhouseError {
-  return new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
 }

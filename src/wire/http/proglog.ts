@@ -4,7 +4,7 @@
  */
 
 import { bytesOfBase64 } from '../../api/json/bytes.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
 import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/streams/ports.ts'
@@ -40,7 +40,7 @@ export function proglogRoutes(
         // Proglog's clients send every field of their record type, although the server assigns the others.
         const { value: given } = fieldsOf(record, ['value'], 'the record', ['offset', 'term', 'type'])
         const value = typeof given === 'string' ? bytesOfBase64(given) : null
-        if (value === null) throw invalidArgument('record', '{"record": {"value": "<base64>"}}')
+        if (value === null) throw invalid('record', '{"record": {"value": "<base64>"}}')
         const { offset } = await streams.produce({
           stream: defaultStream,
           partition: 0,
@@ -70,7 +70,7 @@ export function proglogRoutes(
         }
         const { offset } = parse(body, 'offset')
         if (typeof offset !== 'number' || !Number.isSafeInteger(offset) || offset < 0)
-          throw invalidArgument('offset', '{"offset": 0}')
+          throw invalid('offset', '{"offset": 0}')
         const location = await streams.find(defaultStream, 0)
         const { signal } = request
         const found = await streams.read(location, offset, {
@@ -97,10 +97,6 @@ export function proglogRoutes(
 
 function parse(body: Buffer, field: string): Readonly<Record<string, unknown>> {
   const given = jsonOfBody(body)
-  if (typeof given !== 'object' || given === null) throw invalidArgument('body', 'a JSON object')
+  if (typeof given !== 'object' || given === null) throw invalid('body', 'a JSON object')
   return fieldsOf(given, [field], 'the body')
-}
-
-function invalidArgument(what: string, accepted: string): RoundhouseError {
-  return new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
 }

@@ -68,7 +68,7 @@ describe('a command that fails', () => {
     const call = async (error: object) => {
       const { host, send, outcomeOf } = await failing(error)
       const code = await outcomeOf(access === 'read' ? sendRead(host) : send([op('LREM', 'k', '0', 'a')]))
-      return { code, isQuarantined: host.host.quarantined.has(1) }
+      return { code, isQuarantined: host.host.replicas.quarantined.has(1) }
     }
 
     it(`stops the node if a ${access} has broken an invariant`, () =>

@@ -306,7 +306,7 @@ describe('an unreadable journal entry', () => {
     const host = await lived()
     host.host.entryLost(7, host.host.replica(7)!.appliedIndex + 1, 'a wrong checksum')
     assert.equal(host.host.replica(7)!.halted, 'a wrong checksum')
-    assert.equal(host.host.quarantined.get(7)?.reason, 'a wrong checksum')
+    assert.equal(host.host.replicas.quarantined.get(7)?.reason, 'a wrong checksum')
   })
 })
 
@@ -315,12 +315,12 @@ describe('a replica that a scrub found corrupt', () => {
     const host = new SingleHost()
     host.start()
     await host.found(3, 7)
-    host.host.declareLost(7, 'rows are missing')
+    host.host.recovery.declareLost(7, 'rows are missing')
     assert.equal((await host.put(7, 'k', 'v')).ok, false)
     await host.run(1_000)
     await host.restart()
-    assert.equal(host.host.quarantined.get(7)?.reason, 'rows are missing')
-    host.host.declareLost(8, 'nobody has it')
+    assert.equal(host.host.replicas.quarantined.get(7)?.reason, 'rows are missing')
+    host.host.recovery.declareLost(8, 'nobody has it')
   })
 })
 
@@ -352,7 +352,7 @@ describe('a record log that is unreadable at startup', () => {
     await host.led(8)
     assert.equal(host.host.replica(8)!.isLeader, true)
     assert.deepEqual(
-      [host.host.replica(7), host.host.knows(7), host.host.quarantined.size],
+      [host.host.replica(7), host.host.replicas.has(7), host.host.replicas.quarantined.size],
       [undefined, true, 0],
     )
     await host.led(7)

@@ -36,7 +36,7 @@ async function lived(): Promise<SingleHost> {
   return host
 }
 
-const quarantineReason = (host: SingleHost) => host.host.quarantined.get(7)?.reason ?? null
+const quarantineReason = (host: SingleHost) => host.host.replicas.quarantined.get(7)?.reason ?? null
 
 /** Runs `write` and returns the position of its frame in the first segment. */
 async function frameOf(host: SingleHost, write: () => Promise<void>): Promise<number> {
@@ -78,9 +78,9 @@ describe('a restarted replica', () => {
   it('does not exist if its creation never reached the disk', async () => {
     const host = new SingleHost()
     host.start()
-    void host.host.found(3, 7)
+    void host.host.replicas.found(3, 7)
     await host.restart()
-    assert.equal(host.host.knows(7), false)
+    assert.equal(host.host.replicas.has(7), false)
   })
 
   it('is quarantined if its commit index is past its last entry, because it has lost acknowledged entries', async () => {
@@ -224,7 +224,7 @@ describe('a replica with a corrupt log', () => {
     const host = await nameless()
     host.start()
     await host.run(100)
-    assert.equal(host.host.quarantined.get(7)?.group, 3)
+    assert.equal(host.host.replicas.quarantined.get(7)?.group, 3)
     await staysOut(host)
   })
 
@@ -266,9 +266,9 @@ describe('a replica with a corrupt log', () => {
   it('is not recreated under the same ID', async () => {
     const singleHost = await corrupted()
     const { host } = singleHost.start()
-    await singleHost.waitFor(host.create(3, 7))
+    await singleHost.waitFor(host.replicas.create(3, 7))
     assert.equal(host.replica(7), undefined)
-    assert.equal(host.knows(7), true)
+    assert.equal(host.replicas.has(7), true)
   })
 
   it('is gone permanently once it is destroyed', async () => {
@@ -276,9 +276,9 @@ describe('a replica with a corrupt log', () => {
     const { host } = singleHost.start()
     await singleHost.run(100)
     await singleHost.waitFor(host.destroy(7))
-    assert.equal(host.knows(7), false)
+    assert.equal(host.replicas.has(7), false)
     await singleHost.restart()
-    assert.equal(singleHost.host.knows(7), false)
+    assert.equal(singleHost.host.replicas.has(7), false)
   })
 
   /** Writes entries 2 to 12 and a checkpoint up to `index`, and corrupts entry 10 or its whole record (2 to 10). */
@@ -395,13 +395,13 @@ describe('a host', () => {
     await host.run(1_000)
     assert.deepEqual([...host.stateDisk.tables.keys()], [])
     await host.restart()
-    assert.equal(host.host.knows(7), false)
+    assert.equal(host.host.replicas.has(7), false)
   })
 
   it('creates a replica once despite concurrent requests', async () => {
     const host = new SingleHost()
     host.start()
-    await host.waitFor(Promise.all([host.host.create(3, 7), host.host.create(3, 7)]))
+    await host.waitFor(Promise.all([host.host.replicas.create(3, 7), host.host.replicas.create(3, 7)]))
     assert.equal([...host.host.all()].length, 1)
   })
 
@@ -410,7 +410,7 @@ describe('a host', () => {
     host.start()
     host.host.receive('n2', [{ group: 3, message: draft('MsgHeartbeat', 1, 9, 7) }])
     await host.run(1_000)
-    assert.deepEqual([host.host.knows(7), host.incarnation.sent], [false, []])
+    assert.deepEqual([host.host.replicas.has(7), host.incarnation.sent], [false, []])
   })
 
   it('acknowledges nothing before the disk has it', async () => {

@@ -150,10 +150,10 @@ describe('a replica whose rows are not in memory', () => {
       disk.isHeld = true
       await host.restart()
       await host.run(100)
-      assert.equal(host.host.isReplaying, true)
+      assert.equal(host.host.recovery.isReplaying, true)
       await finish()
       await host.run(100)
-      assert.equal(host.host.isReplaying, false)
+      assert.equal(host.host.recovery.isReplaying, false)
     }
   })
 })

@@ -32,7 +32,7 @@ async function follower(group = 3, raft: Partial<SingleHost['raft']> = {}) {
   host.kill()
   // There are no ticks except those of `heartbeat`.
   const incarnation = host.open()
-  incarnation.host.recover(incarnation.recovered)
+  incarnation.host.recovery.recover(incarnation.recovered)
   const send = (kind: MessageKind, message: Partial<Message>) => {
     host.host.receive('n8', [{ group, message: { ...draft(kind, 7, 8, 1), ...message } }])
     return host.run(10)
@@ -108,7 +108,7 @@ describe('a follower without readers', () => {
     assert.equal(host.host.readable(3), null)
     assert.deepEqual(host.incarnation.fatal, [error])
     await host.restart()
-    assert.equal(host.host.quarantined.size, 0)
+    assert.equal(host.host.replicas.quarantined.size, 0)
   })
 
   it('continues if a deferred entry is corrupt in the journal', async () => {
@@ -138,7 +138,7 @@ describe('a commit index that arrives without entries', () => {
     const { host, commit, heartbeat } = await follower()
     await commit('a')
     await heartbeat()
-    await host.waitFor(host.host.found(5, 11))
+    await host.waitFor(host.host.replicas.found(5, 11))
     host.kill()
     assert.equal(host.open().recovered.find(({ replica }) => replica === 7)!.hardState.commit, 2)
   })

@@ -3,7 +3,7 @@ import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import type { CopyService } from '../../../src/node/backup/ports.ts'
-import type { ClusterStatus, MetricsService, RebalanceStatus } from '../../../src/node/cluster/ports.ts'
+import type { ClusterStatus, RebalanceStatus } from '../../../src/node/cluster/ports.ts'
 import type { NodeService } from '../../../src/node/node-service.ts'
 import type { Call, CallResult, Heartbeat, Identity, PeerService, Transfer } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
@@ -133,7 +133,7 @@ export class FakeService implements NodeService {
     drop: async () => {},
     restore: async () => '',
   }
-  readonly metrics: MetricsService = {
+  readonly metrics: NodeService['metrics'] = {
     report: async () => {},
     of: async () => ({ second: 0, rows: [], heat: '', clockAheadMs: 0, stats: {} }),
     ring: () => null,

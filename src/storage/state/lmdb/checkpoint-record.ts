@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../../errors.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
 import { crc32 } from '../../../lib/crc.ts'
-import type { CheckpointMeta } from '../../../shard/ports.ts'
+import type { CheckpointMeta, RowsDigest } from '../../../shard/ports.ts'
 import { bufferOf } from '../row-codec.ts'
 
 /**
@@ -11,11 +11,8 @@ import { bufferOf } from '../row-codec.ts'
  *     format u32 | edition u32 | index u64 | term u64 | row count u64 | sum u32 | mixed u32 |
  *     configuration length u32 | configuration | CRC-32 u32, seeded with the replica's low 32 bits        (little-endian)
  */
-export interface CheckpointRecord extends CheckpointMeta {
+export interface CheckpointRecord extends CheckpointMeta, RowsDigest {
   readonly edition: number
-  readonly count: number
-  readonly sum: number
-  readonly mixed: number
 }
 
 const format = 1

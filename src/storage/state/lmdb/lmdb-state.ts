@@ -108,6 +108,7 @@ class LmdbBase extends LmdbReader implements StateBase {
     if (!this.hasSweepDied) await this.work.bulk.request({ kind: 'sweep', replica }).catch(() => undefined)
   }
 
+  /** Clears the reader slots of dead processes, such as a scrub, which would otherwise block page reuse forever. */
   forgetDeadReaders(): void {
     if (this.failure === null) this.root.readerCheck()
   }
@@ -117,6 +118,7 @@ class LmdbBase extends LmdbReader implements StateBase {
     return await this.work.writer.request({ kind: 'measure' })
   }
 
+  /** Returns free pages to the file system, one step at a time (state-space.ts). A pass starts at page 0. */
   async punch(fromPage: number): Promise<PunchResult> {
     await this.work.ready()
     // Without space for this commit, the pass still returns what earlier transactions freed.
@@ -128,6 +130,7 @@ class LmdbBase extends LmdbReader implements StateBase {
     return await this.work.writer.request({ kind: 'punch', fromPage })
   }
 
+  /** Packs rows into fewer pages, one step at a time (state-repack.ts). Returns false if there is nothing to do now. */
   async repack(): Promise<boolean> {
     await this.work.ready()
     const job = this.repacking ?? (await this.work.writer.request<RepackJob | null>({ kind: 'findSparse' }))
@@ -283,12 +286,14 @@ class LmdbBase extends LmdbReader implements StateBase {
 
 /** A node's state in `options.directory`. Opening is synchronous and reads only the directory database. */
 export class LmdbStateStore extends LayeredStateStore {
+  readonly upkeep: Pick<LmdbBase, 'measure' | 'punch' | 'repack' | 'forgetDeadReaders'>
   private readonly lmdb: LmdbBase
 
   constructor(options: LmdbStateOptions) {
     const lmdb = new LmdbBase(options)
     super(lmdb, options.keyIndexBytesMax)
     this.lmdb = lmdb
+    this.upkeep = lmdb
   }
 
   /**
@@ -326,24 +331,5 @@ export class LmdbStateStore extends LayeredStateStore {
       .then(packed => read({ replica, edition, memtables: packed, isSnapshot: true }, release))
       .finally(release)
     return this.lmdb.whileViewed(replica, reading)
-  }
-
-  /** Clears the reader slots of dead processes, such as a scrub, which would otherwise block page reuse forever. */
-  forgetDeadReaders(): void {
-    this.lmdb.forgetDeadReaders()
-  }
-
-  measure(): Promise<StateUsage> {
-    return this.lmdb.measure()
-  }
-
-  /** Returns free pages to the file system, one step at a time (state-space.ts). A pass starts at page 0. */
-  punch(fromPage: number): Promise<PunchResult> {
-    return this.lmdb.punch(fromPage)
-  }
-
-  /** Packs rows into fewer pages, one step at a time (state-repack.ts). Returns false if there is nothing to do now. */
-  repack(): Promise<boolean> {
-    return this.lmdb.repack()
   }
 }

@@ -83,10 +83,7 @@ structuredClone(first, { transfer: [first] })
  * the worker dies, its requests are lost, which is as fatal as a failed write.
  */
 export class StateWorker {
-  private readonly path: string
-  private readonly replicasMax: number
-  private readonly mapBytes: number
-  private readonly isTemporary: boolean
+  private readonly environment: Environment
   /** A bulk worker throttles itself (throttle.ts) until the store closes. */
   private readonly isBulk: boolean
   private readonly urgentFlag = new Int32Array(new SharedArrayBuffer(4))
@@ -98,15 +95,8 @@ export class StateWorker {
   private readonly waiting = new Map<number, Deferred<unknown>>()
 
   /** `onFatal` marks the state as failed and returns the error for all pending and later requests. */
-  constructor(
-    { path, replicasMax, mapBytes, isTemporary }: Environment,
-    isBulk: boolean,
-    onFatal: (reason: string) => Error,
-  ) {
-    this.path = path
-    this.replicasMax = replicasMax
-    this.mapBytes = mapBytes
-    this.isTemporary = isTemporary
+  constructor(environment: Environment, isBulk: boolean, onFatal: (reason: string) => Error) {
+    this.environment = environment
     this.isBulk = isBulk
     this.onFatal = onFatal
   }
@@ -146,8 +136,8 @@ export class StateWorker {
   }
 
   private start(): Worker {
-    const { path, replicasMax, mapBytes, isTemporary, isBulk, urgentFlag } = this
-    const workerData: WorkerData = { path, replicasMax, mapBytes, isTemporary, isBulk, urgentFlag }
+    const { environment, isBulk, urgentFlag } = this
+    const workerData: WorkerData = { ...environment, isBulk, urgentFlag }
     const worker = startThread(new URL('./state-worker', import.meta.url), { workerData })
     worker.unref()
     worker.on('message', (reply: WorkerReply) => this.settle(reply))

@@ -1,6 +1,7 @@
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../../errors.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
+import type { RowsDigest } from '../../../shard/ports.ts'
 import { bufferOf, packedBytes, packRow } from '../row-codec.ts'
 
 /**
@@ -23,12 +24,6 @@ export const partBytesDefault = 64 * 1024 * 1024
 /** Longer blocks are rejected. The limit is high because a block must fit at least one row. */
 export const blockBytesMax = 64 * 1024 * 1024
 
-export interface RowTotals {
-  readonly count: number
-  readonly sum: number
-  readonly mixed: number
-}
-
 /** Receives the encoded bytes. `start` starts a new part. */
 export interface PartSink {
   start(name: string): void
@@ -47,14 +42,14 @@ export function isRowsPart(name: string): boolean {
 /** Splits rows into blocks and parts. The boundaries depend only on the rows. */
 export class SnapshotWriter {
   private readonly sink: PartSink
-  private readonly totals: RowTotals
+  private readonly totals: RowsDigest
   private readonly partBytes: number
   private block = Buffer.allocUnsafe(blockBytes * 2)
   private blockLength = 0
   private part = 0
   private partLength = 0
 
-  constructor(sink: PartSink, totals: RowTotals, partBytes: number) {
+  constructor(sink: PartSink, totals: RowsDigest, partBytes: number) {
     this.sink = sink
     this.totals = totals
     this.partBytes = partBytes
@@ -117,7 +112,7 @@ function corrupt(name: string, what: string): RoundhouseError {
   return new RoundhouseError('CORRUPT', { where: `snapshot part ${name}`, what })
 }
 
-export function readPartTotals(name: string, read: PartReader): RowTotals {
+export function readPartTotals(name: string, read: PartReader): RowsDigest {
   const header = bufferOf(read(0, headerBytes))
   if (header.length < headerBytes || !header.subarray(0, 8).equals(magic))
     throw corrupt(name, 'not a rows part')

@@ -1,11 +1,11 @@
 import { RoundhouseError } from '../../../errors.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
+import type { RowsDigest } from '../../../shard/ports.ts'
 import { type CheckpointRecord, decodeRecord } from '../lmdb/checkpoint-record.ts'
 import { directoryKey, type Root, type Rows, rowSalt, rowsName } from '../lmdb/lmdb-env.ts'
 import { BlockBuilder, RowCursor, type Transaction } from '../lmdb/row-blocks.ts'
 import { copyPages } from '../pages/page-rows.ts'
 import { RowDigest } from '../row-codec.ts'
-import type { RowTotals } from '../snapshots/snapshot-format.ts'
 
 /** Called for every block of a checkpoint's packed rows, in key order. The block is valid only during the call. */
 export type BlockVisitor = (block: Bytes) => void
@@ -51,7 +51,7 @@ export function verifyRows(
     source,
     fail,
   }: { replica: number; edition: number; source: 'pages' | 'cursor'; fail: (what: string) => Error },
-  start: (transaction: Transaction) => { readonly totals: RowTotals; readonly visit: BlockVisitor },
+  start: (transaction: Transaction) => { readonly totals: RowsDigest; readonly visit: BlockVisitor },
 ): void {
   const name = rowsName(replica, edition)
   const cursor = new RowCursor(root, name)

@@ -219,10 +219,9 @@ export class Feed {
 
   private cluster(status: ClusterStatus, message: StatusResponse, nowMs: number): ClusterPart {
     const down = downNodes(message)
-    const { clusterId, timeMs, level, nodes, meta, rebalance, backups } = status
+    const { clusterId, timeMs, level, nodes, meta, backups } = status
     const scheduledMs = backups.find(({ error }) => error === '')?.finishedMs ?? null
-    const { state, movesDone, movesTotal, bytesDone, bytesTotal, bytesPerSecond, etaSeconds, blockedBy } =
-      rebalance
+    const { movesBlocked: _, ...rebalance } = status.rebalance
     return {
       clusterId,
       nodeId: this.service.nodeId,
@@ -230,16 +229,7 @@ export class Feed {
       level,
       metaLeader: meta.leader,
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
-      rebalance: {
-        state,
-        movesDone,
-        movesTotal,
-        bytesDone,
-        bytesTotal,
-        bytesPerSecond,
-        etaSeconds,
-        blockedBy,
-      },
+      rebalance,
       lagging: lagByNode(message.lagging),
       lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),

@@ -62,16 +62,9 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
     const description = await service.streams.describe(name)
     return {
       ...summaryOf(description.stream, description),
-      parts: description.partitions.map(({ partition, shard, leader, start, end, bytes, ...each }) => ({
-        partition,
-        shard,
-        leader,
-        start,
-        end,
-        bytes,
-        records: each.records,
-        lastMs: each.timestampMs,
-        error: each.error,
+      parts: description.partitions.map(({ replicas: _, timestampMs: lastMs, ...part }) => ({
+        ...part,
+        lastMs,
       })),
       // Reading a stream does not imply the right to see its groups, and their shard may have no leader.
       ...(await groupsOf(service, description).catch(() => ({ groups: null, groupCount: 0 }))),

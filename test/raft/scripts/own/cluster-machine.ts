@@ -198,7 +198,7 @@ export class ClusterMachine implements Machine {
       replica !== undefined &&
       leader !== undefined &&
       replica.id > old &&
-      !this.machine(name).node!.host.knows(old) &&
+      !this.machine(name).node!.host.replicas.has(old) &&
       leader.configuration.confState.voters.includes(replica.id) &&
       !leader.configuration.members.some(member => member.replica === old) &&
       this.isEven()

@@ -120,9 +120,9 @@ export class NodeMachine implements Machine {
       case 'start':
         return this.start()
       case 'found':
-        return this.soon(host.host.found(groupOf(directive), replica))
+        return this.soon(host.host.replicas.found(groupOf(directive), replica))
       case 'create':
-        return this.soon(host.host.create(groupOf(directive), replica))
+        return this.soon(host.host.replicas.create(groupOf(directive), replica))
       case 'destroy':
         return this.soon(host.host.destroy(replica))
       case 'campaign':
@@ -258,7 +258,7 @@ export class NodeMachine implements Machine {
       const role = replica.isLeader ? 'leads' : led
       states.set(replica.id, `${role} in term ${term}, applied ${replica.appliedIndex}`)
     }
-    for (const [id, { reason }] of host.quarantined) states.set(id, `is quarantined: ${reason}`)
+    for (const [id, { reason }] of host.replicas.quarantined) states.set(id, `is quarantined: ${reason}`)
     return states
   }
 

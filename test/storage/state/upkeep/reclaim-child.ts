@@ -8,14 +8,14 @@ export const valueAt = (row: number, bytes = 20_000) => Buffer.alloc(bytes, `${r
 export const addedRow = 99_999
 
 export async function reclaim(store: LmdbStateStore, fromPage = 0): Promise<void> {
-  let result = await store.punch(fromPage)
-  while (result.kind === 'more') result = await store.punch(result.nextPage)
+  let result = await store.upkeep.punch(fromPage)
+  while (result.kind === 'more') result = await store.upkeep.punch(result.nextPage)
   if (result.kind !== 'done') throw new Error('the temporary directory does not support holes')
 }
 
 if (process.argv[2] === 'reclaim') {
   const store = new LmdbStateStore({ directory: process.argv[3]! })
-  await store.repack()
+  await store.upkeep.repack()
   await reclaim(store)
   store.open(1).put(keyOf(addedRow), valueAt(addedRow))
   await store.open(1).checkpoint(meta(3))
