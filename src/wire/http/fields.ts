@@ -1,11 +1,22 @@
-/** Rejects the parts of a request that no route reads. Ignoring a misspelled one would silently change the request's effect. */
+/** Rejects parts of a request that no route reads, if ignoring them could silently change the request's effect. */
 import { RoundhouseError } from '../../errors.ts'
+import { nearest } from '../../lib/nearest.ts'
 import type { IncomingRequest } from './exchange.ts'
 
 const nameCharsMax = 100
 const ignoredBodyBytesMax = 64 * 1024
-/** Browser libraries add this parameter to bypass caches. */
-const cacheBuster = '_'
+/** What other routes and other stores call their options. */
+// biome-ignore format: a list of names
+const optionNames = ['database', 'db', 'shard', 'partition', 'partitions', 'stream', 'key', 'ttl', 'ex', 'px', 'nx', 'expires']
+
+/**
+ * Whether the caller probably expects an unknown name to have an effect. Any other is ignored as in every release, because
+ * programs add their own, such as `request_id`.
+ */
+export function isLikeOption(name: string, known: readonly string[]): boolean {
+  const lower = name.toLowerCase()
+  return optionNames.includes(lower) || nearest(lower, known) !== null
+}
 
 export function unknownField(name: string, where: string, accepted: string): RoundhouseError {
   const what = `field ${JSON.stringify(name.slice(0, nameCharsMax))} in ${where}`
@@ -38,9 +49,9 @@ export function jsonOfBody(body: Buffer): unknown {
 /** `known` has the route's parameters. A read without any has nothing to misspell, and monitoring tools add their own. */
 export function checkQuery({ query }: IncomingRequest, isRead: boolean, known: object = {}): void {
   for (const name of query.keys()) {
-    if (Object.hasOwn(known, name) || name === cacheBuster) continue
+    if (Object.hasOwn(known, name)) continue
     const names = Object.keys(known)
-    if (isRead && names.length === 0) return
+    if ((isRead && names.length === 0) || !isLikeOption(name, names)) continue
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `query parameter ${JSON.stringify(name.slice(0, nameCharsMax))}`,
       accepted: names.length === 0 ? 'none' : `only ${names.join(', ')}`,
@@ -55,13 +66,11 @@ export function hasBody(request: IncomingRequest): boolean {
   return (request.header('transfer-encoding') ?? request.header('content-type')) !== undefined
 }
 
-/** For a write that takes no body. Some clients always send one, so it may be blank, `{}` or `null`. */
-export async function checkNoBody(request: IncomingRequest): Promise<void> {
-  const body = await request.body(ignoredBodyBytesMax)
-  const given = jsonOfBody(body)
-  const accepted = 'no body, because this route reads only its path and query'
-  if (typeof given === 'object' && !Array.isArray(given)) {
-    for (const name in given) throw unknownField(name, 'the body', accepted)
-  } else if (body.toString().trim() !== '')
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'body', accepted })
+/** For a write that takes no body: its parameters must not be there by mistake. */
+export async function checkNoBody(request: IncomingRequest, known: object = {}): Promise<void> {
+  const given = jsonOfBody(await request.body(ignoredBodyBytesMax))
+  const names = typeof given === 'object' ? Object.keys(given ?? {}) : []
+  const name = names.find(each => isLikeOption(each, Object.keys(known)))
+  if (name !== undefined)
+    throw unknownField(name, 'the body', 'no body, because this route reads only its path and query')
 }

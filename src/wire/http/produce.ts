@@ -14,7 +14,7 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
 import { failure } from './failure.ts'
-import { unknownField } from './fields.ts'
+import { isLikeOption, unknownField } from './fields.ts'
 import { integerOf } from './query.ts'
 import { idempotency, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
@@ -104,7 +104,8 @@ async function recordsOf(request: HttpRequest): Promise<GivenRecord[]> {
 
 function recordAt(text: Buffer, line: number): GivenRecord {
   return recordOfJson(text, name => {
-    throw unknownField(name, `line ${line}`, `only ${recordFields.join(', ')}`)
+    if (isLikeOption(name, recordFields))
+      throw unknownField(name, `line ${line}`, `only ${recordFields.join(', ')}`)
   })
 }
 

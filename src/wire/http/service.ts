@@ -21,10 +21,10 @@ export interface Route {
   /** A pattern such as `/streams/:name/records`. A trailing `*` matches the rest of the path. */
   readonly path: string
   readonly summary: string
-  /** The supported query parameters and headers, each with its description. Other parameters are rejected. */
+  /** The supported query parameters and headers, each with its description. */
   readonly query?: Readonly<Record<string, string>>
   readonly headers?: Readonly<Record<string, string>>
-  /** Content types of the request and response bodies. Without `takes`, a write with a body is rejected. */
+  /** Content types of the request and response bodies. */
   readonly takes?: readonly string[]
   readonly produces?: readonly string[]
   /** True if `serve` evaluates If-Match and If-None-Match itself, atomically with its write. Otherwise `serveIf` does. */
@@ -134,7 +134,8 @@ export class HttpService {
         'PUT does not support Content-Range: send the whole value',
       )
     checkQuery(request, method === 'GET', found.route.query)
-    if (method !== 'GET' && found.route.takes === undefined && hasBody(request)) await checkNoBody(request)
+    if (method !== 'GET' && found.route.takes === undefined && hasBody(request))
+      await checkNoBody(request, found.route.query)
     const authorized = Object.assign(request, { principal })
     const conditions = found.route.checksPreconditions ? null : preconditionsOf(request)
     if (conditions === null) return found.route.serve(authorized, found.parts)
