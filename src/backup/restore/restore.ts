@@ -46,6 +46,7 @@ export interface RestoreTarget extends CommandTarget {
 export interface RestoreOptions extends Choice {
   readonly rule: Rule
   readonly isDryRun: boolean
+  readonly skipsDamaged?: boolean
   readonly signal: AbortSignal
   /** Called with each further share of the shards' `sizeOf` that is done. */
   readonly onProgress: (bytes: number) => void
@@ -187,6 +188,7 @@ async function restoreImages(
       filter,
       overwrite,
       isDryRun,
+      skipsDamaged: run.skipsDamaged,
       done,
       onDone,
       onProgress,

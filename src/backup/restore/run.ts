@@ -14,6 +14,7 @@ export interface Run {
   readonly filter: Filter
   readonly rule: Rule
   readonly isDryRun: boolean
+  readonly skipsDamaged?: boolean
   readonly leastId: number
   readonly streams: readonly ChosenStream[]
   readonly note: Note

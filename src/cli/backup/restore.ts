@@ -138,6 +138,7 @@ async function restoreFrom(directory: string, choice: Choice, input: Input, shel
       ...choice,
       rule: overwrite === true ? 'overwrite' : keepsExisting === true ? 'keep' : 'reject',
       isDryRun: dryRun === true,
+      skipsDamaged: input.options['skip-damaged'] === true,
       signal: shell.signal,
       onProgress: progress.toward(whole.shards.reduce((sum, shard) => sum + sizeOf(shard), 0)),
     })

@@ -33,6 +33,8 @@ export interface KeyOptions {
   readonly filter: Filter
   readonly overwrite: boolean
   readonly isDryRun: boolean
+  /** Lists a source whose keys are miscounted, instead of failing. */
+  readonly skipsDamaged?: boolean | undefined
   /** The shards of the cluster that an earlier run has restored and checked. */
   readonly done: ReadonlySet<number>
   /** Called once a shard of the cluster is restored and checked. */
@@ -191,7 +193,7 @@ class Job {
   /** Each is created when it is needed, so that a merge holds the collections of only one source. */
   private *readersFor(images: readonly KeyImage[], isForGeo = false): Generator<SourceRows> {
     const { shardCount, nowMs } = this
-    const { sources: all, sourceCount, filter } = this.options
+    const { sources: all, sourceCount, filter, skipsDamaged = false } = this.options
     const ratio = shardCount / sourceCount
     const byShard: KeyImage[] = []
     for (const image of images) byShard[image.shard] = image
@@ -208,7 +210,7 @@ class Job {
       const onlyShard = ratio > 1 || filter.renamesKeys ? null : Math.floor(source.shard * ratio)
       const onRead = (bytes: number) => this.options.onProgress(Math.floor(bytes * this.share))
       const facts = { filter, shardCount, nowMs, position, sources: sources.length, onlyShard, onRead }
-      yield new SourceRows(source, { ...facts, images: byShard })
+      yield new SourceRows(source, { ...facts, skipsDamaged, images: byShard })
     }
   }
 

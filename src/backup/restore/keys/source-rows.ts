@@ -39,6 +39,7 @@ export interface SourceShard {
 
 export interface Destinations {
   readonly filter: Filter
+  readonly skipsDamaged: boolean
   readonly shardCount: number
   /** The time of the cluster. */
   readonly nowMs: number
@@ -151,8 +152,11 @@ export class SourceRows {
   /** The manifest has the count that the shard itself kept, so this notices a key that the pass has missed. */
   private end(): false {
     const { where, keys } = this.source
-    if (this.hasHeaders && this.headers !== keys)
-      throw new RoundhouseError('CORRUPT', { where, what: `it has ${this.headers} of its ${keys} keys` })
+    if (!this.hasHeaders || this.headers === keys) return false
+    const why = `it has ${this.headers} of its ${keys} keys`
+    if (!this.to.skipsDamaged)
+      throw new RoundhouseError('CORRUPT', { where, what: `${why}; --skip-damaged restores those` })
+    this.to.images.find(image => image !== undefined)!.skipped.push({ what: where, why })
     return false
   }
 

@@ -78,6 +78,7 @@ function sweepAll(shards: readonly Shard[]): void {
 interface Given extends Partial<Choice> {
   readonly overwrite?: boolean
   readonly isDryRun?: boolean
+  readonly skipsDamaged?: boolean
   readonly wrap?: (target: KeyTarget) => KeyTarget
 }
 
@@ -90,6 +91,7 @@ async function restore(olds: readonly Shard[], news: readonly Shard[], given: Gi
     filter: new Filter({ prefixes: [], streams: [], as: null, ...choice }),
     overwrite,
     isDryRun,
+    skipsDamaged: given.skipsDamaged,
     done: new Set(),
     onDone: async (_shard, part) => addToReport(report, part),
     onProgress: () => {},
@@ -262,6 +264,8 @@ describe('the restore of keys', () => {
     old.call('MSET', '{a}1', '1', '{a}2', '2')
     old.rows.delete('k{a}1')
     await assert.rejects(restore([old], [young]), /it has 1 of its 2 keys/)
+    const { keys, skipped } = await restore([old], [young], { skipsDamaged: true })
+    assert.deepEqual([keys, skipped], [1, [{ what: 'shard 0', why: 'it has 1 of its 2 keys' }]])
   })
 
   it('merges into a shard that gets a key during the upload', async () => {
