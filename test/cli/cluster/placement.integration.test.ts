@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { leaveSubcommand } from '../../../src/cli/cluster/leave.ts'
 import { moveSubcommand, unpinSubcommand } from '../../../src/cli/cluster/move.ts'
 import { rebalanceSubcommand } from '../../../src/cli/cluster/rebalance.ts'
 import { replicationFactorSubcommand } from '../../../src/cli/cluster/replication-factor.ts'
@@ -10,6 +11,7 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
 const subcommands = [
+  leaveSubcommand,
   moveSubcommand,
   unpinSubcommand,
   rebalanceSubcommand,
@@ -109,6 +111,25 @@ describe('changes to the placement of a running cluster', () => {
     assert.equal((await http('DELETE', '/pins/1')).body.length, 2)
     await client.placement.unpin('all')
     assert.deepEqual((await client.placement.describe()).pins, [])
+  })
+
+  it('name the rule that a leave would break, and cancel one through the CLI, HTTP and the client', async () => {
+    assert.match((await run('rebalance plan --remove node3')).text, /^breaks the rule replication_factor/)
+    assert.match((await run('leave node3 --force')).text, /\(rule replication_factor\)/)
+    const isLeaving = async () =>
+      (await client.admin.status({ current: true })).nodes.some(node => node.leaving)
+    await run('rebalance pause')
+    await client.placement.leave('node3', { allowUnderReplicated: true })
+    assert.equal(await isLeaving(), true)
+    assert.equal((await http('DELETE', '/leaves/node3')).status, 200)
+    assert.equal(await isLeaving(), false)
+    const watching = run('leave node3 --allow-under-replicated')
+    for (let polls = 0; !(await isLeaving()); polls++) assert.ok(polls < 10_000)
+    assert.deepEqual(await run('leave node3 --cancel'), { exit: 0, text: 'node3 stays in the cluster\n' })
+    assert.match((await watching).text, /the removal of node3 was canceled/)
+    await client.placement.cancelLeave('node3')
+    await run('rebalance resume')
+    await cluster.settled()
   })
 
   it('lower the replication factor only with consent', async () => {
