@@ -5,7 +5,7 @@ import { type Clock, sleep } from '../lib/clock.ts'
 export type Verdict = 'accepted' | 'rejected' | 'unknown'
 
 /** A node that has just started waits this long for its first responses before it reports on them. */
-const firstResponseMsMax = 500
+const firstResponseMsMax = 2_000
 
 export class Admission {
   private readonly clock: Clock

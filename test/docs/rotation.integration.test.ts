@@ -186,6 +186,7 @@ describe('the rotations in docs/operations/security.md', () => {
     writeFileSync(file('stale'), 'the first secret of the nodes\n')
     await nodes[2]!.running.stop()
     await start(2, nodes[2]!.port, 'stale')
+    await until('its peers have rejected it', async () => (await readiness(2)) === 503)
     assert.deepEqual(await Promise.all([0, 1, 2].map(readiness)), [200, 200, 503])
     await apply('cat secure/peer-secret >> stale', 'peer secrets', nodes.slice(2))
     await until('it is ready', async () => (await readiness(2)) === 200)

@@ -76,7 +76,11 @@ export class BackupReader {
     let rest: Buffer = Buffer.alloc(0)
     return async (_copy, name, _position, length) => {
       this.signal.throwIfAborted()
-      if (rest.length === 0) rest = (await parts.get(name)!.next()).value
+      // The frames of a part that has pieces do not end where the requested chunks do.
+      while (rest.length < length) {
+        const { value: frame } = await parts.get(name)!.next()
+        rest = rest.length === 0 ? frame : Buffer.concat([rest, frame])
+      }
       const bytes = rest.subarray(0, length)
       rest = rest.subarray(length)
       return bytes

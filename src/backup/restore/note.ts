@@ -2,7 +2,9 @@ import { createHash, randomBytes } from 'node:crypto'
 import type { Manifest } from '../format/manifest.ts'
 import type { Choice } from './filter.ts'
 import type { Report } from './report.ts'
-import type { Rule } from './run.ts'
+
+/** What happens to data that exists. With `reject`, a restore does not start if there is any, and keeps what comes later. */
+export type Rule = 'reject' | 'keep' | 'overwrite'
 
 /**
  * The progress that the cluster stores during a restore. With it, an interrupted restore can resume from any machine, and

@@ -1,11 +1,8 @@
 import type { Manifest, StreamEntry } from '../format/manifest.ts'
 import type { Filter } from './filter.ts'
-import type { Note } from './note.ts'
+import type { Note, Rule } from './note.ts'
 import type { Report } from './report.ts'
 import type { ChosenStream } from './streams/ports.ts'
-
-/** What happens to data that exists. With `reject`, a restore does not start if there is any, and keeps what comes later. */
-export type Rule = 'reject' | 'keep' | 'overwrite'
 
 /** One run of a restore, from the moment at which the cluster has accepted it. */
 export interface Run {

@@ -3,7 +3,7 @@ import type { AdminCalls } from './call.ts'
 
 export const userCalls = {
   listUsers: {
-    need: 'status',
+    need: 'admin',
     audit: null,
     routes: [{ method: 'GET', path: '/users', summary: 'Returns the passwords of each user and their use' }],
     async run(_, node) {

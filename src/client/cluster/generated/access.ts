@@ -27,5 +27,5 @@ export const adminAccess = {
   installImage: 'write',
   stageStreams: 'write',
   publishStreams: 'write',
-  listUsers: 'read',
+  listUsers: 'write',
 } as const

@@ -49,7 +49,7 @@ export class ProducerStarts {
     const isUnknown = hasCode(error, 'PRODUCER_UNKNOWN', 'PRODUCER_FORGOTTEN')
     const isOlder = producerCreatedMs(producer) <= (streams.known(batch.stream)?.createdMs ?? 0)
     const earlier = this.resuming.get(name)
-    const isFirst = (this.failed.get(name) ?? sequence) === sequence
+    const isFirst = sequence <= (this.failed.get(name) ?? sequence)
     if (isUnknown && isOlder && isFirst) {
       if (earlier !== undefined) return earlier.then(() => streams.produceEncoded(batch))
       const resumed = streams.produceEncoded({ ...batch, sequence: { ...batch.sequence, resumes: true } })
