@@ -142,7 +142,14 @@ const memory = existsSync('/dev/shm') ? statfsSync('/dev/shm') : null
 if (memory !== null && memory.bavail * memory.bsize >= memoryBytesMin) {
   const directory = mkdtempSync('/dev/shm/roundhouse-')
   process.env.TMPDIR = directory
-  process.on('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }))
+  process.on('exit', () => {
+    // After a signal, the threads of nodes may still write. An error here would keep the process from exiting.
+    try {
+      rmSync(directory, { recursive: true, force: true, maxRetries: 3 })
+    } catch {
+      console.error(`could not remove ${directory}`)
+    }
+  })
 }
 for (const name of ['SIGTERM', 'SIGINT']) process.once(name, () => process.exit(1))
 process.on('uncaughtException', error => {

@@ -26,7 +26,7 @@ export interface Run {
 /** The runs in progress. They share the process, so an uncaught error fails them all. */
 export const worlds = new Set<World>()
 /** Retention and compaction run this often instead of every ten seconds. */
-const maintenanceMs = 200
+const maintenanceMs = 250
 const { retainMs } = Streams
 
 /** `onLine` receives the operator's actions and the nodes' logs as they happen. */

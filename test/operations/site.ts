@@ -18,7 +18,8 @@ export interface Shape {
 
 const settings = {
   raft_tick: '50ms',
-  cleanup_interval: '500ms',
+  heartbeat_interval: '500ms',
+  cleanup_interval: '1s',
   disk_reserve: '1MiB',
   message_timeout: '30s',
 }
