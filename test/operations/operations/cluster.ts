@@ -58,7 +58,7 @@ export const clusterOperations: Readonly<Record<string, Operation>> = {
       await follow(
         world,
         `leave ${node.id} --allow-under-replicated ${isPinned ? '--force' : ''}`,
-        /has left|no node/,
+        /has left|is not a member/,
       )
       site.members = site.members.filter(each => each !== node)
       for (const [shard, id] of site.pins) if (id === node.id) site.pins.delete(shard)
