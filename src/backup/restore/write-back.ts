@@ -58,8 +58,8 @@ export interface Selection {
   key(name: Buffer, database: number): Buffer | null
   /** `id` is the stream's ID in the backup. A stream that was deleted and recreated has a different one. */
   stream(name: string, id: number): string | null
-  /** Called before the other lines of a stream in an export. */
-  readonly createStream?: (line: StreamLine) => Promise<void>
+  /** Called before the other lines of a stream in an export. With `isDone`, an earlier attempt has created it. */
+  readonly createStream?: (line: StreamLine, isDone: boolean) => Promise<void>
   readonly hasGeoObjects: boolean
   /** Existing geo objects are kept. */
   readonly keepsGeoObjects?: boolean
@@ -169,7 +169,7 @@ export class WriteBack {
     const isDone = number < this.fromLine
     if (!('stream' in line) && 'key' in line) return isDone ? undefined : await this.key(line, number, size)
     if ('place' in line) return isDone ? undefined : await this.saveObject(line, number, size)
-    if ('partitions' in line) await this.selection.createStream?.(line)
+    if ('partitions' in line) await this.selection.createStream?.(line, isDone)
     else if ('start' in line) await this.open(line)
     else if ('group' in line) this.selection.hasGroups && this.groups.push(line)
     else if ('fence' in line) this.selection.hasGroups && this.fences.push(line)

@@ -121,15 +121,13 @@ async function importLines(
         accepted: 'an earlier line that defines the stream, {"stream": …, "partitions": …}',
       })
     },
-    createStream: async ({
-      stream: name,
-      partitions,
-      partitioner,
-      compact_after_ms = null,
-      kafka_configs,
-    }) => {
+    createStream: async (
+      { stream: name, partitions, partitioner, compact_after_ms = null, kafka_configs },
+      isDone,
+    ) => {
       const id = existing.get(name)
-      if (id !== undefined && fromLine > 1) {
+      // An earlier attempt may have created a stream after the line at which it resumes, or not yet replaced it.
+      if (id !== undefined && (isDone || (fromLine > 1 && !overwrite))) {
         created.set(name, id)
         return
       }

@@ -231,6 +231,13 @@ describe('a restore of streams', () => {
     }
     await imported('own', [0, 1, 2, 3], 2)
     assert.match(await imported('own', [0, 1, 2, 3], 5, '--from-line', '5'), /3 records/)
+    // The interrupted attempt has not reached the line of the stream, which is therefore still the old one.
+    await writeFile(join(root, 'lines'), '{"key":"k","value":"v"}\n{"stream":"own","partitions":2}')
+    await run(from, 'import', join(root, 'lines'), '--overwrite', '--from-line', '2')
+    assert.deepEqual(
+      (await source.streams.describe('own')).parts.map(({ end }) => end),
+      [0, 0],
+    )
     for (const [stream, offsets] of [
       ['dense', [0, 1, 2, 3]],
       ['sparse', [0, 3]],
