@@ -184,7 +184,7 @@ export abstract class FeatureParts extends ClusterParts {
   }
 
   protected operations(): number {
-    return this.router.counters.calls + this.streams.counters.reads
+    return this.router.counters.calls - this.router.restoreCalls + this.streams.counters.reads
   }
 
   protected overdueLocks() {

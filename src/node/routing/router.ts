@@ -48,6 +48,8 @@ const fullCalls = 8_000
 /** The most argument bytes of all calls in flight. */
 export const callBytesMax = 256 * 1024 * 1024
 
+const restoreSteps: ReadonlySet<string> = new Set(['IMAGE.OPEN', 'IMAGE.CLOSE', 'STREAM.LOADED'])
+
 const empty = new Keyspace(new MemoryRows())
 
 interface AdmittedCall {
@@ -71,6 +73,8 @@ function isOnOneKey({ redis, isRouted, keys, destination, plan, operations }: Co
 export class Router {
   private readonly options: RouterOptions
   readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
+  /** The calls that only accompany a restore's images. If they counted as load, each image would yield to the next. */
+  restoreCalls = 0
   /** Latencies of client calls, by command. */
   readonly durations = new Durations()
   /** Failed client calls, by kind of error. */
@@ -229,6 +233,7 @@ export class Router {
     const { command, args } = parsed
     if (call.database !== undefined && call.database !== 0)
       return this.runInDatabase(parsed, call, call.database)
+    if (restoreSteps.has(command.name)) this.restoreCalls++
     if (command.keys === 'catalogue') return this.options.catalog(command, args)
     if (command.keys === 'none') return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
     const shardCount = requireJoined(this.options.shardCount())
