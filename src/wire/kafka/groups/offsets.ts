@@ -217,14 +217,12 @@ function byStream(offsets: readonly KafkaOffset[], streams: readonly number[]): 
   const found: ByStream = new Map(streams.map(stream => [stream, new Map()]))
   for (const { stream, partition, offset, metadata, leaderEpoch } of offsets) {
     if (!found.has(stream)) found.set(stream, new Map())
-    found
-      .get(stream)!
-      .set(partition, {
-        partitionIndex: partition,
-        committedOffset: offset,
-        committedLeaderEpoch: leaderEpoch,
-        metadata,
-      })
+    found.get(stream)!.set(partition, {
+      partitionIndex: partition,
+      committedOffset: offset,
+      committedLeaderEpoch: leaderEpoch,
+      metadata,
+    })
   }
   return found
 }
