@@ -179,7 +179,8 @@ class Scene {
         },
       }
       const run: KeyTarget['run'] = async (command, args) => {
-        await this.pause(this.random.below(100))
+        // A sweep can come between two slices.
+        await this.pause(this.random.below(command === 'IMAGE.MERGE' ? 3_000 : 100))
         return plain(
           (await withinTime(this.cluster, node.execute(plainCall(command, args.map(toBytes), 3_000)))).reply,
         )
