@@ -55,6 +55,7 @@ const allowedImports: Record<string, readonly string[]> = {
     'net',
     ...base,
   ],
+  import: ['backup', 'client', 'commands', 'keyspace', 'api', 'net', 'gen', ...base],
   wire: [
     'auth',
     'node',
@@ -73,6 +74,7 @@ const allowedImports: Record<string, readonly string[]> = {
   bench: ['client', 'api', 'net', 'gen', ...base],
   cli: [
     'backup',
+    'import',
     'auth',
     'client',
     'wire',

@@ -2,11 +2,12 @@
  * Fuzzes RESP. Mutated client input must yield a command that the node accepts, a Redis error text, or a closed
  * connection. Also fuzzes the replies of a Redis server.
  */
-import { NotRedis, ReplyParser } from '../../src/backup/redis-import/replies.ts'
+
 import { redisCommand } from '../../src/commands/redis/call.ts'
 import { redisError } from '../../src/commands/redis/error.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'
 import { isError } from '../../src/errors.ts'
+import { NotRedis, ReplyParser } from '../../src/import/redis/replies.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { ProtocolError, RespParser } from '../../src/wire/resp/parser.ts'
 import type { Family } from './family.ts'

@@ -1,8 +1,8 @@
 /** `import dump.rdb`: loads the file into a temporary server and copies the keys from there. */
 import { realpath, stat } from 'node:fs/promises'
-import { RedisConnection, type RedisEndpoint } from '../../backup/redis-import/connection.ts'
-import type { RecognizedFile } from '../../backup/redis-import/rdb-file.ts'
-import { withRdbServer } from '../../backup/redis-import/rdb-server.ts'
+import { RedisConnection, type RedisEndpoint } from '../../import/redis/connection.ts'
+import type { RecognizedFile } from '../../import/redis/rdb-file.ts'
+import { withRdbServer } from '../../import/redis/rdb-server.ts'
 import type { Nodes } from '../core/connection.ts'
 import { countText } from '../core/print.ts'
 import { type Input, type Shell, UsageError } from '../core/shell.ts'

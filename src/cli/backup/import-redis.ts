@@ -2,9 +2,9 @@
 
 import { databaseCount } from '../../api/databases.ts'
 import { jsonOf } from '../../api/json/bytes.ts'
-import type { RedisEndpoint } from '../../backup/redis-import/connection.ts'
-import { RedisImport } from '../../backup/redis-import/import.ts'
 import { hasCode } from '../../errors.ts'
+import type { RedisEndpoint } from '../../import/redis/connection.ts'
+import { RedisImport } from '../../import/redis/import.ts'
 import { secondsText } from '../../lib/units.ts'
 import { type Nodes, parseDatabase } from '../core/connection.ts'
 import { countText, printResult, quoted } from '../core/print.ts'

@@ -1,12 +1,12 @@
 /** `import`: writes JSON lines (from `export`, a backup or another tool) or the keys of a Redis into a cluster. */
 import { createReadStream } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
-import { recognize } from '../../backup/redis-import/rdb-file.ts'
 import { restoreGroup } from '../../backup/restore/by-commands.ts'
 import { restoreFences } from '../../backup/restore/fences.ts'
 import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { recognize } from '../../import/redis/rdb-file.ts'
 import {
   connectionOptions,
   type Nodes,

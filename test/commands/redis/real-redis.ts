@@ -5,7 +5,7 @@ import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { ErrorReply, type RedisReply, ReplyParser } from '../../../src/backup/redis-import/replies.ts'
+import { ErrorReply, type RedisReply, ReplyParser } from '../../../src/import/redis/replies.ts'
 import type { RedisTarget, Seen } from './target.ts'
 
 /** A RESP2 connection. Replies arrive in request order. */

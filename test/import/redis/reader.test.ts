@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type RedisFeatures, RedisReader } from '../../../src/backup/redis-import/reader.ts'
-import { ErrorReply, type RedisReply } from '../../../src/backup/redis-import/replies.ts'
 import type { KeyPart } from '../../../src/backup/restore/key-writer.ts'
+import { type RedisFeatures, RedisReader } from '../../../src/import/redis/reader.ts'
+import { ErrorReply, type RedisReply } from '../../../src/import/redis/replies.ts'
 
 const wrongType = new ErrorReply('WRONGTYPE Operation against a key holding the wrong kind of value')
 const bytes = (...texts: string[]) => texts.map(text => Buffer.from(text))

@@ -1,12 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import {
-  ErrorReply,
-  NotRedis,
-  type RedisReply,
-  ReplyParser,
-} from '../../../src/backup/redis-import/replies.ts'
+import { ErrorReply, NotRedis, type RedisReply, ReplyParser } from '../../../src/import/redis/replies.ts'
 
 function parse(bytes: Buffer, splitPoints: readonly number[] = []): RedisReply[] {
   const replies: RedisReply[] = []

@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
-import { recognize } from '../../../src/backup/redis-import/rdb-file.ts'
+import { recognize } from '../../../src/import/redis/rdb-file.ts'
 
 const bytesOf = (text: string) => Buffer.from(text, 'latin1')
 

@@ -15,9 +15,9 @@ import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
-import { withRdbServer } from '../../../src/backup/redis-import/rdb-server.ts'
 import { importSubcommand } from '../../../src/cli/backup/import.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
+import { withRdbServer } from '../../../src/import/redis/rdb-server.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { RedisConnection, rdbOf } from '../../commands/redis/real-redis.ts'
@@ -160,7 +160,7 @@ describe('an import from an RDB file', { skip }, () => {
   })
 
   it('stops the server and removes its directory when the importing process is killed', async t => {
-    const module = new URL('../../../src/backup/redis-import/rdb-server.ts', import.meta.url)
+    const module = new URL('../../../src/import/redis/rdb-server.ts', import.meta.url)
     const program = `const { withRdbServer } = await import(${JSON.stringify(module)})
       const options = { path: process.env.PATH, signal: new AbortController().signal }
       await withRdbServer({ name: 'dump', data: process.argv[1] }, options, ({ local }) => {
