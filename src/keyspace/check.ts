@@ -43,7 +43,7 @@ export interface CheckCursor {
 }
 
 /** A range of rows whose weights must add up to `expected`. */
-interface Tally {
+export interface Tally {
   readonly what: string
   readonly prefix: string
   readonly bounds?: readonly [from: string, to: string]
@@ -170,7 +170,16 @@ function partitionIn(_: string, bytes: Bytes): Found | null {
   return { name: toLatin1(key), generation, revision: 0, tallies }
 }
 
-function talliesOf(header: Exclude<Header, { type: 'string' }>): Tally[] {
+/** What a row adds to the tallies of its key. It is NaN if the row cannot be decoded. */
+export function weightOf(tallies: readonly Tally[], row: string, value: Bytes): number {
+  let sum = 0
+  for (const { prefix, weigh } of tallies)
+    if (row.startsWith(prefix))
+      sum += weigh === undefined ? 1 : (weigh(row.slice(prefix.length), value) ?? Number.NaN)
+  return sum
+}
+
+export function talliesOf(header: Exclude<Header, { type: 'string' }>): Tally[] {
   const { generation } = header
   const prefix = prefixes.field + generation
   const members = (expected: number, scoreBytes: 0 | 8): Tally => ({

@@ -87,6 +87,7 @@ function targetOf(
     load: async keys => outcomesOf(String(plainOf(await call('KEY.LOAD', keys.flat())))),
     rangeOf: async () => ({ start: 0, end: 0 }),
     needsOffsets: true,
+    nowMs: timestampMs,
     copy: async (stream, partition, offset, records, offsets) => {
       const { compression: codec } = streams.get(stream)!
       const encoded = records.map(record => encodeRecord({ ...record, key: record.key ?? null }))

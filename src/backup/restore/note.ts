@@ -19,6 +19,8 @@ export interface Note {
   hasStreams: boolean
   /** Tells this restore from an earlier one of the same backup. */
   readonly nonce: string
+  /** With `--extend-ttl`, the time from which every run counts the time that items had left. */
+  readonly extendedToMs?: number
   /** Present once images are used. */
   images?: ImageProgress
 }
@@ -35,10 +37,15 @@ export interface ImageProgress {
 const digestOf = (value: unknown) =>
   createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 16)
 
-export function newNote(manifest: Manifest, { prefixes, streams, as, database, hasKeys }: Choice): Note {
+export function newNote(
+  manifest: Manifest,
+  { prefixes, streams, as, database, hasKeys }: Choice,
+  extendedToMs: number | null,
+): Note {
   const rest: unknown[] = [
     ...(database === undefined ? [] : [database]),
     ...(hasKeys === true ? ['keys'] : []),
+    ...(extendedToMs === null ? [] : ['extended']),
   ]
   // What a run has restored without some damaged shards must not pass for complete in a run that has them.
   if (manifest.shards.length < manifest.shard_count) rest.push(manifest.shards.map(({ shard }) => shard))
@@ -48,6 +55,7 @@ export function newNote(manifest: Manifest, { prefixes, streams, as, database, h
     shards: '',
     hasStreams: false,
     nonce: randomBytes(8).toString('hex'),
+    ...(extendedToMs === null ? {} : { extendedToMs }),
   }
 }
 

@@ -4,7 +4,13 @@ import { bytesOfJson } from '../../api/json/bytes.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { FenceLine } from '../format/lines.ts'
-import { databasesOf, type Manifest, physicalFormat, type StreamEntry } from '../format/manifest.ts'
+import {
+  databasesOf,
+  type Manifest,
+  physicalFormat,
+  type ShardEntry,
+  type StreamEntry,
+} from '../format/manifest.ts'
 import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
 import { type CommandTarget, restoreByCommands } from './by-commands.ts'
 import { fencesIn, restoreFences } from './fences.ts'
@@ -48,6 +54,8 @@ export interface RestoreOptions extends Choice {
   readonly rule: Rule
   readonly isDryRun: boolean
   readonly skipsDamaged?: boolean
+  /** Gives each item the time to live that it had left at the moment of its shard. */
+  readonly extendsTtl?: boolean
   readonly signal: AbortSignal
   /** Called with each further share of the shards' `sizeOf` that is done. */
   readonly onProgress: (bytes: number) => void
@@ -67,7 +75,7 @@ export async function restore(
   target: RestoreTarget,
   options: RestoreOptions,
 ): Promise<Report & { readonly usesImages: boolean }> {
-  const { rule, isDryRun } = options
+  const { rule, isDryRun, extendsTtl } = options
   const filter = new Filter(options)
   const rejection = (why: string) => new RoundhouseError('BACKUP', { directory, why })
   for (const name of options.streams)
@@ -75,15 +83,27 @@ export async function restore(
   const level = await target.featureLevel()
   const usesImages = level >= featureLevels.openImages
   // With commands, a repeated run could not tell its own unfinished streams from those that it must keep.
-  if (!usesImages && (isDryRun || (rule === 'keep' && (filter.isAll || options.streams.length > 0))))
+  const keepsStreams = rule === 'keep' && (filter.isAll || options.streams.length > 0)
+  const newer = isDryRun
+    ? '--dry-run'
+    : extendsTtl
+      ? '--extend-ttl'
+      : keepsStreams
+        ? '--keep-existing for more than keys'
+        : null
+  if (!usesImages && newer !== null)
     throw rejection(
-      `${isDryRun ? '--dry-run' : '--keep-existing for more than keys'} needs feature level ${featureLevels.openImages}, and the cluster has ${level}; finish its upgrade`,
+      `${newer} needs feature level ${featureLevels.openImages}, and the cluster has ${level}; finish its upgrade`,
     )
   const databases = [0, ...databasesOf(manifest.shards)].filter(database => filter.hasKeysIn(database))
   // This fails before anything is written if the cluster does not support databases yet.
   for (const database of databases) if (database !== 0) await target.inDatabase?.(database)
 
-  const fresh = newNote(manifest, options)
+  const fresh = newNote(
+    manifest,
+    options,
+    extendsTtl ? (await target.images.describe()).timeMs || Date.now() : null,
+  )
   const earlier = parseNote(await target.readNote())
   const isResumed = earlier?.backup === fresh.backup && earlier.choice === fresh.choice
   if (earlier !== null && !isResumed && rule !== 'overwrite')
@@ -167,9 +187,17 @@ async function restoreImages(
   const done = shardsIn(progress.shards)
   addToReport(report, progress.counts)
   const stored = { ...emptyReport(), ...progress.counts }
+  const extensionOf = ({ time }: ShardEntry) => {
+    // The log clock of an idle shard stands still, but no shard was copied before the backup started.
+    const afterMs = Math.max(Date.parse(time), Date.parse(manifest.started))
+    return note.extendedToMs === undefined
+      ? undefined
+      : { afterMs, byMs: Math.max(0, note.extendedToMs - afterMs) }
+  }
   const sources = manifest.shards.map(shard => ({
     ...shard,
     where: join(run.directory, run.manifest.shards.find(each => each.shard === shard.shard)!.file),
+    extension: extensionOf(shard),
     blocks: () => freeing(readRowBlocks(directory, shard), signal),
   }))
   const onDone = (shard: number, part: Partial<Report>) => {

@@ -43,6 +43,8 @@ export interface WriteTarget extends KeyTarget {
   ): Promise<void>
   /** Set if a copy with offsets cannot follow one without. A partition that may have gaps then lists all of them. */
   readonly needsOffsets?: true
+  /** The target's time, if it is not that of this machine. */
+  readonly nowMs?: number
   /** Removes the records before the offset. */
   truncate(stream: string, partition: number, before: number): Promise<void>
   /** Appends in the order of the calls. If `partition` is null, the record's key selects it. */
@@ -224,7 +226,7 @@ export class WriteBack {
   private async saveObject(line: GeoObjectLine, number: number, bytes: number): Promise<void> {
     if (!this.selection.hasGeoObjects) return
     const { namespace, place: id, latitude, longitude, expires_at_ms: expiresAtMs } = line
-    if (expiresAtMs !== undefined && expiresAtMs <= Date.now()) {
+    if (expiresAtMs !== undefined && expiresAtMs <= (this.target.nowMs ?? Date.now())) {
       this.counts.expired++
       return
     }

@@ -51,6 +51,10 @@ export const restoreSubcommand: Subcommand = {
       describe: 'Keep the keys, geo objects and streams that exist, and restore the rest',
       elsewhere: ['merge', 'skip-existing', 'no-clobber'],
     },
+    'extend-ttl': {
+      kind: 'boolean',
+      describe: 'Give keys, hash fields and geo objects the time to live that they had left in the backup',
+    },
     'dry-run': { kind: 'boolean', describe: 'Report what would be restored, and change nothing' },
     'skip-damaged': {
       kind: 'boolean',
@@ -139,6 +143,7 @@ async function restoreFrom(directory: string, choice: Choice, input: Input, shel
       rule: overwrite === true ? 'overwrite' : keepsExisting === true ? 'keep' : 'reject',
       isDryRun: dryRun === true,
       skipsDamaged: input.options['skip-damaged'] === true,
+      extendsTtl: input.options['extend-ttl'] === true,
       signal: shell.signal,
       onProgress: progress.toward(whole.shards.reduce((sum, shard) => sum + sizeOf(shard), 0)),
     })

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import { finishedManifest } from '../../../src/backup/format/manifest.ts'
 import type { Rule } from '../../../src/backup/restore/note.ts'
 import type { Report } from '../../../src/backup/restore/report.ts'
@@ -92,6 +93,7 @@ describe('a restore into as many shards', () => {
       change = (chunk: ImageChunk) => chunk,
       rule = 'reject',
       path,
+      extendsTtl = false,
     } = {}) => {
       const target = restoreTargetOf(nodes, await nodes.connected(), false)
       const watched =
@@ -107,7 +109,7 @@ describe('a restore into as many shards', () => {
       }
       const choice = { prefixes: [], streams: [], as: null }
       const backup = path ?? directory
-      const options = { ...choice, rule, isDryRun: false, signal, onProgress: () => {} }
+      const options = { ...choice, rule, extendsTtl, isDryRun: false, signal, onProgress: () => {} }
       return await restore(backup, await finishedManifest(backup), changed, options)
     }
     try {
@@ -166,6 +168,22 @@ describe('a restore into as many shards', () => {
       })
       assert.deepEqual([report.keys, report.records], [207, 60])
       assert.deepEqual(await contentOf(to), expected)
+    }))
+
+  it('extends expiry times by the same amount when it is resumed', () =>
+    withCluster({ nodes: 1 }, async (to, client, restoreWith) => {
+      const startedMs = Date.now()
+      await assert.rejects(restoreWith({ extendsTtl: true, change: () => assert.fail('lost') }), /lost/)
+      const resumedMs = Date.now()
+      await assert.rejects(restoreWith(), /another backup or selection/)
+      await run(to, 'restore', directory, '--extend-ttl')
+      const { started, shards } = await finishedManifest(directory)
+      const { time } = shards[shardOfSlot(slotOf(Buffer.from('large')), shardCount)]!
+      const [saved, restored] = await Promise.all(
+        [source, client].map(each => each.run('PEXPIRETIME', 'large')),
+      )
+      const fromMs = Number(restored) - Number(saved) + Math.max(Date.parse(started), Date.parse(time))
+      assert.ok(fromMs >= startedMs - briefMs && fromMs <= resumedMs, `${fromMs - startedMs} ms`)
     }))
 
   it('keeps the other requests of a connection intact after an upload', () =>
@@ -274,6 +292,7 @@ type RestoreWith = (options?: {
   readonly change?: (chunk: ImageChunk) => ImageChunk | Promise<ImageChunk>
   readonly rule?: Rule
   readonly path?: string
+  readonly extendsTtl?: boolean
 }) => Promise<Report>
 
 async function fill(client: Client, { addresses }: Cluster): Promise<void> {

@@ -55,7 +55,7 @@ export class KeyImage {
     const { block, rows, start, end } = this
     this.block = null
     this.start = this.end = 0
-    if (block !== null) rows.length += block.copy(rows.reserve(end - start), rows.length, start, end)
+    if (block !== null) rows.add(block, start, end)
   }
 
   addBeside(row: string, value: Bytes): void {
@@ -82,9 +82,13 @@ export class KeyImage {
   }
 }
 
-class Gathered {
-  private buffer = Buffer.alloc(0)
+export class Gathered {
+  buffer = Buffer.alloc(0)
   length = 0
+
+  add(block: Buffer, start: number, end: number): void {
+    this.length += block.copy(this.reserve(end - start), this.length, start, end)
+  }
 
   reserve(bytes: number): Buffer {
     if (this.length + bytes > this.buffer.length)

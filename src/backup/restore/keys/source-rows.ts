@@ -3,17 +3,19 @@ import { shardOfSlot, slotOf } from '../../../api/slot.ts'
 import { soundHeader } from '../../../commands/keys/image-slice.ts'
 import { RoundhouseError } from '../../../errors.ts'
 import { flushedBefore } from '../../../keyspace/flushes.ts'
-import { expiryIn } from '../../../keyspace/geo/object-rows.ts'
+import { decode, encode, expiryIn } from '../../../keyspace/geo/object-rows.ts'
 import { limits } from '../../../keyspace/limits.ts'
 import { databasePrefix } from '../../../keyspace/rows/database-rows.ts'
 import { isGenerationCode, rowsBesideHeader } from '../../../keyspace/rows/image.ts'
 import {
+  decodeField,
   decodeHeader,
+  encodeField,
+  encodeHeader,
   generationAt,
   generationBytes,
-  type Header,
   hasExpiryAt,
-  type ListHeader,
+  isField,
   prefixes,
   readNumber,
   systemRows,
@@ -33,6 +35,8 @@ export interface SourceShard {
   readonly where: string
   /** The number of keys that the manifest lists. */
   readonly keys: number
+  /** Moves the expiry times that are later than `afterMs`. The others have passed. */
+  readonly extension?: { readonly afterMs: number; readonly byMs: number } | undefined
   /** A block is valid until the next one is requested. */
   readonly blocks: () => AsyncIterable<Buffer>
 }
@@ -59,7 +63,9 @@ export type RowKind = 'keys' | 'headers' | 'elements' | 'geo objects'
 
 const codeOf = (prefix: string) => prefix.charCodeAt(0)
 const [headerCode, clockCode, geoCode] = [prefixes.header, prefixes.clock, prefixes.geoObject].map(codeOf)
-const [garbageCode, listCode] = [prefixes.garbage, prefixes.element].map(codeOf)
+const [garbageCode, listCode, fieldDueCode] = [prefixes.garbage, prefixes.element, prefixes.fieldDue].map(
+  codeOf,
+)
 const noRows = Buffer.alloc(0)
 /** A row must fit into one request. Only a field whose name and value both have nearly the largest size does not. */
 const rowBytesMax = 16 * 1024 * 1024 - 16 * 1024
@@ -78,8 +84,6 @@ export class SourceRows {
   private readonly source: SourceShard
   private readonly to: Destinations
   private collections: Collections | null = null
-  /** By collection: the positions that are left of a list whose trimmed rows are not swept yet. */
-  private readonly trimmed = new Map<number, ListHeader>()
   private clockMs = 0
   private flushes: Bytes | undefined
   private kind: RowKind = 'keys'
@@ -141,7 +145,7 @@ export class SourceRows {
         if (this.takes()) return true
       } else {
         const { done, value: block } = await this.blocks!.next()
-        if (done) return this.end()
+        if (done) return await this.end()
         if (this.hasHeaders) this.to.onRead(block.length)
         this.cursor = new RowCursor(block, this.source.where)
       }
@@ -150,7 +154,8 @@ export class SourceRows {
   }
 
   /** The manifest has the count that the shard itself kept, so this notices a key that the pass has missed. */
-  private end(): false {
+  private async end(): Promise<false> {
+    if (this.kind === 'keys' || this.kind === 'elements') await this.listDamaged()
     const { where, keys } = this.source
     if (!this.hasHeaders || this.headers === keys) return false
     const why = `it has ${this.headers} of its ${keys} keys`
@@ -158,6 +163,20 @@ export class SourceRows {
       throw new RoundhouseError('CORRUPT', { where, what: `${why}; --skip-damaged restores those` })
     this.to.images.find(image => image !== undefined)!.skipped.push({ what: where, why })
     return false
+  }
+
+  /** Such a key is restored as it is, because its other elements can still be read. */
+  private async listDamaged(): Promise<void> {
+    const { collections } = this
+    const damaged = collections?.damaged() ?? new Set()
+    for await (const block of damaged.size === 0 ? [] : this.source.blocks())
+      for (const cursor = new RowCursor(block, this.source.where); cursor.next(); ) {
+        const image = this.collectionAt(cursor)?.image
+        const number =
+          image === undefined ? -1 : collections!.find(cursor, generationAt(block, cursor.valueAt))
+        if (damaged.has(number) && !collections!.isShared(number))
+          skip(cursor, image!, 'its elements are damaged in the backup, and were restored as they are')
+      }
   }
 
   private pass(): void {
@@ -198,9 +217,14 @@ export class SourceRows {
     const image = to.images[shardOfSlot(slotOf(id), to.shardCount)]
     if (image === undefined) return false
     this.image = image
-    const isLive = (expiryIn(cursor.value) ?? Number.POSITIVE_INFINITY) > to.nowMs
-    if (!isLive) image.counts.expired++
-    return isLive
+    const expiresAtMs = expiryIn(cursor.value)
+    if (this.hasExpired(expiresAtMs)) {
+      image.counts.expired++
+      return false
+    }
+    if (this.extended(expiresAtMs) !== expiresAtMs)
+      this.rewrite(encode({ ...decode(cursor.value), expiresAtMs: this.extended(expiresAtMs) }))
+    return true
   }
 
   /** Returns the image of a selected key, even if it has expired, and sets `name` if that changes. */
@@ -234,18 +258,24 @@ export class SourceRows {
     const expires = hasExpiryAt(block, valueAt)
     if (isString && !expires && this.name === null && cursor.end - valueAt >= 10) return true
     const header = soundHeader(cursor.value)
-    if (header === null) return this.skip('its header is damaged')
-    if (this.hasExpired(header)) {
+    if (header === null) return skip(cursor, image, 'its header is damaged')
+    if (this.hasExpired(header.expiresAtMs)) {
       if (header.expiresAtMs! > this.clockMs) image.counts.expired++
       return false
     }
     const name = this.name ?? cursor.name
-    if (!isKeyName(name)) return this.skip(`its new name would have ${name.length} bytes`)
+    if (!isKeyName(name)) return skip(cursor, image, `its new name would have ${name.length} bytes`)
+    if (this.source.extension !== undefined) {
+      header.expiresAtMs = this.extended(header.expiresAtMs)
+      if (header.type === 'hash') header.fieldsDueMs = this.extended(header.fieldsDueMs)!
+      this.rewrite(encodeHeader(header))
+    }
     if (header.type !== 'string') {
-      const number = this.numberAt(cursor, generationAt(block, cursor.valueAt))
-      if (number < 0) return this.skip(`a field with its name has more than ${rowBytesMax} bytes`)
-      if (this.collections!.isShared(number)) return this.skip('it shares its elements with another key')
-      this.renumber(generationAt(block, cursor.valueAt), number)
+      const number = this.collections!.find(cursor, generationAt(block, valueAt))
+      if (number < 0) return skip(cursor, image, `a field with its name has more than ${rowBytesMax} bytes`)
+      if (this.collections!.isShared(number))
+        return skip(cursor, image, 'it shares its elements with another key')
+      this.renumber(generationAt(block, valueAt), number)
     }
     if (expires || header.type === 'hash' || header.type === 'stream')
       for (const [row, value] of rowsBesideHeader(name.toString('latin1'), decodeHeader(cursor.value, false)))
@@ -253,72 +283,71 @@ export class SourceRows {
     return true
   }
 
-  private hasExpired({ expiresAtMs }: Header): boolean {
-    return expiresAtMs !== null && expiresAtMs <= this.to.nowMs
+  /** This keeps the order of times, and with it that of the rows whose keys contain one. */
+  private extended(ms: number | null): number | null {
+    const { extension } = this.source
+    if (extension === undefined || ms === null || ms <= extension.afterMs) return ms
+    return Math.min(ms + extension.byMs, Number.MAX_SAFE_INTEGER)
   }
 
-  /** Finds the collections for which `takesHeader` reaches the generation. */
+  private hasExpired(ms: number | null): boolean {
+    return ms !== null && this.extended(ms)! <= Math.max(this.to.nowMs, this.source.extension?.afterMs ?? 0)
+  }
+
+  /** Returns the cursor's key if `takesHeader` reaches its generation. */
+  private collectionAt(cursor: RowCursor) {
+    const { block, namespaceAt, valueAt } = cursor
+    if (block[namespaceAt] !== headerCode || block[valueAt] === typeBytes.string || this.isFlushed(cursor))
+      return null
+    const image = this.imageOf(cursor)
+    const header = image === undefined ? null : soundHeader(cursor.value)
+    if (header === null || this.hasExpired(header.expiresAtMs) || !isKeyName(this.name ?? cursor.name))
+      return null
+    return { image: image!, header }
+  }
+
   private async findCollections(): Promise<void> {
     const collections = new Collections()
-    const marked = new Set<string>()
     const tooLarge = new Set<string>()
-    const lists: (readonly [header: ListHeader, database: number])[] = []
     for await (const block of this.source.blocks())
       for (const cursor = new RowCursor(block, this.source.where); cursor.next(); ) {
-        const code = block[cursor.namespaceAt]
-        if (code === garbageCode && cursor.end > cursor.valueAt) marked.add(cursor.row)
         if (cursor.end - cursor.start > rowBytesMax)
           tooLarge.add(`${cursor.database} ${cursor.name.toString('latin1', 0, generationBytes)}`)
-        if (code !== headerCode || block[cursor.valueAt] === typeBytes.string || this.isFlushed(cursor))
-          continue
-        const image = this.imageOf(cursor)
-        const header = image === undefined ? null : soundHeader(cursor.value)
-        if (header === null || this.hasExpired(header) || !isKeyName(this.name ?? cursor.name)) continue
-        const { database } = cursor
-        if (header.type === 'hash' && tooLarge.size > 0 && tooLarge.has(`${database} ${header.generation}`))
-          continue
-        const at = generationAt(block, cursor.valueAt)
-        collections.add(readNumber(block, at), block.readUInt32BE(at + 8), database, image!.shard)
+        const { image, header } = this.collectionAt(cursor) ?? {}
         if (
-          header.type === 'list' &&
-          marked.has(databasePrefix(database) + prefixes.garbage + header.generation)
+          header?.type === 'hash' &&
+          tooLarge.size > 0 &&
+          tooLarge.has(`${cursor.database} ${header.generation}`)
         )
-          lists.push([header, database])
+          continue
+        if (image !== undefined) collections.add(cursor, image.shard)
       }
     collections.sort()
-    for (const [header, database] of lists) {
-      const generation = Buffer.from(header.generation, 'latin1')
-      this.trimmed.set(
-        collections.find(readNumber(generation, 0), generation.readUInt32BE(8), database),
-        header,
-      )
-    }
     this.collections = collections
-  }
-
-  private skip(why: string): false {
-    const { name, database } = this.cursor
-    this.image.skipped.push({
-      what: `key ${quote(name)}${database === 0 ? '' : ` in database ${database}`}`,
-      why,
-    })
-    return false
   }
 
   private takesElement(code: number): boolean {
     const { cursor, collections } = this
     if (collections === null) return this.awaitCollections()
-    const at = cursor.namespaceAt + 1
-    const restAt = at + generationBytes
-    const number = restAt > cursor.keyEnd ? -1 : this.numberAt(cursor, at)
+    const { block, namespaceAt, keyEnd, value } = cursor
+    const restAt = namespaceAt + 1 + generationBytes
+    const number = restAt > keyEnd ? -1 : collections.find(cursor, namespaceAt + 1)
     // The image has no markers of trims. `rowsBesideHeader` restores that of a stream.
-    if (number < 0 || (code === garbageCode && restAt === cursor.keyEnd) || collections.isShared(number))
+    if (number < 0 || (code === garbageCode && restAt === keyEnd) || collections.isShared(number))
       return false
-    const left = code === listCode ? this.trimmed.get(number) : undefined
-    const position = left === undefined ? 0 : readNumber(cursor.block, restAt)
-    if (left !== undefined && (position < left.head || position >= left.tail)) return false
+    const { header } = collections.open(number)
+    const position = restAt + 8 > keyEnd ? Number.NaN : readNumber(block, restAt)
+    if (code === listCode && header.type === 'list' && !(position >= header.head && position < header.tail))
+      return false
+    collections.weigh(number, block.toString('latin1', namespaceAt, keyEnd), value)
+    if (header.type === 'hash' && header.expiringFields > 0 && this.source.extension !== undefined) {
+      if (code === fieldDueCode && Number.isSafeInteger(position))
+        writeNumber(block, restAt, this.extended(position)!)
+      const field = code !== fieldDueCode && isField(value) ? decodeField(value) : null
+      if (field !== null) value.set(encodeField(field.value, this.extended(field.expiresAtMs), field.name))
+    }
     this.image = this.to.images[collections.shardOf(number)]!
-    this.renumber(at, number)
+    this.renumber(namespaceAt + 1, number)
     return true
   }
 
@@ -327,19 +356,26 @@ export class SourceRows {
     return false
   }
 
-  private numberAt({ block, database }: RowCursor, at: number): number {
-    return this.collections!.find(readNumber(block, at), block.readUInt32BE(at + 8), database)
+  private renumber(at: number, number: number): void {
+    writeNumber(this.cursor.block, at, this.image.revision)
+    this.cursor.block.writeUInt32BE(number * this.to.sources + this.to.position, at + 8)
+    this.rewrite(noRows)
   }
 
-  private renumber(at: number, number: number): void {
+  /** Overwrites the start of the cursor's value, and computes the row's checksum again. */
+  private rewrite(value: Bytes): void {
     const { block, keyAt, keyEnd, valueAt, end } = this.cursor
-    writeNumber(block, at, this.image.revision)
-    block.writeUInt32BE(number * this.to.sources + this.to.position, at + 8)
+    block.set(value, valueAt)
     block.writeUInt32LE(
       crc32Part(block, valueAt, end, crc32Part(block, keyAt, keyEnd, keyEnd - keyAt)),
       keyEnd,
     )
   }
+}
+
+function skip({ name, database }: RowCursor, image: KeyImage, why: string): false {
+  image.skipped.push({ what: `key ${quote(name)}${database === 0 ? '' : ` in database ${database}`}`, why })
+  return false
 }
 
 const isKeyName = ({ length }: Bytes) => length > 0 && length <= limits.keyBytesMax

@@ -4,7 +4,11 @@ import { shardOfDatabase } from '../../../../src/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../../src/api/slot.ts'
 import { dump } from '../../../../src/backup/dump/dump.ts'
 import { type Choice, Filter } from '../../../../src/backup/restore/filter.ts'
-import { type KeyTarget, restoreKeys } from '../../../../src/backup/restore/keys/restore-keys.ts'
+import {
+  type KeySource,
+  type KeyTarget,
+  restoreKeys,
+} from '../../../../src/backup/restore/keys/restore-keys.ts'
 import { addToReport, emptyReport } from '../../../../src/backup/restore/report.ts'
 import { supportedLevel } from '../../../../src/feature-levels.ts'
 import { reportedKeysMax } from '../../../../src/keyspace/keyspace.ts'
@@ -79,6 +83,7 @@ interface Given extends Partial<Choice> {
   readonly overwrite?: boolean
   readonly isDryRun?: boolean
   readonly skipsDamaged?: boolean
+  readonly extension?: KeySource['extension']
   readonly wrap?: (target: KeyTarget) => KeyTarget
 }
 
@@ -86,7 +91,7 @@ async function restore(olds: readonly Shard[], news: readonly Shard[], given: Gi
   const { overwrite = false, isDryRun = false, wrap = target => target, ...choice } = given
   const report = emptyReport()
   await restoreKeys(wrap(targetOver(news)), {
-    sources: olds.map(({ rows }, shard) => sourceOf(rows, shard)),
+    sources: olds.map(({ rows }, shard) => ({ ...sourceOf(rows, shard), extension: given.extension })),
     sourceCount: olds.length,
     filter: new Filter({ prefixes: [], streams: [], as: null, ...choice }),
     overwrite,
@@ -120,7 +125,7 @@ describe('the restore of keys', () => {
         const report = await restore(olds, news, way === 'merged' ? { wrap: merging } : {})
         const lines = allLines(olds)
         assert.deepEqual(allLines(news), lines)
-        assert.deepEqual([report.keys, report[way]], [lines.length, to])
+        assert.deepEqual([report.keys, report[way], report.skipped], [lines.length, to, []])
         for (const [number, { rows }] of news.entries())
           for (const row of keysOf(rows, 'k'))
             assert.equal(shardOf(rowInDatabase(row).slice(1), databaseOfRow(row), to), number)
@@ -194,6 +199,50 @@ describe('the restore of keys', () => {
       ['key "cut"', 'key "one"', 'key "twin"'],
     )
   })
+
+  for (const way of ['loaded', 'merged'] as const) {
+    const given = way === 'merged' ? { wrap: merging } : {}
+
+    it(`extends the expiry times of ${way} items, except those that had passed`, async () => {
+      const [old, young] = emptyShards(2) as [Shard, Shard]
+      const long = 'f'.repeat(3_000)
+      old.call('HSET', 'hash', 'gone', '1', 'brief', '2', long, '3', 'lasting', '4')
+      // The score starts with the byte that marks a field with an expiry.
+      old.call('ZADD', 'zset', '1e-303', 'member')
+      for (const [name, ms] of Object.entries({ gone: 10, brief: 1_000, [long]: 2_000 }))
+        old.call('HPEXPIRE', 'hash', String(ms), 'FIELDS', '1', name)
+      for (const [name, ms] of Object.entries({ gone: 10, brief: 1_000 })) {
+        old.call('SET', name, '1', 'PX', String(ms))
+        old.call('GEO.SAVE', 'cars', name, '1', '1', 'PXAT', String(old.nowMs + ms))
+      }
+      old.call('PEXPIRE', 'zset', '1000')
+      const [afterMs, byMs] = [old.nowMs + 10, 86_400_000]
+      young.nowMs = afterMs + byMs
+      const report = await restore([old], [young], { ...given, extension: { afterMs, byMs } })
+      assert.deepEqual([report.keys, report.places, report.expired, report.skipped], [3, 1, 2, []])
+      const shifted = (line: string) => line.replace(/\b\d{13}\b/g, ms => String(Number(ms) + byMs))
+      for (const step of [10, 989, 1, 1_000]) {
+        old.nowMs += step
+        young.nowMs = old.nowMs + byMs
+        for (const shard of [old, young]) shard.call('SET', 'clock', '')
+        sweepAll([old, young])
+        assert.deepEqual(allLines([young]), allLines([old]).map(shifted))
+        assert.equal(elementsOf(young).length, elementsOf(old).length)
+      }
+      assert.deepEqual([young.call('HLEN', 'hash'), young.call('DBSIZE')], [1, 2])
+    })
+
+    it(`lists ${way} keys whose elements are missing or cannot be decoded`, async () => {
+      const [old, young] = emptyShards(2) as [Shard, Shard]
+      for (const key of ['garbled', 'sound']) old.call('HSET', key, key, '1', 'other', '2')
+      old.call('RPUSH', 'short', 'a', 'b')
+      old.rows.put(keysOf(old.rows, 'f').find(row => row.endsWith('garbled'))!, Uint8Array.of(9))
+      old.rows.delete(keysOf(old.rows, 'l')[0]!)
+      const { keys, skipped } = await restore([old], [young], given)
+      assert.deepEqual([keys, skipped.map(({ what }) => what)], [3, ['key "garbled"', 'key "short"']])
+      assert.equal(young.call('HGET', 'garbled', 'other'), '2')
+    })
+  }
 
   it('replaces a damaged key, and keeps it on request', async () => {
     const [old, young] = emptyShards(2) as [Shard, Shard]
