@@ -243,9 +243,10 @@ function examplesOf(subcommands: readonly Subcommand[]): string[] {
     .map(([line, meaning]) => `  ${programName} ${line}\n      ${meaning}`)
 }
 
-/** Lines that start with a space are preformatted and are not wrapped. */
+/** A blank line ends a paragraph, and other line breaks count as spaces. Lines that start with a space are preformatted. */
 function notesText(notes: string, columns: number): string {
   return notes
+    .replaceAll(/(?<=^\S.*)\n(?=\S)/gm, ' ')
     .split('\n')
     .flatMap(line => (line === '' || line.startsWith(' ') ? [line] : wrap(line, columns)))
     .join('\n')

@@ -146,6 +146,11 @@ describe('a command line', () => {
     assert.equal(out.match(/word/g)?.length, 120)
   })
 
+  it('fills the paragraphs of notes, and keeps preformatted lines', async () => {
+    const { out } = await parse(['put', '--help'], { notes: 'a\nb\nc\n\nd\n  e\n  f\ng\nh' })
+    assert.ok(out.includes('\n\na b c\n\nd\n  e\n  f\ng h\n\n'), out)
+  })
+
   it('omits argument descriptions from its errors', async () => {
     const { err } = await parse(['put'])
     assert.equal(
