@@ -1,32 +1,18 @@
 /** An upgrade from the previous release, which is built from the Git history, and the way back. */
 import assert from 'node:assert/strict'
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { symlinkSync } from 'node:fs'
-import { join, resolve } from 'node:path'
 import { it } from 'node:test'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
-import { type NodeProcess, temporaryDirectory } from '../lib/cluster-node.ts'
+import type { NodeProcess } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
+import { buildCommit, hasCommit } from '../lib/other-commit.ts'
 import { checkShards, dataBytes, keyBytes, loadShards, writeKeys } from './shard-data.ts'
 
 const previous = { commit: 'e50d3e2', level: 3 }
-const root = resolve(import.meta.dirname, '../..')
-const hasCommit = (commit: string) => spawnSync('git', ['cat-file', '-e', commit], { cwd: root }).status === 0
 const hasHistory = hasCommit(previous.commit)
 /** Release 0.5.0. */
 const latest = 'e74840d2'
-
-function build(commit: string): string {
-  const directory = temporaryDirectory()
-  const archive = join(directory, 'release.tar')
-  execFileSync('git', ['archive', '-o', archive, commit], { cwd: root })
-  execFileSync('tar', ['xf', archive], { cwd: directory })
-  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'))
-  const compiler = join(root, 'node_modules/typescript/bin/tsc')
-  execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--noCheck'], { cwd: directory })
-  return join(directory, 'dist/main.js')
-}
 
 /** Retries under one idempotency key, so the request is applied once. */
 function send(node: NodeProcess, method: string, path: string, body?: string): Promise<string> {
@@ -44,7 +30,7 @@ function send(node: NodeProcess, method: string, path: string, body?: string): P
 }
 
 it('a cluster held by feature_level_max returns to the previous release', { skip: !hasHistory }, async () => {
-  const old = build(previous.commit)
+  const old = buildCommit(previous.commit)
   await Cluster.with({ nodes: 3, shardCount: 4, program: old }, async cluster => {
     let rounds = 0
     const work = async (node: NodeProcess) => {
@@ -92,7 +78,7 @@ it('a cluster held by feature_level_max returns to the previous release', { skip
 })
 
 it('snapshots pass from release 0.5 to this one and back', { skip: !hasCommit(latest) }, async () => {
-  const old = build(latest)
+  const old = buildCommit(latest)
   const env = { FEATURE_LEVEL_MAX: '5' }
   await Cluster.with({ nodes: 1, shardCount: 2, program: old, env }, async cluster => {
     await loadShards(cluster)

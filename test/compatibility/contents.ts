@@ -39,9 +39,9 @@ async function streamsOf(client: Client) {
 }
 
 /** By stream name, because a restore gives streams new IDs. */
-async function groupOffsetsOf(client: Client) {
+export async function groupOffsetsOf(client: Client, group: string) {
   const names = new Map((await client.streams.list()).map(({ id, name }) => [String(id), name]))
-  const offsets = (await client.run('GROUP.OFFSETS', 'billing')) as [string, string][]
+  const offsets = (await client.run('GROUP.OFFSETS', group)) as [string, string][]
   return offsets.map(([streamAndPartition, offset]) => {
     const [id, partition] = streamAndPartition.split(' ')
     return { stream: names.get(id!), partition, offset }
@@ -63,7 +63,7 @@ export async function contentsOf(client: Client): Promise<unknown> {
   const contents = {
     keys: await keysOf(client),
     streams: await streamsOf(client),
-    groupOffsets: await groupOffsetsOf(client),
+    groupOffsets: await groupOffsetsOf(client, 'billing'),
     geo: await geoOf(client),
   }
   return JSON.parse(JSON.stringify(contents))

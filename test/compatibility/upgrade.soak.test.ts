@@ -1,0 +1,50 @@
+/** A rolling upgrade from release 0.6.0, which is built from the Git history, while clients check every response. */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { it } from 'node:test'
+import { promisify } from 'node:util'
+import { supportedLevel } from '../../src/feature-levels.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import { RecordLoad } from '../chaos/records.ts'
+import { Cluster, eventually } from '../lib/cluster-harness.ts'
+import { Load } from '../lib/cluster-load.ts'
+import { programPath } from '../lib/cluster-program.ts'
+import { buildCommit, hasCommit } from '../lib/other-commit.ts'
+
+const previous = { commit: 'b7c9d686', level: 6 }
+const writesPerStep = 200
+
+it('a cluster of release 0.6.0 is upgraded under load', { skip: !hasCommit(previous.commit) }, () =>
+  Cluster.with({ nodes: 3, shardCount: 8, program: buildCommit(previous.commit) }, async cluster => {
+    const pick = cluster.anyNode
+    const shape = { keys: 500, writers: 4, readers: 4, counters: 4, incrementers: 2, thinkMs: 10 }
+    const keys = new Load(cluster.client, { ...shape, prefix: 'upgrade', pick })
+    const records = new RecordLoad({ random: new Prng(1), pick })
+    const level = async () => (await cluster.status(cluster.node(1))).featureLevel
+    await keys.fill()
+    await records.start()
+    keys.start()
+    try {
+      for (const [index, node] of cluster.nodes.entries()) {
+        await keys.writesMore(writesPerStep)
+        assert.equal(await level(), previous.level)
+        // One node is killed, so that the new release replays the journal of the old one.
+        await (index === 1 ? node.kill() : node.stop())
+        await keys.writesMore(writesPerStep)
+        node.program = programPath()
+        node.start()
+        await cluster.settled()
+      }
+      await eventually('the level rises', 30_000, async () => (await level()) === supportedLevel)
+      await keys.writesMore(writesPerStep)
+    } finally {
+      await Promise.all([keys.stop(), records.stop()])
+    }
+    const addresses = cluster.nodes.map(node => node.address)
+    await keys.verify(addresses)
+    await records.readEverything(cluster.nodes).finally(() => records.close())
+    assert.deepEqual([...keys.violations, ...records.violations], [])
+    assert.ok(records.counts.produced > 0)
+    await promisify(execFile)(process.execPath, [programPath(), 'verify', '--node', pick()])
+  }),
+)
