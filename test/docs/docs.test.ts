@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, it } from 'node:test'
+import { supportedLevel } from '../../src/feature-levels.ts'
 import { compiledMain, programArguments } from '../lib/program.ts'
 import { assertShown } from './tables.ts'
 
@@ -15,7 +16,12 @@ const pages = [
     .filter(name => name.endsWith('.md'))
     .map(name => `docs/${name}`),
 ]
-const { files: packed, scripts } = JSON.parse(read('package.json')) as {
+const {
+  files: packed,
+  scripts,
+  version,
+} = JSON.parse(read('package.json')) as {
+  version: string
   files: string[]
   scripts: Record<string, string>
 }
@@ -77,6 +83,33 @@ describe('the documentation', () => {
   })
 
   it('lists every error code with its current statuses', () => assertShown('errors'))
+
+  it('has the version of package.json in every package name, image tag and chart', () => {
+    const deployed = readdirSync(join(root, 'deploy'), { recursive: true, encoding: 'utf8' })
+      .map(name => `deploy/${name}`)
+      .filter(path => statSync(join(root, path)).isFile())
+    const others = ['Dockerfile', 'docker-compose.yml', 'docker-compose.tls.yml', 'scripts/client-readme.md']
+    // "Release 0.5.0" and "measured with Roundhouse 0.5.0" are facts about the past, and do not match.
+    const current =
+      /(?:roundhouse(?:-client)?[-:@]v?|^(?:appV|v)ersion: ['"]?|--version[ =]|\btag[=:] ?['"]?|#v)(\d+\.\d+\.\d+)/gm
+    const found = [...pages, ...deployed, ...others].flatMap(path =>
+      [...read(path).matchAll(current)].map(([text, number]) => ({ path, text, number })),
+    )
+    assert.ok(found.length >= 6, 'the pattern finds the known places')
+    assert.deepEqual(
+      found.filter(({ number }) => number !== version),
+      [],
+    )
+    const lock = JSON.parse(read('package-lock.json'))
+    assert.deepEqual([lock.version, lock.packages[''].version], [version, version])
+  })
+
+  it('has the version of package.json and the newest feature level at the top of the list of releases', () => {
+    const [, reported, level] = /^\|--.*\n\|.*\|.*\| (.+) \| (\d+) \|$/m.exec(
+      read('docs/operations/upgrading.md'),
+    )!
+    assert.deepEqual([reported, Number(level)], [version, supportedLevel])
+  })
 
   it('names only files that exist', () => {
     const missing = pages.flatMap(page =>
