@@ -2,7 +2,7 @@
  * Estimates the peak disk space that a suite needs in TMPDIR, so that it is rejected before it starts instead of
  * failing halfway.
  */
-import { readdirSync, statfsSync, statSync } from 'node:fs'
+import { type Dirent, readdirSync, statfsSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { SuiteOptions } from './suite.ts'
@@ -46,6 +46,16 @@ export function shortage(needed: number, free = freeBytes()): string | null {
 export function diskBytes(path: string): number {
   const stats = statSync(path, { throwIfNoEntry: false })
   if (stats === undefined) return 0
-  const names = stats.isDirectory() ? readdirSync(path) : []
-  return names.reduce((sum, name) => sum + diskBytes(join(path, name)), stats.blocks * 512)
+  const entries = stats.isDirectory() ? entriesOf(path) : []
+  return entries.reduce((sum, { name }) => sum + diskBytes(join(path, name)), stats.blocks * 512)
+}
+
+/** A running node may remove a directory at any moment, which then counts as empty. */
+export function entriesOf(directory: string): Dirent[] {
+  try {
+    return readdirSync(directory, { withFileTypes: true })
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
+    throw error
+  }
 }

@@ -4,15 +4,18 @@
  * with status 0 if every measurement succeeded.
  */
 
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
-import { endAll } from '../../../src/bench/own-process.ts'
+import { endAll, removeDirectory } from '../../../src/bench/own-process.ts'
 import { parseDuration, parseSize } from '../../../src/lib/units.ts'
 import { programPath } from '../../lib/cluster-program.ts'
+import { buildCommit, hasCommit } from '../../lib/other-commit.ts'
 import { areas } from './areas.ts'
 import { backup } from './backups.ts'
 import { cold, coldParts } from './cold.ts'
+import { cpu, cpuParts } from './cpu.ts'
 import { disk } from './disk.ts'
 import { freeBytes, shortage, sparedBytes } from './disk-space.ts'
 import { etcd, failover } from './etcd.ts'
@@ -41,6 +44,7 @@ import { transactions } from './transactions.ts'
 const suites: readonly Suite[] = [
   ...[
     quick,
+    cpu,
     streams,
     kafka,
     kafkaCost,
@@ -112,7 +116,11 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
                                 parts of the queues suite; failover-sharded adds failovers in database 0
   --queue-duration 4s           duration of each of the --rounds runs for a rate; --queue-jobs 10000 in the failover parts
   --kafka-parts compressed,records,partitions
-                                parts of the kafka-cost suite; --baseline PATH also measures another build's main.js
+                                parts of the kafka-cost suite
+  --cpu-parts ${cpuParts.join(',')}
+                                parts of the cpu suite, which needs Linux; --cpu-rounds 7 runs of --cpu-duration 10s,
+                                each after --cpu-warm-up 15s
+  --baseline COMMIT             a commit, or the main.js of a build, that the cpu and kafka-cost suites also measure
   --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
@@ -175,6 +183,10 @@ const { values: flags, positionals } = parseArgs({
     'cold-memory': { type: 'string', default: '256MiB' },
     'cold-iops': { type: 'string', default: '3000' },
     'kafka-parts': { type: 'string', default: kafkaParts.join(',') },
+    'cpu-parts': { type: 'string', default: cpuParts.join(',') },
+    'cpu-rounds': { type: 'string', default: '7' },
+    'cpu-warm-up': { type: 'string', default: '15s' },
+    'cpu-duration': { type: 'string', default: '10s' },
     baseline: { type: 'string', default: '' },
     limit: { type: 'string', default: '' },
     out: { type: 'string', default: 'docs/plots' },
@@ -199,6 +211,14 @@ const size = (text: string) => parseSize(text) ?? integer(text)
 const one = (flag: Flag, parse = integer, min = 1) => read(flag, flags[flag], parse, min)
 const list = (flag: Flag, parse = integer) => flags[flag].split(',').map(each => read(flag, each, parse, 1))
 
+function baselineOf(given: string): string {
+  if (existsSync(given) || !hasCommit(given)) return resolve(given)
+  // The build must outlive `endAll`, which removes the other temporary directories after each suite.
+  const directory = mkdtempSync(join(tmpdir(), 'roundhouse-baseline-'))
+  process.on('exit', () => removeDirectory(directory))
+  return buildCommit(given, directory)
+}
+
 function optionsOf(): SuiteOptions {
   return {
     durationMs: one('duration', parseDuration),
@@ -216,7 +236,11 @@ function optionsOf(): SuiteOptions {
     things: one('things'),
     areaShards: list('area-shards'),
     floorPath: flags.floor === '' ? null : resolve(flags.floor),
-    baselinePath: flags.baseline === '' ? null : resolve(flags.baseline),
+    baselinePath: flags.baseline === '' ? null : baselineOf(flags.baseline),
+    cpuParts: flags['cpu-parts'].split(','),
+    cpuRounds: one('cpu-rounds'),
+    cpuWarmUpMs: one('cpu-warm-up', parseDuration),
+    cpuMs: one('cpu-duration', parseDuration),
     kafkaParts: flags['kafka-parts'].split(','),
     floorRounds: one('floor-rounds'),
     expiryKeys: one('expiry-keys'),
@@ -262,7 +286,11 @@ async function main(): Promise<number> {
   for (const part of options.kafkaParts.filter(part => !kafkaParts.includes(part)))
     violations.push(`--kafka-parts: expected ${kafkaParts.join(', ')}, got ${JSON.stringify(part)}`)
   if (options.baselinePath !== null && !existsSync(options.baselinePath))
-    violations.push(`--baseline: ${options.baselinePath} does not exist`)
+    violations.push(
+      `--baseline: ${options.baselinePath} does not exist, and ${flags.baseline} is not a commit`,
+    )
+  for (const part of options.cpuParts.filter(part => !cpuParts.includes(part)))
+    violations.push(`--cpu-parts: expected ${cpuParts.join(', ')}, got ${JSON.stringify(part)}`)
   for (const row of options.largeRows.filter(row => !largeRows.includes(row)))
     violations.push(`--large-rows: expected ${largeRows.join(', ')}, got ${JSON.stringify(row)}`)
   for (const path of options.largeFrom.filter(path => !existsSync(join(path, 'node.json'))))

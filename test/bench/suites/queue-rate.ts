@@ -16,7 +16,7 @@ const concurrency = 50
 const firstWarmUpJobs = 1_500
 const pollMs = 50
 const targets = { oneShardRatio: 0.25, shardedPerSecond: 100 }
-const queueName = 'rate'
+export const queueName = 'rate'
 const payload = 'x'.repeat(128)
 
 interface Side {
@@ -74,8 +74,21 @@ async function sidesOf(cluster: OwnCluster, parts: readonly string[]): Promise<S
   return sides
 }
 
+function rateOf({ options, signal }: Context, side: Side, warmUpJobs: number): Promise<number> {
+  return whileJobsRun(side, signal, async completed => {
+    while (completed() < warmUpJobs) await sleep(pollMs, null, { signal })
+    const [before, startMs] = [completed(), performance.now()]
+    await sleep(options.queueMs)
+    return (1_000 * (completed() - before)) / (performance.now() - startMs)
+  })
+}
+
 /** Runs a closed loop, in which each producer adds a job and waits for its completion. Any error fails the run. */
-async function rateOf({ options, signal }: Context, { port, db }: Side, warmUpJobs: number): Promise<number> {
+export async function whileJobsRun<Result>(
+  { port, db }: Pick<Side, 'port' | 'db'>,
+  signal: AbortSignal,
+  observe: (completed: () => number) => Promise<Result>,
+): Promise<Result> {
   const connection = { host: '127.0.0.1', port, db }
   const queue = new Queue(queueName, { connection, defaultJobOptions: { removeOnComplete: true } })
   const worker = new Worker(queueName, async () => {}, { connection, concurrency })
@@ -94,11 +107,9 @@ async function rateOf({ options, signal }: Context, { port, db }: Side, warmUpJo
     }
   }
   const count = async () => {
-    while (completed < warmUpJobs && !isOver) await sleep(pollMs)
-    const [before, startMs] = [completed, performance.now()]
-    await sleep(options.queueMs)
+    const result = await observe(() => completed)
     isOver = true
-    return (1_000 * (completed - before)) / (performance.now() - startMs)
+    return result
   }
   const finished = new AbortController()
   const failed = new Promise<never>((_, reject) => {
@@ -108,8 +119,8 @@ async function rateOf({ options, signal }: Context, { port, db }: Side, warmUpJo
   })
   try {
     const producers = Array.from({ length: inFlight }, (_, producer) => produce(producer))
-    const [rate] = await Promise.race([Promise.all([count(), ...producers]), failed])
-    return rate
+    const [result] = await Promise.race([Promise.all([count(), ...producers]), failed])
+    return result
   } finally {
     isOver = true
     finished.abort()

@@ -25,8 +25,12 @@ export interface SuiteOptions {
   /** The program of the floor suite (floor.ts), or null. */
   readonly floorPath: string | null
   readonly floorRounds: number
-  /** The `main.js` of another build, which the kafka-cost suite also measures, or null. */
+  /** The `main.js` of another build, which some suites also measure, or null. */
   readonly baselinePath: string | null
+  readonly cpuParts: readonly string[]
+  readonly cpuRounds: number
+  readonly cpuWarmUpMs: number
+  readonly cpuMs: number
   readonly kafkaParts: readonly string[]
   readonly inFlight: readonly number[]
   readonly nodes: readonly number[]
