@@ -41,6 +41,8 @@ export interface Subscription extends KeyReader {
    * called repeatedly, one call at a time. The result is a position from which to resume, or null if there is none.
    */
   sync(): Promise<string | null>
+  /** Runs at the end of a drain, when everything is copied. After a temporary error, the drain is repeated. */
+  finish?(): Promise<void>
 }
 
 export interface Difference {

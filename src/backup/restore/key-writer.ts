@@ -50,7 +50,7 @@ const heldBytesMax = 8 * 1024 * 1024
 /** The overhead counted for each key. */
 const keyBytes = 512
 /** Keys from this many slots share a batch, because the cost of an entry depends little on its number of keys. */
-const slotsTogether = 256
+const slotsTogetherDefault = 256
 /** The lifetime of a staged key, after which the remains of an interrupted attempt expire. */
 const stagedMs = 24 * 3_600_000
 
@@ -60,6 +60,7 @@ export class KeyWriter {
   private readonly existing: Existing
   private readonly counts: Record<KeyOutcome, number>
   private readonly calls: CallWindow
+  private readonly slotsTogether: number
   /** Unsent batches, by slot range. */
   private readonly batches = new Map<number, Batch>()
   private heldBytes = 0
@@ -68,7 +69,14 @@ export class KeyWriter {
   private long: LongKey | null = null
   private readonly suffix = `.importing-${randomBytes(6).toString('hex')}`
 
-  constructor(target: KeyTarget, existing: Existing, counts: Record<KeyOutcome, number>, calls: CallWindow) {
+  constructor(
+    target: KeyTarget,
+    existing: Existing,
+    counts: Record<KeyOutcome, number>,
+    calls: CallWindow,
+    slotsTogether = slotsTogetherDefault,
+  ) {
+    this.slotsTogether = slotsTogether
     this.target = target
     this.existing = existing
     this.counts = counts
@@ -89,7 +97,7 @@ export class KeyWriter {
     { key, type, expiresAtMs, elements, bytes }: Omit<KeyPart, 'isFirst' | 'isLast'>,
     number: number,
   ): Promise<void> | null {
-    const range = Math.floor(slotOf(key) / slotsTogether)
+    const range = Math.floor(slotOf(key) / this.slotsTogether)
     let batch = this.batches.get(range)
     if (batch === undefined) {
       batch = { range, number, keys: [], bytes: 0, arena: new Arena() }

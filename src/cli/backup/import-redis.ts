@@ -5,6 +5,7 @@ import { jsonOf } from '../../api/json/bytes.ts'
 import { hasCode } from '../../errors.ts'
 import type { RedisEndpoint } from '../../import/redis/connection.ts'
 import { RedisImport } from '../../import/redis/import.ts'
+import { RedisSource } from '../../import/redis/source.ts'
 import { secondsText } from '../../lib/units.ts'
 import { type Nodes, parseDatabase } from '../core/connection.ts'
 import { countText, printResult, quoted } from '../core/print.ts'
@@ -12,6 +13,7 @@ import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
+import { followOrCompare } from './import-follow.ts'
 import { targetOf } from './write-target.ts'
 
 const scheme = /^(redis|valkey)(s?):\/\//i
@@ -33,8 +35,20 @@ const skippable: readonly string[] = ['LEVEL_TOO_LOW', 'DENIED']
 
 export function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
   const endpoint = endpointOf(url, input, shell)
-  const isAll = input.options.database === undefined && !/\d/.test(new URL(url).pathname)
-  return importServer(endpoint, isAll, nodes, input, shell)
+  return importServer(endpoint, isAllDatabases(url, input), nodes, input, shell)
+}
+
+const isAllDatabases = (url: string, { options }: Input) =>
+  options.database === undefined && !/\d/.test(new URL(url).pathname)
+
+export function followOrCompareRedis(url: string, input: Input, shell: Shell): Promise<number> {
+  const endpoint = endpointOf(url, input, shell)
+  const into = parseDatabase(String(input.options.database ?? 0), '--database')
+  const source = new RedisSource(endpoint, isAllDatabases(url, input) ? null : into)
+  return followOrCompare(input, shell, async () => {
+    if (input.options.follow === true) await source.check()
+    return source
+  })
 }
 
 /**

@@ -19,12 +19,12 @@ import { countText, printResult } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
+import { stepMs } from './import-follow.ts'
 import { importRdb } from './import-rdb.ts'
-import { importRedis, isRedisUrl } from './import-redis.ts'
+import { followOrCompareRedis, importRedis, isRedisUrl } from './import-redis.ts'
 import { jsonTextsOf } from './json-objects.ts'
 import { targetOf } from './write-target.ts'
 
-const stepMs = 60_000
 /** Fits the largest value even if JSON needs six characters for each byte. */
 const lineBytesMax = 64 * 2 ** 20
 
@@ -43,9 +43,19 @@ export const importSubcommand: Subcommand = {
     },
   ],
   options: {
+    follow: {
+      kind: 'boolean',
+      describe: 'Keep copying changes; on Ctrl-C or SIGTERM, copy the rest and exit',
+      elsewhere: ['sync', 'watch', 'continuous'],
+    },
+    compare: {
+      kind: 'boolean',
+      describe: 'Write nothing, list the differences, and exit with status 1 if there are any',
+      elsewhere: ['diff', 'verify', 'check'],
+    },
     overwrite: {
       kind: 'boolean',
-      describe: 'Replace existing keys, geo objects and streams',
+      describe: 'Replace existing keys, geo objects and streams; --follow needs it if there are any',
       elsewhere: ['force', 'replace'],
     },
     database: {
@@ -72,6 +82,11 @@ export const importSubcommand: Subcommand = {
     ['import dump.rdb', 'needs redis-server or valkey-server on the PATH'],
     ['import redis://10.0.0.5:6379', 'copies all databases with types and expiry times; rediss:// uses TLS'],
     [
+      'import redis://10.0.0.5:6379 --follow',
+      'also copies later changes; stop the writers, then press Ctrl-C',
+    ],
+    ['import redis://10.0.0.5:6379 --compare', 'lists the keys that differ'],
+    [
       'import redis://10.0.0.5:6379/3 --database 3',
       'copies one database; without --database, into database 0',
     ],
@@ -82,9 +97,14 @@ export const importSubcommand: Subcommand = {
   ],
   notes:
     'Records with an offset keep it, in a newly created stream; others are appended. docs/reference/backup-format.md describes\n' +
-    'the lines. For Redis, set the password in ROUNDHOUSE_FROM_PASSWORD, and see docs/guides/redis.md.',
+    'the lines. For Redis, set the password in ROUNDHOUSE_FROM_PASSWORD, and see docs/guides/migrating.md.',
   run: async (input, shell) => {
     const [source] = input.positionals
+    const mode = ['follow', 'compare'].find(flag => input.options[flag] === true)
+    if (mode !== undefined) {
+      if (isRedisUrl(source)) return await followOrCompareRedis(source, input, shell)
+      throw new UsageError([`--${mode} needs the URL of a running source, such as redis://HOST:6379`])
+    }
     const [here, other] = isRedisUrl(source) ? ['Redis source', 'from-line'] : ['file', 'from-cursor']
     if (input.options[other!] !== undefined) throw new UsageError([`--${other} does not apply to a ${here}`])
     const work = (nodes: Nodes) =>

@@ -34,14 +34,27 @@ interface Pipeline {
   reject(error: unknown): void
 }
 
-/** A connection to the source Redis. Only one pipeline is in flight at a time, so the server can serve others in between. */
+/** Receives the messages of a subscribed connection. */
+interface Listener {
+  onMessage(payload: RedisReply): void
+  onFailure(error: unknown): void
+}
+
+/** host:port, or the name of a local server. */
+export function addressOf({ host, port, local }: RedisEndpoint): string {
+  return local?.name ?? `${host.includes(':') ? `[${host}]` : host}:${port}`
+}
+
+/** A connection to the source Redis. A caller sends one pipeline at a time, so the server can serve others in between. */
 export class RedisConnection {
   readonly endpoint: RedisEndpoint
+  listener: Listener | null = null
   private readonly socket: Socket
   private readonly parser = new ReplyParser(reply => this.take(reply))
   private readonly signal: AbortSignal
   private readonly onAbort = () => this.fail(this.signal.reason)
-  private pipeline: Pipeline | null = null
+  /** The pipelines in flight, oldest first. */
+  private readonly pipelines: Pipeline[] = []
   /** The timeout for the next reply. */
   private timer: NodeJS.Timeout | undefined
   private hasResponded = false
@@ -70,11 +83,8 @@ export class RedisConnection {
     }
   }
 
-  /** host:port, or the name of a local server. */
   get address(): string {
-    const { host, port, local } = this.endpoint
-    if (local !== undefined) return local.name
-    return `${host.includes(':') ? `[${host}]` : host}:${port}`
+    return addressOf(this.endpoint)
   }
 
   /** Sends the commands as one pipeline. Error replies are returned. Throws UNREACHABLE or IMPORT if the connection fails. */
@@ -82,9 +92,9 @@ export class RedisConnection {
     if (commands.length === 0) return Promise.resolve([])
     return new Promise((resolve, reject) => {
       if (this.failure !== null) return reject(this.failure)
-      this.pipeline = { replies: [], length: commands.length, resolve, reject }
+      this.pipelines.push({ replies: [], length: commands.length, resolve, reject })
       const ms = this.hasResponded ? responseMsMax : firstResponseMsMax
-      this.timer = setTimeout(
+      this.timer ??= setTimeout(
         () => this.fail(this.unreachable(`no reply within ${ms / 1_000} s${this.hint}`)),
         ms,
       )
@@ -164,15 +174,20 @@ export class RedisConnection {
   }
 
   private take(reply: RedisReply): void {
+    if (this.failure !== null) return
     this.hasResponded = true
-    const { pipeline } = this
+    if (this.listener !== null && Array.isArray(reply) && String(reply[0]) === 'message') {
+      this.listener.onMessage(reply[2])
+      return
+    }
+    const [pipeline] = this.pipelines
     // An unsolicited error explains why the server is about to close the connection.
-    if (pipeline === null) {
+    if (pipeline === undefined) {
       if (reply instanceof ErrorReply) this.fail(this.rejection(reply))
       return
     }
     pipeline.replies.push(reply)
-    if (pipeline.replies.length === pipeline.length) this.end()!.resolve(pipeline.replies)
+    if (pipeline.replies.length === pipeline.length) this.end().resolve(pipeline.replies)
   }
 
   /** Suggests causes if the server has never replied. */
@@ -196,19 +211,21 @@ export class RedisConnection {
   }
 
   private fail(error: unknown): void {
-    this.failure ??= error
+    if (this.failure !== null) return
+    this.failure = error
     this.signal.removeEventListener('abort', this.onAbort)
     this.socket.destroy()
-    this.end()?.reject(this.failure)
+    while (this.pipelines.length > 0) this.end().reject(error)
+    this.listener?.onFailure(error)
   }
 
-  /** Clears the pending pipeline and returns it. */
-  private end(): Pipeline | null {
-    const { pipeline } = this
-    clearTimeout(this.timer)
-    this.timer = undefined
-    this.pipeline = null
-    return pipeline
+  /** Removes the oldest pipeline and returns it. */
+  private end(): Pipeline {
+    if (this.pipelines.length === 1) {
+      clearTimeout(this.timer)
+      this.timer = undefined
+    }
+    return this.pipelines.shift()!
   }
 }
 

@@ -1,23 +1,19 @@
-import type { KeyPart } from '../../backup/restore/key-writer.ts'
 import { largeLimits, limits } from '../../keyspace/limits.ts'
-import { parseItem } from '../../keyspace/redis-streams/items.ts'
+import { parseItem, type StreamItem } from '../../keyspace/redis-streams/items.ts'
 import type { LoadedType } from '../../keyspace/types/whole-value.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
-import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import { pack } from '../../lib/packed.ts'
+import type { KeySink } from '../source.ts'
 import type { RedisCommand, RedisConnection } from './connection.ts'
 import { ErrorReply, type RedisReply } from './replies.ts'
-import { StreamChanged, streamItemsOf } from './stream-reader.ts'
+import { isNoSuchKey, StreamChanged, streamItemsOf, wholeStreamOf } from './stream-reader.ts'
 
-/** Receives the keys that were read. */
-export interface KeySink {
+export interface RedisSink extends KeySink {
   /** Returns true if all these keys can be skipped. */
-  hasAll(names: readonly Buffer[]): Promise<boolean>
-  add(part: KeyPart): Promise<void>
-  /** Discards the parts of the current key. */
-  abandon(): Promise<void>
-  /** Reports a key that cannot be imported. `reason` completes "keys …", as in "with an empty name". */
-  leaveOut(key: Buffer, reason: string): void
+  hasAll?(names: readonly Buffer[]): Promise<boolean>
+  /** Called with true before a stream is read, and with false afterward if it has no groups. */
+  onStream?(name: Buffer, mayHaveGroups: boolean): void
 }
 
 /** Optional commands that the server supports. */
@@ -43,12 +39,12 @@ const overlapElements = 8
 /** A list that shifts is read again with a single LRANGE, which blocks the source and is held in memory, up to this size. */
 const atomicList = { elementsMax: 2_000_000, bytesMax: 256 * 1024 * 1024 }
 const valueBytesMax = largeLimits.valueBytesMax
+const overLimit = 'with a stream entry, group name or consumer name that exceeds its limit'
 const tooLong = `with more than ${valueBytesMax / 1024 / 1024} MiB in one value`
 
 interface TypeFacts {
   readonly size: string
-  /** Null if no single command returns the whole key. */
-  readonly whole: ((name: Buffer) => RedisCommand) | null
+  readonly whole: (name: Buffer) => RedisCommand
   /** Null if the type has no scan command. */
   readonly scan: string | null
   /** The number of reply items per element. */
@@ -61,7 +57,12 @@ const types: Readonly<Record<LoadedType, TypeFacts>> = {
   set: { size: 'SCARD', whole: name => ['SMEMBERS', name], scan: 'SSCAN', step: 1 },
   hash: { size: 'HLEN', whole: name => ['HGETALL', name], scan: 'HSCAN', step: 2 },
   zset: { size: 'ZCARD', whole: name => ['ZRANGE', name, '0', '-1', 'WITHSCORES'], scan: 'ZSCAN', step: 2 },
-  stream: { size: 'XLEN', whole: null, scan: null, step: 1 },
+  stream: {
+    size: 'XLEN',
+    whole: name => ['XINFO', 'STREAM', name, 'FULL', 'COUNT', String(wholeElementsMax)],
+    scan: null,
+    step: 1,
+  },
 }
 const isKnown = (type: string): type is LoadedType => Object.hasOwn(types, type)
 
@@ -79,21 +80,16 @@ interface Found {
 export class RedisReader {
   private readonly connection: Source
   private readonly features: RedisFeatures
-  private readonly sink: KeySink
+  private readonly sink: RedisSink
 
-  constructor(connection: Source, features: RedisFeatures, sink: KeySink) {
+  constructor(connection: Source, features: RedisFeatures, sink: RedisSink) {
     this.connection = connection
     this.features = features
     this.sink = sink
   }
 
   async read(names: readonly Buffer[]): Promise<void> {
-    let left = names.filter(name => {
-      if (name.length > 0 && name.length <= limits.keyBytesMax) return true
-      const reason = name.length === 0 ? 'with an empty name' : `with a name over ${limits.keyBytesMax} bytes`
-      this.sink.leaveOut(name, reason)
-      return false
-    })
+    let left = names
     for (let tries = 0; left.length > 0 && tries < triesMax; tries++) left = await this.readOnce(left)
     for (const name of left) this.sink.leaveOut(name, 'whose type kept changing')
   }
@@ -103,10 +99,15 @@ export class RedisReader {
     const found: Found[] = []
     for (const [i, reply] of (await this.send(names.map(name => ['TYPE', name]))).entries()) {
       const [name, type] = [names[i]!, String(reply)]
-      if (isKnown(type)) found.push({ name, type })
-      else if (type !== 'none') this.sink.leaveOut(name, `of type ${type}`)
+      if (type === 'none') continue
+      if (name.length === 0) this.sink.leaveOut(name, 'with an empty name')
+      else if (name.length > limits.keyBytesMax)
+        this.sink.leaveOut(name, `with a name over ${limits.keyBytesMax} bytes`)
+      else if (isKnown(type)) found.push({ name, type })
+      else this.sink.leaveOut(name, `of type ${type}`)
+      if (type === 'stream') this.sink.onStream?.(name, true)
     }
-    if (found.length === 0 || (await this.sink.hasAll(found.map(({ name }) => name)))) return []
+    if (found.length === 0 || (await this.sink.hasAll?.(found.map(({ name }) => name)))) return []
 
     const changed: Buffer[] = []
     const long: Found[] = []
@@ -116,12 +117,13 @@ export class RedisReader {
     for (const [i, each] of found.entries()) {
       const size = sizes[i]
       if (typeof size !== 'number') changed.push(each.name)
-      else if (each.type === 'stream' || (each.type !== 'string' && size > wholeElementsMax)) long.push(each)
+      else if (each.type !== 'string' && size > wholeElementsMax) long.push(each)
       else if (each.type === 'string' && size > valueBytesMax) this.sink.leaveOut(each.name, tooLong)
+      else if (size > partBytesMax && this.sink.defer) this.sink.defer(each.name)
       else {
         const expected = each.type === 'string' ? size : size * elementBytes
         if (short.length > 0 && bytes + expected > pipelineBytesMax) {
-          changed.push(...(await this.readShort(short)))
+          changed.push(...(await this.readShort(short, long)))
           short = []
           bytes = 0
         }
@@ -129,17 +131,20 @@ export class RedisReader {
         bytes += expected
       }
     }
-    changed.push(...(await this.readShort(short)))
+    changed.push(...(await this.readShort(short, long)))
     for (const each of long)
-      if (!(await this.sink.hasAll([each.name])) && !(await this.readLong(each))) changed.push(each.name)
+      if (this.sink.defer) this.sink.defer(each.name)
+      else if (!(await this.sink.hasAll?.([each.name])) && !(await this.readLong(each)))
+        changed.push(each.name)
     return changed
   }
 
-  private async readShort(found: readonly Found[]): Promise<Buffer[]> {
+  /** Adds the streams that turn out to be too large to `long`. */
+  private async readShort(found: readonly Found[], long: Found[]): Promise<Buffer[]> {
     const changed: Buffer[] = []
     // The expiry is read last, so a key that is deleted between the two commands is skipped.
     const replies = await this.send(
-      found.flatMap(({ name, type }) => [types[type].whole!(name), this.expiryCommand(name)]),
+      found.flatMap(({ name, type }) => [types[type].whole(name), this.expiryCommand(name)]),
     )
     const fieldExpiries = await this.fieldExpiries(
       found,
@@ -150,10 +155,16 @@ export class RedisReader {
       const expiresAtMs = this.expiryOf(replies[2 * i + 1]!)
       if (value instanceof ErrorReply) changed.push(name)
       if (value instanceof ErrorReply || value === null || expiresAtMs === undefined) continue
+      const stream = type === 'stream' ? wholeStreamOf(value) : undefined
+      if (stream === null) {
+        long.push({ name, type })
+        continue
+      }
+      if (stream?.hasGroups === false) this.sink.onStream?.(name, false)
       const reply = (type === 'string' ? [value] : value) as Buffer[]
-      const elements = elementsOf(type, reply, fieldExpiries[i]!)
+      const elements = stream ? packedItems(stream.items) : elementsOf(type, reply, fieldExpiries[i]!)
       if (elements === null) {
-        this.sink.leaveOut(name, tooLong)
+        this.sink.leaveOut(name, stream ? overLimit : tooLong)
         continue
       }
       const parts = partsOf(type, elements)
@@ -185,12 +196,12 @@ export class RedisReader {
     for await (const page of pages) {
       if (page === 'over-limit') {
         await this.sink.abandon()
-        this.sink.leaveOut(name, 'with a stream entry, group name or consumer name that exceeds its limit')
+        this.sink.leaveOut(name, overLimit)
         return true
       }
       if (page === 'read-whole' || page === 'unstable') {
         await this.sink.abandon()
-        if (page === 'read-whole') return (await this.readShort([found])).length === 0
+        if (page === 'read-whole') return (await this.readShort([found], [])).length === 0
         this.sink.leaveOut(
           name,
           'with a very long list that changed while it was read (pause its clients and import again)',
@@ -217,13 +228,15 @@ export class RedisReader {
   /** Yields packed items, or null if the key or one of its groups has been deleted. */
   private async *streamPagesOf(name: Buffer): AsyncGenerator<Buffer[] | null | 'over-limit'> {
     try {
+      let hasGroups = false
       for await (const items of streamItemsOf(this.connection, name)) {
-        for (const item of items) parseItem(item)
-        yield items.map(item => Buffer.from(pack(item).bytes))
+        hasGroups ||= items.length > 0 && toLatin1(items[0]![0]!) === 'group'
+        yield packedItems(items) ?? 'over-limit'
       }
+      if (!hasGroups) this.sink.onStream?.(name, false)
     } catch (error) {
-      if (!(error instanceof StreamChanged || error instanceof Malformed)) throw error
-      yield error instanceof Malformed ? 'over-limit' : null
+      if (!(error instanceof StreamChanged)) throw error
+      yield null
     }
   }
 
@@ -311,13 +324,25 @@ export class RedisReader {
     return this.features.hasExpiryTimes ? ms : Date.now() + ms
   }
 
-  /** Throws on every error reply except WRONGTYPE. */
+  /** Throws on every error reply except those about a key that has changed its type or, for XINFO, is gone. */
   private async send(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
     const replies = await this.connection.send(commands)
     for (const reply of replies)
-      if (reply instanceof ErrorReply && reply.code !== 'WRONGTYPE') throw this.connection.rejection(reply)
+      if (reply instanceof ErrorReply && reply.code !== 'WRONGTYPE' && !isNoSuchKey(reply))
+        throw this.connection.rejection(reply)
     return replies
   }
+}
+
+/** Returns null if an item exceeds a limit. */
+function packedItems(items: readonly StreamItem[]): Buffer[] | null {
+  try {
+    for (const item of items) parseItem(item)
+  } catch (error) {
+    if (error instanceof Malformed) return null
+    throw error
+  }
+  return items.map(item => Buffer.from(pack(item).bytes))
 }
 
 const bytesIn = (page: readonly Buffer[]) => page.reduce((sum, { length }) => sum + length, 0)

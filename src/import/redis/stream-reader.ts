@@ -9,6 +9,9 @@ type Source = Pick<RedisConnection, 'send' | 'rejection'>
 /** The key or one of its groups was deleted while it was read. */
 export class StreamChanged extends Error {}
 
+/** The reply of XINFO, for which Redis has no error code. */
+export const isNoSuchKey = ({ text }: ErrorReply) => text.startsWith('ERR no such key')
+
 const pageCounts = { first: 10, max: 1_000 }
 const pageBytes = 512 * 1024
 
@@ -19,9 +22,9 @@ const pageBytes = 512 * 1024
  */
 export async function* streamItemsOf(source: Source, key: Buffer): AsyncGenerator<StreamItem[]> {
   const call = async (...command: RedisCommand) => {
-    const [reply, type] = await source.send([command, ['TYPE', key]])
+    const [reply] = await source.send([command])
     if (!(reply instanceof ErrorReply)) return reply as RedisReply[]
-    const isChanged = ['WRONGTYPE', 'NOGROUP'].includes(reply.code) || String(type) !== 'stream'
+    const isChanged = isNoSuchKey(reply) || ['WRONGTYPE', 'NOGROUP'].includes(reply.code)
     throw isChanged ? new StreamChanged() : source.rejection(reply)
   }
   const state = fieldsOf(await call('XINFO', 'STREAM', key))
@@ -29,15 +32,13 @@ export async function* streamItemsOf(source: Source, key: Buffer): AsyncGenerato
   let length = 0
   for await (const page of pagesOf((from, count) => call('XRANGE', key, from, lastId, 'COUNT', count))) {
     length += page.length
-    yield page.map(([id, fields]) => [...itemOf('entry', textOf(id)), ...(fields as Buffer[])])
+    yield page.map(entryItem)
   }
-  // Redis has counted entries only since 7.0.
-  const added = Math.max(length, Number(state.get('entries-added') ?? 0))
-  yield [itemOf('state', lastId, added, state.get('max-deleted-entry-id') ?? '0-0')]
+  yield [stateItem(state, length)]
   for (const group of (await call('XINFO', 'GROUPS', key)).map(fieldsOf)) {
     const name = group.get('name')!
     const nameBytes = Buffer.from(name, 'latin1')
-    yield [itemOf('group', name, group.get('last-delivered-id')!, group.get('entries-read') ?? null)]
+    yield [groupItem(group)]
     yield (await call('XINFO', 'CONSUMERS', key, nameBytes)).map(fieldsOf).map(consumer => {
       const inactive = consumer.get('inactive') ?? consumer.get('idle')
       const activeMs = inactive === '-1' ? null : ago(inactive)
@@ -48,6 +49,46 @@ export async function* streamItemsOf(source: Source, key: Buffer): AsyncGenerato
         itemOf('pending', name, textOf(id), textOf(consumer), ago(idleMs), textOf(deliveries)),
       )
   }
+}
+
+/** Converts the reply of XINFO STREAM FULL. Returns null if its COUNT has truncated a list. */
+export function wholeStreamOf(reply: RedisReply): { items: StreamItem[]; hasGroups: boolean } | null {
+  const state = fieldsOf(reply)
+  const items: StreamItem[] = listIn(reply, 'entries').map(entryItem)
+  if (items.length < Number(state.get('length'))) return null
+  items.push(stateItem(state, items.length))
+  const groups = listIn(reply, 'groups')
+  for (const each of groups) {
+    const group = fieldsOf(each)
+    const name = group.get('name')!
+    const pending = listIn(each, 'pending')
+    if (pending.length < Number(group.get('pel-count'))) return null
+    items.push(groupItem(group))
+    for (const consumer of listIn(each, 'consumers').map(fieldsOf)) {
+      const seenMs = consumer.get('seen-time')!
+      const activeMs = consumer.get('active-time') ?? seenMs
+      items.push(itemOf('consumer', name, consumer.get('name')!, seenMs, activeMs === '-1' ? null : activeMs))
+    }
+    for (const entry of pending) items.push(itemOf('pending', name, ...entry.slice(0, 4).map(textOf)))
+  }
+  return { items, hasGroups: groups.length > 0 }
+}
+
+const entryItem = ([id, fields]: RedisReply[]) => [...itemOf('entry', textOf(id)), ...(fields as Buffer[])]
+
+const groupItem = (group: Map<string, string>) =>
+  itemOf('group', group.get('name')!, group.get('last-delivered-id')!, group.get('entries-read') ?? null)
+
+function stateItem(state: Map<string, string>, length: number): StreamItem {
+  // Redis has counted entries only since 7.0.
+  const added = Math.max(length, Number(state.get('entries-added') ?? 0))
+  return itemOf('state', state.get('last-generated-id')!, added, state.get('max-deleted-entry-id') ?? '0-0')
+}
+
+/** Returns a field of an XINFO reply that is a list of lists. */
+function listIn(reply: RedisReply, field: string): RedisReply[][] {
+  const items = reply as RedisReply[]
+  return items[items.findIndex((item, i) => i % 2 === 0 && textOf(item) === field) + 1] as RedisReply[][]
 }
 
 /** Pages through a range whose items start with their ID. */

@@ -1,0 +1,144 @@
+/**
+ * The keys that must be copied again. Each waits once however often it changes, in the order of its first change, and is
+ * never copied by two workers at once, so an older value cannot overwrite a newer one. Large keys have their own lane.
+ *
+ * Work is counted in *rounds*. A round ends with a sync of the source, so once it and all earlier rounds are empty, the
+ * destination has everything that the source had when that sync started.
+ */
+
+export interface Round {
+  readonly number: number
+  unfinished: number
+  /** Null while the round is open. */
+  sync: Sync | null
+}
+
+export interface Sync {
+  readonly startedMs: number
+  readonly position: string | null
+}
+
+export type Lane = 'small' | 'large'
+
+export interface Entry {
+  /** The database as one character, followed by the name in Latin-1. */
+  readonly id: string
+  round: Round
+  /** It comes from a scan, which can wait, and not from a change. */
+  readonly isScanned: boolean
+}
+
+/** Beyond this size, changed keys are dropped and their database is copied again. */
+const bytesMaxDefault = 24 * 1024 * 1024
+const entryBytes = 128
+const scannedMax = 8_000
+
+export const idOf = (database: number, name: Buffer) =>
+  Buffer.concat([Buffer.of(database), name]).toString('latin1')
+export const databaseOf = (id: string) => id.charCodeAt(0)
+export const nameOf = (id: string) => Buffer.from(id.slice(1), 'latin1')
+
+export class Backlog {
+  /** The databases that must be copied again as a whole. */
+  readonly scans = new Map<number, Round>()
+  private readonly lanes = { small: new Map<string, Entry>(), large: new Map<string, Entry>() }
+  private readonly taken = new Set<string>()
+  private readonly rounds: Round[] = [{ number: 0, unfinished: 0, sync: null }]
+  private lastComplete: Sync | null = null
+  private readonly bytesMax: number
+  private bytes = 0
+  private scanned = 0
+
+  constructor(bytesMax = bytesMaxDefault) {
+    this.bytesMax = bytesMax
+  }
+
+  get round(): Round {
+    return this.rounds.at(-1)!
+  }
+
+  get keyCount(): number {
+    return this.lanes.small.size + this.lanes.large.size + this.taken.size
+  }
+
+  get isFullOfScanned(): boolean {
+    return this.scanned >= scannedMax
+  }
+
+  /** The latest sync before which everything is copied. */
+  get complete(): Sync | null {
+    while (this.rounds[0]!.sync !== null && this.rounds[0]!.unfinished === 0)
+      this.lastComplete = this.rounds.shift()!.sync
+    return this.lastComplete
+  }
+
+  endRound(sync: Sync): void {
+    const { round } = this
+    // An empty round completes with the one before it. Merging them bounds the number of rounds.
+    if (round.unfinished === 0 && this.rounds.length > 1) this.rounds.at(-2)!.sync = sync
+    else {
+      round.sync = sync
+      this.rounds.push({ number: round.number + 1, unfinished: 0, sync: null })
+    }
+  }
+
+  isWaiting(id: string): boolean {
+    return this.lanes.small.has(id) || this.lanes.large.has(id)
+  }
+
+  /** Returns false if there is no capacity for the key. */
+  addChanged(id: string): boolean {
+    if (this.bytes >= this.bytesMax && !this.isWaiting(id)) return false
+    this.add({ id, round: this.round, isScanned: false }, 'small')
+    return true
+  }
+
+  add(entry: Entry, lane: Lane): void {
+    const waiting = this.lanes.small.get(entry.id) ?? this.lanes.large.get(entry.id)
+    if (waiting === undefined) {
+      this.lanes[lane].set(entry.id, entry)
+      this.count(entry, 1)
+      entry.round.unfinished++
+    } else if (entry.round.number < waiting.round.number) {
+      waiting.round.unfinished--
+      waiting.round = entry.round
+      entry.round.unfinished++
+    }
+  }
+
+  /** Returns false if the database is already waiting for a scan. */
+  addScan(database: number, round = this.round): boolean {
+    const waiting = this.scans.get(database)
+    if (waiting !== undefined && waiting.number <= round.number) return false
+    if (waiting !== undefined) waiting.unfinished--
+    this.scans.set(database, round)
+    round.unfinished++
+    return waiting === undefined
+  }
+
+  /** The caller must `release` the entries, after adding those again that it has not copied. */
+  take(lane: Lane, countMax: number): Entry[] {
+    const entries: Entry[] = []
+    for (const entry of this.lanes[lane].values()) {
+      if (entries.length === countMax) break
+      if (this.taken.has(entry.id)) continue
+      this.lanes[lane].delete(entry.id)
+      this.count(entry, -1)
+      this.taken.add(entry.id)
+      entries.push(entry)
+    }
+    return entries
+  }
+
+  release(entries: readonly Entry[]): void {
+    for (const { id, round } of entries) {
+      this.taken.delete(id)
+      round.unfinished--
+    }
+  }
+
+  private count({ id, isScanned }: Entry, sign: 1 | -1): void {
+    this.bytes += sign * (entryBytes + id.length)
+    if (isScanned) this.scanned += sign
+  }
+}

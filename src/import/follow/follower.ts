@@ -1,0 +1,245 @@
+/**
+ * Keeps the destination's keys equal to those of a source that is in use. The source only names the keys that have changed.
+ * Each is read again after it was named, so its last copy has its last value, whatever the order of the changes.
+ */
+import { pause } from '../../lib/clock.ts'
+import type { Changes, Source, Subscription } from '../source.ts'
+import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Round } from './backlog.ts'
+import { copyKeys, type Destination, removeStaged } from './copy-keys.ts'
+import { isReserved } from './ledger.ts'
+
+export interface FollowOptions {
+  /** Starts the drain. */
+  readonly stop: AbortSignal
+  /** How long a drain keeps retrying after its first failure. */
+  readonly retryMs: number
+  /** Returns the message of an error after which to try again, and null for any other. */
+  temporary(error: unknown): string | null
+  log(line: string): void
+}
+
+export interface Progress {
+  readonly written: number
+  readonly deleted: number
+  readonly waiting: number
+  /** The destination has everything that the source had this long ago. Null until the first copy is complete. */
+  readonly behindMs: number | null
+}
+
+const workers: readonly Lane[] = ['small', 'small', 'small', 'large', 'large']
+const batchKeys = { small: 4_000, large: 1 }
+/** The pause between syncs, and between batches that are not full, which lets changes accumulate. */
+const paceMs = 100
+const pollMs = 10
+const retryPauseMs = 500
+/** A large key that has changed during its copy makes its worker rest for twice the time of the copy, up to this. */
+const restMsMax = 10_000
+const positionEveryMs = 1_000
+/** The second round confirms that the source did not fail over or move keys during the first. */
+const drainRounds = 2
+const leftOutMax = 10_000
+
+export class Follower {
+  /** The reasons why keys are not imported, by ID. A key is removed once it has been copied or deleted. */
+  readonly leftOut = new Map<string, string>()
+  /** Some keys did not fit into `leftOut`. */
+  hasMoreLeftOut = false
+  private readonly source: Source
+  private readonly destination: Destination
+  private readonly options: FollowOptions
+  private readonly backlog: Backlog
+  private readonly counts = { written: 0, deleted: 0 }
+  private position: string | null = null
+  private hasSubscribed = false
+
+  constructor(source: Source, destination: Destination, options: FollowOptions, backlog = new Backlog()) {
+    this.source = source
+    this.destination = destination
+    this.options = options
+    this.backlog = backlog
+  }
+
+  get progress(): Progress {
+    const { complete, keyCount } = this.backlog
+    const behindMs = complete === null ? null : performance.now() - complete.startedMs
+    return { ...this.counts, waiting: keyCount, behindMs }
+  }
+
+  /** Resolves once the drain is complete. */
+  async run(): Promise<void> {
+    const { stop, retryMs, temporary, log } = this.options
+    this.position = await this.destination.ledger.claim()
+    let untilMs = Number.POSITIVE_INFINITY
+    for (let last = ''; ; await pause(retryPauseMs, new AbortController().signal)) {
+      const before = this.backlog.round
+      try {
+        return await this.attempt()
+      } catch (error) {
+        const message = temporary(error)
+        if (stop.aborted) untilMs = Math.min(untilMs, performance.now() + retryMs)
+        if (message === null || !this.hasSubscribed || performance.now() >= untilMs) throw error
+        if (message !== last || this.backlog.round !== before) log(`retrying: ${message}`)
+        last = message
+      }
+    }
+  }
+
+  /** Runs one subscription. All its work has ended when it returns or throws, and what is unfinished is in the backlog. */
+  private async attempt(): Promise<void> {
+    const controller = new AbortController()
+    const { signal } = controller
+    const fail = (error: unknown) => controller.abort(error)
+    const tasks: Promise<void>[] = []
+    let subscription: Subscription | undefined
+    try {
+      await removeStaged(this.destination)
+      const changes = { ...this.changesUntil(signal), fail }
+      const from = await this.source.subscribe(changes, this.position, signal)
+      subscription = from
+      this.hasSubscribed = true
+      for (const task of [this.scan(from, signal), ...workers.map(lane => this.work(lane, from, signal))])
+        tasks.push(task.catch(fail))
+      await this.follow(from, signal)
+      await from.finish?.()
+      controller.abort()
+    } catch (error) {
+      fail(error)
+      throw signal.reason
+    } finally {
+      subscription?.close()
+      await Promise.all(tasks)
+    }
+    // A copy of a later change may have been interrupted.
+    await removeStaged(this.destination)
+    await this.destination.ledger.markDrained()
+  }
+
+  private changesUntil(signal: AbortSignal): Omit<Changes, 'fail'> {
+    const everything: Changes['everything'] = (databases, reason) => {
+      const added = databases.filter(database => this.backlog.addScan(database))
+      if (added.length > 0 && reason !== null) this.options.log(`copying again: ${reason}`)
+    }
+    return {
+      everything,
+      key: (database, name) => {
+        if (!isReserved(database, name) && !this.backlog.addChanged(idOf(database, name)))
+          everything([database], `database ${database} changes faster than it can be copied`)
+      },
+      keys: (database, names) => this.addScanned(database, names, null, signal),
+    }
+  }
+
+  /** Syncs until the drain is complete. */
+  private async follow(from: Subscription, signal: AbortSignal): Promise<void> {
+    const { stop } = this.options
+    let savedMs = 0
+    for (let drained = 0; drained < drainRounds; ) {
+      const isDraining = stop.aborted
+      const startedMs = performance.now()
+      await this.destination.ledger.requireOwner()
+      const sync = { startedMs, position: await from.sync() }
+      signal.throwIfAborted()
+      this.backlog.endRound(sync)
+      if (isDraining) drained++
+      // A slow sync burdens the source, so it takes at most half of the time.
+      const nextMs = performance.now() + Math.max(paceMs, performance.now() - startedMs)
+      while (isDraining ? this.backlog.complete !== sync : !stop.aborted && performance.now() < nextMs) {
+        await pause(pollMs, signal)
+        signal.throwIfAborted()
+      }
+      if (!isDraining && performance.now() < savedMs + positionEveryMs) continue
+      savedMs = performance.now()
+      await this.savePosition()
+    }
+  }
+
+  private async savePosition(): Promise<void> {
+    const position = this.backlog.complete?.position ?? this.position
+    // A process that resumed after a key that was left out would not report it.
+    if (position === null || position === this.position || this.leftOut.size > 0) return
+    await this.destination.ledger.savePosition(position)
+    this.position = position
+  }
+
+  /** Queues the keys that were copied and no longer exist, and then all that exist. */
+  private async scan(from: Subscription, signal: AbortSignal): Promise<void> {
+    const { backlog } = this
+    while (!signal.aborted) {
+      const [next] = backlog.scans
+      if (next === undefined) {
+        await pause(pollMs, signal)
+        continue
+      }
+      const [database, round] = next
+      backlog.scans.delete(database)
+      try {
+        const leftOut = [...this.leftOut.keys()].filter(id => databaseOf(id) === database).map(nameOf)
+        await this.addScanned(database, leftOut, round, signal)
+        for await (const names of this.destination.ledger.pages(database))
+          await this.addScanned(database, await from.missing(database, names), round, signal)
+        for await (const names of from.scan(database)) await this.addScanned(database, names, round, signal)
+      } catch (error) {
+        backlog.addScan(database, round)
+        throw error
+      } finally {
+        round.unfinished--
+      }
+    }
+  }
+
+  /** Without a round, the keys belong to the one that is open when there is capacity. */
+  private async addScanned(
+    database: number,
+    names: readonly Buffer[],
+    round: Round | null,
+    signal: AbortSignal,
+  ) {
+    while (this.backlog.isFullOfScanned && !signal.aborted) await pause(pollMs, signal)
+    signal.throwIfAborted()
+    for (const name of names)
+      if (!isReserved(database, name))
+        this.backlog.add(
+          { id: idOf(database, name), round: round ?? this.backlog.round, isScanned: true },
+          'small',
+        )
+  }
+
+  private async work(lane: Lane, from: Subscription, signal: AbortSignal): Promise<void> {
+    const { backlog } = this
+    const { stop } = this.options
+    while (!signal.aborted) {
+      const startedMs = performance.now()
+      const entries = backlog.take(lane, batchKeys[lane])
+      try {
+        for (const database of new Set(entries.map(({ id }) => databaseOf(id))))
+          await this.copy(lane, from, database, entries)
+      } catch (error) {
+        for (const entry of entries) backlog.add(entry, lane)
+        throw error
+      } finally {
+        backlog.release(entries)
+      }
+      const tookMs = performance.now() - startedMs
+      const isBusyLarge = lane === 'large' && entries.some(({ id }) => backlog.isWaiting(id))
+      const restMs = isBusyLarge ? Math.min(2 * tookMs, restMsMax) : paceMs - tookMs
+      if (!isBusyLarge && entries.length === batchKeys[lane]) continue
+      do await pause(pollMs, signal)
+      while (performance.now() < startedMs + tookMs + restMs && !stop.aborted && !signal.aborted)
+    }
+  }
+
+  private async copy(lane: Lane, from: Subscription, database: number, all: readonly Entry[]): Promise<void> {
+    const entries = all.filter(({ id }) => databaseOf(id) === database)
+    const names = entries.map(({ id }) => nameOf(id))
+    const copied = await copyKeys(from, this.destination, database, names, lane === 'small')
+    this.counts.written += copied.written
+    this.counts.deleted += copied.deleted
+    for (const entry of entries) {
+      this.leftOut.delete(entry.id)
+      if (copied.deferred.has(entry.id)) this.backlog.add(entry, 'large')
+    }
+    for (const [id, reason] of copied.leftOut)
+      if (this.leftOut.size < leftOutMax) this.leftOut.set(id, reason)
+      else this.hasMoreLeftOut = true
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * What an import that follows its source stores in the destination, so that another process can resume it. The keys are in
+ * the last database, where applications rarely see them:
+ *
+ * ```
+ *  roundhouse:import:ID          hash: source, owner, position, drained
+ *  roundhouse:import:ID:SPACE    set: the names that were copied into a database, or into a space of the source's choice
+ * ```
+ *
+ * A name is added before its data is written and removed after its data is deleted. Nothing else is ever deleted.
+ */
+import { randomBytes } from 'node:crypto'
+import { databaseCount } from '../../api/databases.ts'
+import type { Client } from '../../client/client.ts'
+import type { Page } from '../../client/commands/reply.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { sha256 } from '../../lib/digest.ts'
+
+export const ledgerDatabase = databaseCount - 1
+const prefix = 'roundhouse:import:'
+/** How long the ledger outlives a completed import. */
+const retainedMs = 24 * 3_600_000
+const namesPerCall = 4_000
+
+export const isReserved = (database: number, name: Buffer) =>
+  database === ledgerDatabase && name.toString('latin1', 0, prefix.length) === prefix
+
+type Space = number | string
+
+export class Ledger {
+  private readonly client: Client<Buffer>
+  private readonly source: string
+  private readonly key: string
+  private readonly owner = randomBytes(8).toString('hex')
+
+  /** `client` must use `ledgerDatabase`. */
+  constructor(client: Client<Buffer>, source: string) {
+    this.client = client
+    this.source = source
+    this.key = prefix + sha256(source).slice(0, 12)
+  }
+
+  async state(): Promise<'none' | 'interrupted' | 'drained'> {
+    const [owner, drained] = await this.client.hmget(this.key, 'owner', 'drained')
+    return owner === null ? 'none' : drained === null ? 'interrupted' : 'drained'
+  }
+
+  /** The number of keys that all ledgers occupy. */
+  async reservedKeys(): Promise<number> {
+    return (await this.keysWith(prefix)).length
+  }
+
+  /** Takes over from any earlier process, and returns the position that it stored. */
+  async claim(): Promise<string | null> {
+    await this.client.atomic([
+      ['HSET', this.key, 'source', this.source, 'owner', this.owner],
+      ['HDEL', this.key, 'drained'],
+      ...(await this.keysWith(this.key)).map(key => ['PERSIST', key] as const),
+    ])
+    return (await this.client.hget(this.key, 'position'))?.toString() ?? null
+  }
+
+  /** Throws IMPORT if the ledger no longer belongs to this process. */
+  async requireOwner(): Promise<void> {
+    const owner = await this.client.hget(this.key, 'owner')
+    if (owner?.toString() === this.owner) return
+    const why =
+      owner === null
+        ? `the import's state was deleted from database ${ledgerDatabase} of the destination; start the import again`
+        : 'another process has taken over this import'
+    throw new RoundhouseError('IMPORT', { source: this.source, why })
+  }
+
+  async savePosition(position: string): Promise<void> {
+    await this.client.run('HSET', this.key, 'position', position)
+  }
+
+  async markDrained(): Promise<void> {
+    await this.requireOwner()
+    await this.client.atomic([
+      ['HSET', this.key, 'drained', new Date().toISOString()],
+      ...(await this.keysWith(this.key)).map(key => ['PEXPIRE', key, retainedMs] as const),
+    ])
+  }
+
+  async add(space: Space, names: readonly Buffer[]): Promise<void> {
+    for (const some of slicesOf(names)) await this.client.sadd(`${this.key}:${space}`, ...some)
+  }
+
+  async remove(space: Space, names: readonly Buffer[]): Promise<void> {
+    for (const some of slicesOf(names)) await this.client.run('SREM', `${this.key}:${space}`, ...some)
+  }
+
+  /** Returns the names that were copied. */
+  async among(space: Space, names: readonly Buffer[]): Promise<Buffer[]> {
+    const copied: Buffer[] = []
+    for (const some of slicesOf(names)) {
+      const isMember = await this.client.smismember(`${this.key}:${space}`, ...some)
+      copied.push(...some.filter((_, i) => isMember[i]))
+    }
+    return copied
+  }
+
+  pages(space: Space): AsyncGenerator<Buffer[]> {
+    return this.scan(cursor => this.client.run('SSCAN', `${this.key}:${space}`, cursor, 'COUNT', 1_000))
+  }
+
+  private async keysWith(start: string): Promise<Buffer[]> {
+    const keys: Buffer[] = []
+    for await (const page of this.scan(cursor => this.client.run('SCAN', cursor, 'MATCH', `${start}*`)))
+      keys.push(...page)
+    return keys
+  }
+
+  private async *scan(read: (cursor: string) => Promise<unknown>): AsyncGenerator<Buffer[]> {
+    let cursor = '0'
+    do {
+      const page = (await read(cursor)) as Page<Buffer>
+      if (page.items.length > 0) yield page.items as Buffer[]
+      cursor = page.cursor
+    } while (cursor !== '0')
+  }
+}
+
+function* slicesOf(names: readonly Buffer[]): Generator<Buffer[]> {
+  for (let at = 0; at < names.length; at += namesPerCall) yield names.slice(at, at + namesPerCall)
+}
