@@ -228,6 +228,8 @@ function settle(found: ReadonlyMap<SettingName, Found>, wrong: string[]): Settin
 /** Errors that involve more than one setting. */
 function contradictions(settings: Settings): string[] {
   const wrong = [...timingErrors(settings), ...awaitErrors(settings)]
+  if (settings.backupContinuous && settings.backupDir === '')
+    wrong.push(`${table.backupContinuous.key} needs ${table.backupDir.key}, the directory for the archive`)
   const tls = tlsFilesOf(settings)
   if (tls !== null) {
     const certificates = loadNodeCertificates(tls, Date.now())

@@ -147,6 +147,10 @@ const definitions = {
   ),
   IMPORT: define<{ source: string; why: string }>('precondition', f => `ERR ${f.source}: ${f.why}`),
   BACKUP: define<{ directory: string; why: string }>('precondition', f => `ERR ${f.directory}: ${f.why}`),
+  ARCHIVE_TAKEN: define<{ id: string }>(
+    'precondition',
+    f => `ERR the archive ${f.id} was removed from the cluster, or another process writes it now`,
+  ),
   BENCH: define<{ phase: string; why: string }>(
     'unavailable',
     f => `the benchmark stalled (${f.phase}): ${f.why}`,

@@ -115,4 +115,6 @@ export const featureLevels = {
   openImages: 7,
   /** The events `election` and `node_paused`. */
   pauseEvents: 7,
+  /** META.ARCHIVE.*, their events, and the calls that read the logs. */
+  archives: 7,
 } as const

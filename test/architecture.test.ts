@@ -55,6 +55,7 @@ const allowedImports: Record<string, readonly string[]> = {
     'net',
     ...base,
   ],
+  archive: ['backup', 'metadata', 'transfer', 'shard', 'raft', 'commands', 'keyspace', ...base],
   import: ['backup', 'client', 'commands', 'keyspace', 'api', 'net', 'gen', ...base],
   wire: [
     'auth',
@@ -73,6 +74,7 @@ const allowedImports: Record<string, readonly string[]> = {
   client: ['api', 'net', 'gen', ...base],
   bench: ['client', 'api', 'net', 'gen', ...base],
   cli: [
+    'archive',
     'backup',
     'import',
     'auth',
@@ -88,6 +90,7 @@ const allowedImports: Record<string, readonly string[]> = {
     ...base,
   ],
   server: [
+    'archive',
     'cli',
     'wire',
     'auth',

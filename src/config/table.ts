@@ -414,6 +414,12 @@ export const table = {
     'Directory for scheduled backups. The current cluster leader writes them, so use storage that all nodes share. A relative path is resolved against the working directory.',
     { fallbackText: 'no scheduled backups' },
   ),
+  backupContinuous: setting(
+    'backup_continuous',
+    boolean,
+    false,
+    'Also archive every write in backup_dir, so that "restore --at" can return to any moment. Set it on all nodes.',
+  ),
   backupIntervalMs: setting(
     'backup_interval',
     duration('1m', '720h'),

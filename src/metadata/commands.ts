@@ -4,6 +4,7 @@ import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { Member } from '../shard/replica/configuration.ts'
+import { archiveCommands } from './archives.ts'
 import { backupCommands } from './backups.ts'
 import { appendEvent, reportEvents } from './event-log/append.ts'
 import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './event-log/changes.ts'
@@ -469,6 +470,7 @@ export const metaCommands: CommandTable = new Map(
     ...placementCommands,
     ...sizeCommands,
     ...stagingCommands,
+    ...archiveCommands,
   ].map(command => [command.name, command]),
 )
 

@@ -143,6 +143,7 @@ export interface ClusterMetadata {
   readonly restoresEnded?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
+  readonly archives?: readonly ArchiveRecord[]
 }
 
 /** An operator's choice of a node for a replica or the leader of a shard (placement.ts). */
@@ -246,6 +247,18 @@ export interface BackupRecord {
   readonly error: string
   /** The cluster's `restoresEnded` when the backup started. Absent: 0. */
   readonly restoresEnded?: number
+}
+
+/** An archive that follows the logs (archives.ts). */
+export interface ArchiveRecord {
+  readonly id: string
+  /** Where its files are, for operators. */
+  readonly location: string
+  /** The epoch at which its current writer took over, and the nonce of that request. */
+  readonly writer: number
+  readonly nonce: number
+  /** Whether a backup exists from which its latest entries can be rolled forward. Absent before its first backup. */
+  readonly coverage?: 'covered' | 'gap'
 }
 
 /** The progress of a restore, stored so that another machine can resume it. */

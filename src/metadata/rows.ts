@@ -3,7 +3,7 @@ import { RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { fits, type Shape } from '../lib/shape.ts'
-import type { BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from './metadata.ts'
+import type { ArchiveRecord, BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from './metadata.ts'
 
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
@@ -30,6 +30,7 @@ export interface ClusterRow {
   readonly restoresEnded?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
+  readonly archives?: readonly ArchiveRecord[]
 }
 
 export const clusterKey = fromUtf8('cluster')

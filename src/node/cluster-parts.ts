@@ -5,6 +5,7 @@ import { metaCommands } from '../metadata/commands.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
 import { Host } from '../shard/loop/host.ts'
 import type { Replica } from '../shard/replica/replica.ts'
+import { Archives } from './archive/archives.ts'
 import type { Administration } from './cluster/administration.ts'
 import { ClusterClock } from './cluster/cluster-clock.ts'
 import { Controller } from './cluster/controller.ts'
@@ -41,6 +42,7 @@ export abstract class ClusterParts {
   readonly controller: Controller
   readonly detector: Detector
   readonly eventLog: EventLog
+  readonly archives: Archives
   protected readonly observer: Observer
   protected readonly silentLeaders: SilentLeaders
   /** They run from `start` until the node stops. */
@@ -167,6 +169,7 @@ export abstract class ClusterParts {
         isNearlyFull: node => nodes.isDiskFull(node),
         isOfUsers: group => group !== metaGroup,
       },
+      archivedIndex: group => this.archives.archivedIndex(group),
       onFatal: error => this.fail(error),
       onNotice: notice =>
         notice.kind === 'election'
@@ -202,6 +205,7 @@ export abstract class ClusterParts {
       timeoutMsMax: options.messageTimeoutMs,
     }
     this.context = context
+    this.archives = new Archives(context, options.journal)
     this.sizes = new SizeSurvey({
       ...context,
       bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
@@ -219,6 +223,7 @@ export abstract class ClusterParts {
       movesMax: options.rebalanceMovesMax,
       quarantine: options.quarantine,
       members: () => nodes.known,
+      delaysRemoval: leader => this.archives.delaysRemoval(leader),
       measureForJoin: () => (this.sizes.isNeeded ? this.sizes.update(true) : null),
       onMetadata: metadata => this.onMetadata(metadata),
       onEvent: event => this.eventLog.note(event),

@@ -1,3 +1,4 @@
+import type { Archives } from './archive/archives.ts'
 import type { CopyService, ImageService } from './backup/ports.ts'
 import type { Administration } from './cluster/administration.ts'
 import type { MetricsSampler } from './cluster/metrics.ts'
@@ -16,6 +17,10 @@ export interface NodeService extends Service {
   readonly eventLog: Pick<EventLog, 'list' | 'record' | 'backupMs'>
   readonly metrics: Pick<MetricsSampler, 'of' | 'ring' | 'report'>
   readonly copies: CopyService
+  readonly archives: Pick<
+    Archives,
+    'requireCluster' | 'open' | 'read' | 'noteGap' | 'remove' | 'status'
+  >
   readonly images: ImageService
   readonly staging: Pick<StreamStaging, 'stage' | 'publish'>
   /** Throws UNKNOWN_NODE. */

@@ -50,7 +50,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
   constructor(options: NodeOptions) {
     super(options)
     this.ended = this.end.promise
-    this.peerCommands = peerCommands(this.router, this.channels)
+    this.peerCommands = peerCommands(this.router, this.channels, this.archives)
     this.peerRequests = new PeerRequests(this, () => this.isReady && !this.heartbeats.isMetadataStale())
   }
 

@@ -6,6 +6,7 @@
  * SHARD.PARTS is retired: earlier releases still send it, and then read each shard with a call of its own.
  */
 import { stepsByName } from '../commands/transactions/commands.ts'
+import { type Archives, readLogsCommand } from './archive/archives.ts'
 import type { Call, CallResult } from './ports.ts'
 import type { Channels } from './pubsub/channels.ts'
 import { deliverCommand } from './pubsub/peer-outbox.ts'
@@ -16,10 +17,11 @@ type Handler = (call: Call) => Promise<CallResult>
 
 export type PeerCommands = ReadonlyMap<string, Handler>
 
-export function peerCommands(router: Router, channels: Channels): PeerCommands {
+export function peerCommands(router: Router, channels: Channels, archives: Archives): PeerCommands {
   const serveStep: Handler = call => router.transactions.steps.serve(call)
   return new Map<string, Handler>([
     [deliverCommand, call => Promise.resolve(channels.received(call))],
+    [readLogsCommand, call => archives.serve(call)],
     [batchCommand, call => router.shards.serveBatch(call)],
     ...[...stepsByName.keys()].map(name => [name, serveStep] as const),
   ])

@@ -1,97 +1,105 @@
-/** Connects scheduled backups (backup/dump/schedule.ts) to a node. */
+/** Connects scheduled and continuous backups (archive/backup-service.ts) to a node. */
 
 import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
-import { compressionField } from '../api/streams/compression.ts'
-import { partitionerField } from '../api/streams/partitioner.ts'
+import { BackupService } from '../archive/backup-service.ts'
+import type { ArchiveSource } from '../archive/ports.ts'
+import type { BackupSource } from '../backup/dump/backup.ts'
 import { paced } from '../backup/dump/pull.ts'
-import { BackupSchedule } from '../backup/dump/schedule.ts'
-import { kafkaConfigsField } from '../backup/format/manifest.ts'
+import { streamEntryOf } from '../backup/format/manifest.ts'
 import { sizesIn } from '../commands/server/databases.ts'
 import type { Settings } from '../config/table.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 import { systemClock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
-import { compressionOf } from '../metadata/topic-configs.ts'
+import { metaGroup } from '../metadata/metadata.ts'
 import type { Node } from '../node/node.ts'
 import { plainCall } from '../node/ports.ts'
 
-export function scheduleBackups(settings: Settings, node: Node, log: Logger): BackupSchedule {
-  const { copies, streams } = node
-  return new BackupSchedule({
+/** The archive that the nodes write themselves. Whichever leads the meta shard continues it. */
+const archiveId = 'nodes'
+
+/** The node must be a member of its cluster. */
+export function scheduleBackups(settings: Settings, node: Node, log: Logger): BackupService {
+  const { controller, host } = node
+  const isLeader = () => host.group(metaGroup)?.isLeader === true
+  const mayArchive = () => {
+    const { level, restore, archives = [] } = controller.metadata!
+    // A new archive would only copy a full restore, which is followed by a backup in any case.
+    const isPremature = restore?.holdsClients === true && !archives.some(({ id }) => id === archiveId)
+    return isLeader() && node.isHealthy() && level >= featureLevels.archives && !isPremature
+  }
+  return new BackupService({
     directory: settings.backupDir,
+    clusterId: controller.metadata!.clusterId,
     intervalMs: settings.backupIntervalMs,
     keep: settings.backupKeep,
     reserveBytes: settings.diskReserveBytes,
     clock: systemClock,
     log,
-    isResponsible: () => {
-      const { meta, isRestoring } = node.status()
-      return meta.leader === node.nodeId && !isRestoring && node.isServing()
-    },
-    backups: () => node.controller.metadata?.backups ?? [],
-    restoresEnded: () => node.controller.metadata?.restoresEnded ?? 0,
-    isEmpty: async () => {
-      // The nodes write the audit stream themselves.
-      if (streams.list().some(({ name }) => name !== settings.auditStream)) return false
-      const run = async (command: string) =>
-        (await node.execute(plainCall(command, [], settings.messageTimeoutMs))).reply
-      const [keys, objects] = [await run('DBSIZE'), await run('GEO.LIST')]
-      const others =
-        node.status().level < featureLevels.databases
-          ? []
-          : [...sizesIn(await run('DATABASE.SIZES')).values()]
-      const hasKeys = keys.kind !== 'count' || Number(keys.count) > 0 || others.some(count => count > 0)
-      return !hasKeys && objects.kind === 'list' && objects.items.length === 0
-    },
+    isResponsible: () => isLeader() && !node.status().isRestoring && node.isServing(),
+    backups: () => controller.metadata?.backups ?? [],
+    restoresEnded: () => controller.metadata?.restoresEnded ?? 0,
+    isEmpty: () => isEmpty(settings, node),
     report: job => node.metrics.report(job),
-    note: created => copies.note(created),
-    source: () => {
-      const { clusterId, shardCount } = node.status()
-      return {
-        clusterId,
-        shardCount,
-        takeBarrier: () => copies.takeBarrier(),
-        copy: (shard, barrier) => copies.create(shard, barrier),
-        read: paced(({ node: at, id }, part, position, length) =>
-          copies.read(at, { snapshot: id, part, position, length }),
-        ),
-        featureLevel: async () => node.status().level,
-        drop: ({ node: at, id }) => copies.drop(at, id),
-        streams: async () => {
-          // A shard's copy may already have a partition that another node has added.
-          await streams.catchUp()
-          return streams
-            .list()
-            .map(
-              ({
-                name,
-                id,
-                partitions,
-                retentionMs,
-                retentionBytes,
-                compactAfterMs,
-                partitioner,
-                ...rest
-              }) => ({
-                name,
-                id,
-                partitions,
-                retention_ms: retentionMs,
-                retention_bytes: retentionBytes,
-                compact_after_ms: compactAfterMs ?? null,
-                ...partitionerField(partitioner),
-                ...compressionField(compressionOf(rest)),
-                ...kafkaConfigsField(rest.configs),
-                ...(rest.slots === undefined ? {} : { slots: rest.slots }),
-              }),
-            )
-        },
-        revisionOf: async shard => {
-          const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
-          return (await node.execute(plainCall('GET', [key], settings.messageTimeoutMs))).revision
-        },
-      }
-    },
+    note: created => node.copies.note(created),
+    source: () => backupSourceOf(settings, node),
+    continuous: settings.backupContinuous
+      ? {
+          id: archiveId,
+          location: settings.backupDir,
+          source: archiveSourceOf(node),
+          isResponsible: mayArchive,
+        }
+      : null,
   })
+}
+
+export function archiveSourceOf({ archives, copies, controller }: Node): ArchiveSource {
+  const { clusterId, settings } = controller.metadata!
+  return {
+    clusterId,
+    shardCount: settings.shardCount,
+    open: request => archives.open(request),
+    read: request => archives.read(request),
+    noteGap: request => archives.noteGap(request),
+    readChunk: (node, snapshot, chunk) => copies.read(node, { snapshot, ...chunk }),
+  }
+}
+
+async function isEmpty(settings: Settings, node: Node): Promise<boolean> {
+  // The nodes write the audit stream themselves.
+  if (node.streams.list().some(({ name }) => name !== settings.auditStream)) return false
+  const run = async (command: string) =>
+    (await node.execute(plainCall(command, [], settings.messageTimeoutMs))).reply
+  const [keys, objects] = [await run('DBSIZE'), await run('GEO.LIST')]
+  const others =
+    node.status().level < featureLevels.databases ? [] : [...sizesIn(await run('DATABASE.SIZES')).values()]
+  const hasKeys = keys.kind !== 'count' || Number(keys.count) > 0 || others.some(count => count > 0)
+  return !hasKeys && objects.kind === 'list' && objects.items.length === 0
+}
+
+function backupSourceOf(settings: Settings, node: Node): BackupSource {
+  const { copies, streams } = node
+  const { clusterId, shardCount } = node.status()
+  return {
+    clusterId,
+    shardCount,
+    takeBarrier: () => copies.takeBarrier(),
+    copy: (shard, barrier) => copies.create(shard, barrier),
+    read: paced(({ node: at, id }, part, position, length) =>
+      copies.read(at, { snapshot: id, part, position, length }),
+    ),
+    featureLevel: async () => node.status().level,
+    drop: ({ node: at, id }) => copies.drop(at, id),
+    streams: async () => {
+      // A shard's copy may already have a partition that another node has added.
+      await streams.catchUp()
+      return streams.list().map(streamEntryOf)
+    },
+    revisionOf: async shard => {
+      const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
+      return (await node.execute(plainCall('GET', [key], settings.messageTimeoutMs))).revision
+    },
+  }
 }

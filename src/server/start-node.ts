@@ -465,8 +465,6 @@ async function bind(
   if (settings.loggerheadWritePort !== 0)
     await server.listen(settings.host, settings.loggerheadWritePort, 'loggerhead-write')
   if (access.control === null && !haveCertificates) warnOfOpenPorts(settings, log)
-  const backups = settings.backupDir === '' ? null : scheduleBackups(settings, node, log)
-  if (backups !== null) opened.push(() => backups.close())
   const stop = async () => {
     // The clock's timers do not keep the process alive, and nothing else does once the listeners are closed.
     const alive = setInterval(() => {}, graceMs)
@@ -484,7 +482,10 @@ async function bind(
     scrubber.start()
     reclaimer.start()
     space.checkWith(node.intervals)
-    backups?.start()
+    if (settings.backupDir === '') return
+    const backups = scheduleBackups(settings, node, log)
+    opened.push(async () => void (await backups.close()))
+    backups.start()
   })
 }
 

@@ -31,6 +31,8 @@ export const clusterEventKinds = {
   recovery: { topic: 'damage', severity: 'warning' },
   backup: { topic: 'backups', severity: 'info' },
   backup_failed: { topic: 'backups', severity: 'error' },
+  archive: { topic: 'archives', severity: 'info', since: featureLevels.archives },
+  archive_gap: { topic: 'archives', severity: 'error', since: featureLevels.archives },
   restore: { topic: 'administration', severity: 'info' },
   upgrade: { topic: 'membership', severity: 'info' },
   admin: { topic: 'administration', severity: 'info' },

@@ -3,8 +3,10 @@ import { join } from 'node:path'
 import { hasCode, isError, RemoteError, RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { programVersion } from '../../lib/version.ts'
+import { metaGroup } from '../../metadata/metadata.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import {
+  copiesOf,
   filesOf,
   finishedManifest,
   type Manifest,
@@ -23,10 +25,10 @@ import { isOutOfSpace } from '../format/new-file.ts'
 import { writeRanges } from '../format/record-ranges.ts'
 import { checkFiles, takeOver, writeLines } from '../format/shard-file.ts'
 import type { Amounts } from '../progress.ts'
-import { clockOf, densePartitions, dump, everything, revisionOf } from './dump.ts'
+import { densePartitions, dump, everything } from './dump.ts'
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from './pull.ts'
-import { countsOf } from './shard-facts.ts'
+import { countsOf, positionOf } from './shard-facts.ts'
 import { Tally } from './tally.ts'
 import { maySplitTransaction } from './transactions.ts'
 import { writeSnapshot } from './write-snapshot.ts'
@@ -65,6 +67,10 @@ export interface BackupRun {
   readonly hasBarrier: boolean
   /** An earlier complete backup, from which unchanged shards and record files are reused. */
   readonly since: string | null
+  /** The run of an archive that will roll this physical backup forward. */
+  readonly archiveRun?: string | undefined
+  /** The most shards that are copied at a time. Each has one file operation in progress. */
+  readonly shardsAtOnce?: number | undefined
   readonly pace: Pace
   readonly onProgress: (amounts: Amounts) => void
   /** Called with the name of each finished file, one at a time. The manifest comes last. */
@@ -163,7 +169,9 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
           barrier: barrier?.shards[shard] ?? null,
           startRevision: start_revisions?.[shard] ?? null,
         }
-        const old = barrier === null ? await unchanged(source, earlier, shard, ofAll) : null
+        // An equal revision does not mean an equal position in the log, which an archive needs.
+        const mayReuse = barrier === null && run.archiveRun === undefined
+        const old = mayReuse ? await unchanged(source, earlier, shard, ofAll) : null
         if (old !== null) tally.skip(old)
         const entry = old ?? (await backUpShard(source, { ...ofAll, puller, earlier, tally }, shard, moment))
         done.set(shard, entry)
@@ -175,7 +183,7 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
         await noting
       }
     }
-    const takers = Array.from({ length: shardsAtOnce }, () =>
+    const takers = Array.from({ length: run.shardsAtOnce ?? shardsAtOnce }, () =>
       take().catch(error => {
         if (!failed.signal.aborted) failed.abort(error)
       }),
@@ -185,12 +193,27 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
   } finally {
     await puller?.close()
   }
+  const ofMeta = { ...run, puller, earlier: null, tally: new Tally(1, () => {}) }
+  const copyMeta = () => backUpShard(source, ofMeta, metaGroup, { barrier: null, startRevision: null })
+  const archive = run.archiveRun === undefined ? null : { run: run.archiveRun, meta: await copyMeta() }
   const finished = new Date().toISOString()
   // The level never decreases, so no copy has rows of a higher one.
   const level = run.openState === null ? { feature_level: await source.featureLevel() } : {}
-  const manifest = { ...facts, ...level, finished, streams: await source.streams(), shards: inOrder() }
+  const manifest = {
+    ...facts,
+    ...level,
+    finished,
+    streams: await source.streams(),
+    shards: inOrder(),
+    ...(archive && { archive }),
+  }
   // An interrupted run may have split a shard's records at different offsets.
-  const retained = new Set([unfinishedName, ...manifest.shards.flatMap(filesOf).map(({ file }) => file)])
+  const retained = new Set([
+    unfinishedName,
+    ...copiesOf(manifest)
+      .flatMap(filesOf)
+      .map(({ file }) => file),
+  ])
   for (const name of await readdir(directory))
     if (isOurs(name) && !retained.has(name)) await rm(join(directory, name))
   await writeManifest(directory, manifestName, manifest)
@@ -300,12 +323,7 @@ async function backUpShard(
   const checkFacts = (rows: RowStore) => {
     if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
   }
-  const entryOf = (rows: RowStore) => ({
-    shard,
-    index: copy.index,
-    revision: revisionOf(rows),
-    time: new Date(clockOf(rows)).toISOString(),
-  })
+  const entryOf = (rows: RowStore) => ({ shard, index: copy.index, ...positionOf(rows) })
   const read: ReadCopy = async (...range) => {
     const bytes = await source.read(...range)
     tally.advance(bytes.length)

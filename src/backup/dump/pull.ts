@@ -43,6 +43,18 @@ export function paced(read: ReadCopy): ReadCopy {
   }
 }
 
+export async function installCopy(
+  rows: ReplicaState,
+  shard: number,
+  copy: CopyOfShard,
+  read: ReadCopy,
+): Promise<void> {
+  const { id, index, term, parts } = copy
+  const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
+  await downloadStaged(sourceOf(shard, copy, read), staged)
+  await staged.install()
+}
+
 /**
  * Fetches shard copies the way a new replica does: in chunks, with each part verified and installed into a local state
  * store. The store provides the rows in order and needs no more memory than a node.
@@ -69,10 +81,7 @@ export class Puller {
     const replica = shard + 1
     const rows = this.state.open(replica)
     try {
-      const { id, index, term, parts } = copy
-      const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
-      await downloadStaged(sourceOf(shard, copy, read), staged)
-      await staged.install()
+      await installCopy(rows, shard, copy, read)
       return await use(rows)
     } finally {
       await this.state.destroy(replica)

@@ -1,19 +1,20 @@
-import { mkdir, readdir, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { mkdir, rm, statfs } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import type { Job } from '../../api/byte-progress.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import type { BackupRecord } from '../../metadata/metadata.ts'
 import { freeBytes } from '../../system/free-bytes.ts'
-import { bytesOf, type Manifest, manifestName, readManifest, unfinishedName } from '../format/manifest.ts'
+import { bytesOf, type Manifest, readManifest, unfinishedName } from '../format/manifest.ts'
 import { jobReporter, ProgressMeter } from '../progress.ts'
 import { type BackupSource, backUp } from './backup.ts'
+import { archiveDirectory, backupName, backupPaths, type ListedBackup, listBackups } from './backup-list.ts'
 import { sharingThread } from './pace.ts'
 
 /**
- * Scheduled backups (`--backup-dir`). The leader of the meta shard takes them, so only one runs at a time. Leadership
- * moves, so all nodes should share the directory. Each backup goes into a subdirectory named after its start time and
- * reuses unchanged files of the previous one. Old backups are deleted only after a new one is complete.
+ * Scheduled backups (`--backup-dir`, `backup --follow`). The leader of the meta shard takes them, so only one runs at a time.
+ * Leadership moves, so all nodes should share the directory (backup-list.ts). Each backup reuses unchanged files of the previous
+ * one. Old backups are deleted only after a new one is complete.
  */
 export interface ScheduleOptions {
   readonly directory: string
@@ -36,19 +37,28 @@ export interface ScheduleOptions {
   readonly report: (job: Job) => Promise<void>
   /** Records a backup in the cluster metadata. */
   readonly note: (created: Omit<BackupRecord, 'nodeId'>) => Promise<void>
+  /** With continuous backup, each run of the archive needs a backup (archive/archiver.ts). */
+  readonly archive?: { readonly run: string | null; covered(run: string): Promise<void> } | undefined
+  /** Called with the backups that remain after old ones were deleted. */
+  readonly onPruned?: (backups: readonly ListedBackup[]) => Promise<void>
 }
 
 const pollMs = 10_000
 const closeMsMax = 500
 /** The longest wait before a failed backup is retried. */
 const retryMsMax = 600_000
-const ownName = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
+/** Storage that hangs blocks a thread for each shard, and one for the archive. The journal needs the fourth. */
+const shardsAtOnce = 2
 
 export class BackupSchedule {
   private readonly options: ScheduleOptions
   private readonly stop = new AbortController()
   private running: Promise<void> | null = null
   private cancel: () => void = () => {}
+  /** The run of the archive that is known to have a backup. */
+  private coveredRun: string | null = null
+  /** The last backup for an uncovered run. Repeated gaps or failures lengthen the pause after it. */
+  private covering = { endedMs: Number.NEGATIVE_INFINITY, pauseMs: 0 }
 
   constructor(options: ScheduleOptions) {
     this.options = options
@@ -56,10 +66,20 @@ export class BackupSchedule {
 
   start(): void {
     this.cancel = this.options.clock.after(pollMs, () => {
-      if (this.running === null && this.isDue())
-        this.running = this.run().finally(() => (this.running = null))
+      this.check()
       this.start()
     })
+  }
+
+  /** Starts a backup if one is needed. */
+  check(): void {
+    if (this.running !== null || this.stop.signal.aborted || !this.options.isResponsible()) return
+    if (!this.isDue() && this.uncoveredRun() === null) return
+    const fail = ({ message }: Error) =>
+      this.options.log.warn('cannot record a backup in the cluster', { why: message })
+    this.running = this.run()
+      .catch(fail)
+      .finally(() => (this.running = null))
   }
 
   /** Aborts a running backup. A stopping node does not wait for other nodes to notice. */
@@ -70,31 +90,73 @@ export class BackupSchedule {
   }
 
   private isDue(): boolean {
-    const { isResponsible, backups, restoresEnded, intervalMs, clock } = this.options
-    if (!isResponsible()) return false
+    const { backups, restoresEnded, intervalMs, clock } = this.options
     const [last] = backups()
     if (last === undefined || (last.restoresEnded ?? 0) < restoresEnded()) return true
     const pauseMs = last.error === '' ? intervalMs : Math.min(intervalMs, retryMsMax)
     return clock.wall() >= last.startedMs + pauseMs
   }
 
+  private uncoveredRun(): string | null {
+    const { archive, clock } = this.options
+    const isPausing = clock.now() < this.covering.endedMs + this.covering.pauseMs
+    return archive === undefined || archive.run === this.coveredRun || isPausing ? null : archive.run
+  }
+
   private async run(): Promise<void> {
-    const { directory, clock, log, note, backups, isEmpty } = this.options
+    const { directory, clock, backups, isEmpty, archive } = this.options
+    const source = this.options.source()
+    let uncovered = this.uncoveredRun()
+    // If a check fails, the backup fails too, and reports why.
+    const existing = uncovered === null ? [] : await listBackups(directory, source.clusterId).catch(() => [])
+    if (existing.some(({ manifest }) => manifest.archive?.run === uncovered)) {
+      await this.cover(uncovered!)
+      uncovered = null
+    }
+    if (uncovered === null && !this.isDue()) return
     // A new cluster may replace a lost one. Its empty backup would be the newest in the directory, and would put off the next.
-    // If the check fails, the backup fails too, and reports why.
-    if (backups().every(({ error }) => error !== '') && (await isEmpty().catch(() => false))) return
+    const isNew = backups().every(({ error }) => error !== '') && (await isEmpty().catch(() => false))
+    if (isNew && uncovered === null) return
+    // A backup is named after the second in which it starts.
+    if (existing.some(({ path }) => basename(path) === backupName(clock.wall()))) await sleep(clock, 1_000)
+    const run = archive?.run ?? undefined
+    const created = await this.backUp(
+      source,
+      isNew ? archiveDirectory(directory, source.clusterId) : directory,
+      run,
+    )
+    if (created === null) return
+    if (uncovered !== null) {
+      const isRepeated = clock.now() < this.covering.endedMs + 2 * retryMsMax
+      const pauseMs = isRepeated ? Math.min(retryMsMax, 2 * this.covering.pauseMs) : pollMs / 2
+      this.covering = { endedMs: clock.now(), pauseMs }
+    }
+    if (!isNew || created.error !== '') await this.options.note(created)
+    if (run !== undefined && created.error === '') await this.cover(run)
+  }
+
+  private async cover(run: string): Promise<void> {
+    await this.options.archive!.covered(run)
+    this.coveredRun = run
+  }
+
+  /** Returns null if it was aborted. */
+  private async backUp(
+    source: BackupSource,
+    parent: string,
+    archiveRun: string | undefined,
+  ): Promise<Omit<BackupRecord, 'nodeId'> | null> {
+    const { directory, clock, log } = this.options
     const restoresEnded = this.options.restoresEnded()
     const startedMs = Math.floor(clock.wall())
-    const name = new Date(startedMs).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
-    const path = join(directory, name)
+    const path = join(parent, backupName(startedMs))
     const meter = new ProgressMeter(jobReporter('backup', this.options.report))
     let error = ''
     let manifest: Manifest | null = null
     try {
-      const source = this.options.source()
       await mkdir(directory, { recursive: true, mode: 0o700 })
-      const complete = await this.complete(source.clusterId)
-      this.requireFreeSpace(complete.at(-1)?.manifest ?? null)
+      const previous = (await listBackups(directory, source.clusterId)).at(-1)
+      await this.requireFreeSpace(previous?.manifest ?? null)
       manifest = await backUp(source, {
         directory: path,
         openState: null,
@@ -102,11 +164,13 @@ export class BackupSchedule {
         hasBarrier: false,
         pace: sharingThread(),
         onProgress: meter.set,
-        since: complete.length === 0 ? null : join(directory, complete.at(-1)!.name),
+        since: previous?.path ?? null,
+        archiveRun,
+        shardsAtOnce,
       })
-      await this.removeOld(name, source.clusterId)
+      await this.removeOld(path, source.clusterId)
     } catch (cause) {
-      if (this.stop.signal.aborted) return
+      if (this.stop.signal.aborted) return null
       error = (cause as Error).message.slice(0, 300)
     } finally {
       meter.stop()
@@ -116,37 +180,15 @@ export class BackupSchedule {
     const sums = { keys: sum('keys'), records: sum('records'), bytes: bytesOf(manifest?.shards ?? []) }
     if (error === '') log.info('backup completed', { path, ...sums })
     else log.error('backup failed', { path, why: error })
-    const created = {
-      directory: path,
-      startedMs,
-      finishedMs: Math.floor(clock.wall()),
-      ...sums,
-      error,
-      ...(restoresEnded > 0 && { restoresEnded }),
-    }
-    await note(created).catch((cause: Error) =>
-      log.warn('cannot record the backup in the cluster metadata', { why: cause.message }),
-    )
-  }
-
-  /** The complete backups of this cluster, oldest first. */
-  private async complete(clusterId: string): Promise<{ name: string; manifest: Manifest }[]> {
-    const names = (await readdir(this.options.directory)).filter(name => ownName.test(name)).sort()
-    const found = await Promise.all(
-      names.map(async name => {
-        const path = join(this.options.directory, name)
-        // A backup with a damaged manifest is left for the operator to inspect.
-        return { name, manifest: await readManifest(path, manifestName).catch(() => null) }
-      }),
-    )
-    return found.flatMap(({ name, manifest }) =>
-      manifest?.cluster_id === clusterId ? [{ name, manifest }] : [],
-    )
+    const times = { startedMs, finishedMs: Math.floor(clock.wall()) }
+    return { directory: path, ...times, ...sums, error, ...(restoresEnded > 0 && { restoresEnded }) }
   }
 
   /** Throws unless the reserve would remain free after a backup 25% larger than the previous one. */
-  private requireFreeSpace(before: Manifest | null): void {
+  private async requireFreeSpace(before: Manifest | null): Promise<void> {
     const { directory, reserveBytes } = this.options
+    // The second call blocks the main thread, so storage that hangs must do so in the first.
+    await statfs(directory)
     const free = freeBytes(directory)
     const expected = 1.25 * bytesOf(before?.shards ?? [])
     if (free < expected + reserveBytes)
@@ -156,16 +198,23 @@ export class BackupSchedule {
   }
 
   private async removeOld(latest: string, clusterId: string): Promise<void> {
-    const { directory, keep } = this.options
-    const complete = (await this.complete(clusterId)).map(({ name }) => name)
-    const retained = new Set(complete.slice(-keep))
-    for (const name of await readdir(directory)) {
-      if (!ownName.test(name) || name >= latest) continue
+    const { directory, keep, intervalMs, archive, clock, onPruned } = this.options
+    // A backup with a damaged manifest is left for the operator to inspect.
+    const complete = await listBackups(directory, clusterId)
+    // The extra backups that close gaps must not shorten the time that can be restored, up to twice their number.
+    const horizonMs = clock.wall() - (keep - 1) * intervalMs
+    const reaching = complete.findLastIndex(({ manifest }) => Date.parse(manifest.started) <= horizonMs)
+    const extra = archive === undefined ? 0 : Math.min(keep, Math.max(0, complete.length - keep - reaching))
+    const old = new Set(complete.slice(0, -keep - extra).map(({ path }) => path))
+    const removed = new Set<string>()
+    for (const path of await backupPaths(directory, clusterId)) {
+      if (basename(path) >= basename(latest)) continue
       // A stopped node can leave an unfinished backup. Another cluster may share the directory, so its backups are kept.
-      const unfinished = await readManifest(join(directory, name), unfinishedName).catch(() => null)
-      const isOld = complete.includes(name) && !retained.has(name)
-      if (isOld || unfinished?.cluster_id === clusterId)
-        await rm(join(directory, name), { recursive: true, force: true })
+      const unfinished = await readManifest(path, unfinishedName).catch(() => null)
+      if (!old.has(path) && unfinished?.cluster_id !== clusterId) continue
+      await rm(path, { recursive: true, force: true })
+      removed.add(path)
     }
+    await onPruned?.(complete.filter(({ path }) => !removed.has(path)))
   }
 }

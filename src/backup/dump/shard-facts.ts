@@ -13,7 +13,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { unpackRows } from '../../storage/state/row-codec.ts'
 import { BlockSplitter } from '../format/block-splitter.ts'
 import type { ShardEntry } from '../format/manifest.ts'
-import { clockOf } from './dump.ts'
+import { clockOf, revisionOf } from './dump.ts'
 
 const wanted: readonly string[] = [prefixes.clock, prefixes.partition, prefixes.objects, prefixes.prepared]
 
@@ -59,6 +59,11 @@ export class FactRows {
       if (isWanted(key)) this.found.put(key, Uint8Array.from(value))
   }
 }
+
+export const positionOf = (rows: RowStore): Pick<ShardEntry, 'revision' | 'time'> => ({
+  revision: revisionOf(rows),
+  time: new Date(clockOf(rows)).toISOString(),
+})
 
 export type ShardCounts = Pick<ShardEntry, 'keys' | 'places' | 'records' | 'groups' | 'databases'>
 

@@ -15,7 +15,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 
 export const frameBytesMax = 1024 * 1024
-const headBytes = 12
+export const headBytes = 12
 
 /** Compression can cost more than the rest of a backup and a restore together, so it must save at least a third. */
 const ratioMax = 2 / 3
@@ -36,7 +36,11 @@ const compress = (bytes: Bytes): Promise<Buffer> =>
 
 /** Encodes the frames of one part. */
 export class FrameEncoder {
-  private skippedLeft = 0
+  private skippedLeft: number
+
+  constructor(compresses = true) {
+    this.skippedLeft = compresses ? 0 : Number.POSITIVE_INFINITY
+  }
 
   /** Returns the head and the stored bytes. `crc` is that of the part through `bytes`. */
   async encode(bytes: Bytes, crc: number): Promise<readonly Bytes[]> {

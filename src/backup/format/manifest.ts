@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto'
 import { open, readFile, rename } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Compression } from '../../api/streams/compression.ts'
-import type { Partitioner } from '../../api/streams/partitioner.ts'
+import { type Compression, compressionField } from '../../api/streams/compression.ts'
+import { type Partitioner, partitionerField } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { supportedLevel } from '../../feature-levels.ts'
-import type { TopicConfigs } from '../../metadata/topic-configs.ts'
+import type { StreamRecord } from '../../metadata/metadata.ts'
+import { compressionOf, type TopicConfigs } from '../../metadata/topic-configs.ts'
 import type { Part } from '../../transfer/parts.ts'
 
 /**
@@ -40,6 +41,8 @@ export interface Manifest {
   readonly start_revisions?: readonly number[]
   readonly streams: readonly StreamEntry[]
   readonly shards: readonly ShardEntry[]
+  /** Present if an archive can roll the backup forward: the run of that archive, and a copy of the meta shard. */
+  readonly archive?: { readonly run: string; readonly meta: ShardEntry }
 }
 
 export const physicalFormat = 6
@@ -63,6 +66,22 @@ export interface StreamEntry {
 
 export function kafkaConfigsField(configs: TopicConfigs = {}): Pick<StreamEntry, 'kafka_configs'> {
   return Object.keys(configs).length === 0 ? {} : { kafka_configs: configs }
+}
+
+export function streamEntryOf(stream: StreamRecord): StreamEntry {
+  const { name, id, partitions, slots } = stream
+  return {
+    name,
+    id,
+    partitions,
+    retention_ms: stream.retentionMs,
+    retention_bytes: stream.retentionBytes,
+    compact_after_ms: stream.compactAfterMs ?? null,
+    ...partitionerField(stream.partitioner),
+    ...compressionField(compressionOf(stream)),
+    ...kafkaConfigsField(stream.configs),
+    ...(slots === undefined ? {} : { slots }),
+  }
 }
 
 export interface FileEntry {
@@ -122,6 +141,9 @@ export const filesOf = (shard: ShardEntry): readonly FileEntry[] => [
   shard,
 ]
 
+/** The shards, and then the meta shard if the backup has it. */
+export const copiesOf = ({ shards, archive }: Manifest) => (archive ? [...shards, archive.meta] : shards)
+
 /** The shard's number in file names. */
 export const shardName = (shard: number) => String(shard).padStart(4, '0')
 
@@ -158,7 +180,7 @@ function formatOf({ format, streams, shards }: Manifest): number {
   return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)
 }
 
-async function syncDirectory(path: string): Promise<void> {
+export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r')
   try {
     await directory.sync()

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { type DumpChoice, dump } from '../dump/dump.ts'
-import { Puller, type ReadCopy } from '../dump/pull.ts'
+import { type CopyOfShard, Puller, type ReadCopy } from '../dump/pull.ts'
 import type { ShardEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { readLines } from '../format/shard-file.ts'
@@ -47,12 +47,11 @@ export class BackupReader {
     shard: ShardEntry,
     use: (rows: RowStore) => Promise<Result>,
   ): Promise<Result> {
-    const { term, parts } = shard.snapshot!
-    const copy = { node: '', id: shard.sha256.slice(0, 32), index: shard.index, term, parts }
+    const read = readerOf(this.directory, shard, this.signal)
     let isOpen = false
     try {
       this.puller ??= openPuller()
-      return await (await this.puller).with(shard.shard, copy, this.readerOf(shard), rows => {
+      return await (await this.puller).with(shard.shard, copyIn(shard), read, rows => {
         isOpen = true
         return use(rows)
       })
@@ -67,24 +66,26 @@ export class BackupReader {
     const puller = await this.puller?.catch(() => null)
     await puller?.close()
   }
+}
 
-  /** A state store reads each part once, from start to end. */
-  private readerOf(shard: ShardEntry): ReadCopy {
-    const parts = new Map(
-      shard.snapshot!.parts.map(part => [part.name, readPart(this.directory, shard, part)]),
-    )
-    let rest: Buffer = Buffer.alloc(0)
-    return async (_copy, name, _position, length) => {
-      this.signal.throwIfAborted()
-      // The frames of a part that has pieces do not end where the requested chunks do.
-      while (rest.length < length) {
-        const { value: frame } = await parts.get(name)!.next()
-        rest = rest.length === 0 ? frame : Buffer.concat([rest, frame])
-      }
-      const bytes = rest.subarray(0, length)
-      rest = rest.subarray(length)
-      return bytes
+export function copyIn({ snapshot, sha256, index }: ShardEntry): CopyOfShard {
+  return { node: 'the backup', id: sha256.slice(0, 32), index, ...snapshot! }
+}
+
+/** A state store reads each part once, from start to end. */
+export function readerOf(directory: string, shard: ShardEntry, signal: AbortSignal): ReadCopy {
+  const parts = new Map(shard.snapshot!.parts.map(part => [part.name, readPart(directory, shard, part)]))
+  let rest: Buffer = Buffer.alloc(0)
+  return async (_copy, name, _position, length) => {
+    signal.throwIfAborted()
+    // The frames of a part that has pieces do not end where the requested chunks do.
+    while (rest.length < length) {
+      const { value: frame } = await parts.get(name)!.next()
+      rest = rest.length === 0 ? frame : Buffer.concat([rest, frame])
     }
+    const bytes = rest.subarray(0, length)
+    rest = rest.subarray(length)
+    return bytes
   }
 }
 

@@ -6,15 +6,18 @@ import { StateMachine } from '../../commands/machine/machine.ts'
 import { commands } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
-import type { ReplicaState } from '../../shard/ports.ts'
+import { metaGroup } from '../../metadata/metadata.ts'
+import type { ReplicaState, StateStore } from '../../shard/ports.ts'
 import { fullSpeed } from '../dump/pace.ts'
-import { countsOf } from '../dump/shard-facts.ts'
+import { countsOf, positionOf } from '../dump/shard-facts.ts'
 import { writeSnapshot } from '../dump/write-snapshot.ts'
-import { type Manifest, physicalFormat, type ShardEntry } from '../format/manifest.ts'
+import { type Manifest, physicalFormat, type ShardEntry, type StreamEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import type { StreamsSource } from './streams/ports.ts'
 
 const memtableBytesMax = 16 * 1024 * 1024
+/** Two editions of each shard of the largest cluster. */
+const replicasMax = 2 * (metaGroup + 1)
 
 /** A shard's state machine outside of any cluster. */
 export class OfflineShard {
@@ -41,65 +44,86 @@ export class OfflineShard {
 }
 
 /** The backup has the shards and streams of `manifest`, with the contents that `fill` gives each shard, until `use` ends. */
-export async function withTemporaryBackup<Result>(
+export function withTemporaryBackup<Result>(
   manifest: Manifest,
   signal: AbortSignal,
   fill: (entry: ShardEntry, shard: OfflineShard) => Promise<void>,
   use: (source: StreamsSource) => Promise<Result>,
 ): Promise<Result> {
-  const root = await mkdtemp(join(tmpdir(), 'roundhouse-restore-'))
-  try {
-    const shards = await writeShards(root, manifest, signal, fill).catch((error: Error) => {
-      if (!isOutOfSpace(error)) throw error
-      const why = `there is no space to prepare the restore (${error.message}); set TMPDIR to a larger disk`
-      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
-    })
-    return await use({ directory: root, manifest: { ...manifest, format: physicalFormat, shards } })
-  } finally {
-    await rm(root, { recursive: true, force: true })
-  }
-}
-
-async function writeShards(
-  directory: string,
-  manifest: Manifest,
-  signal: AbortSignal,
-  fill: (entry: ShardEntry, shard: OfflineShard) => Promise<void>,
-): Promise<ShardEntry[]> {
-  // LMDB is loaded on demand, because most restores do not need it.
-  const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
-  await mkdir(join(directory, 'shards'))
-  const store = new LmdbStateStore({ directory: join(directory, 'shards'), isTemporary: true })
-  // The store's workers do not keep the process alive.
-  const alive = setInterval(() => {}, 60_000)
-  const names = new Map(manifest.streams.map(({ id, name }) => [id, name]))
-  const written: ShardEntry[] = []
-  try {
+  const build = async ({ store, save }: TemporaryShards): Promise<Manifest> => {
+    const shards: ShardEntry[] = []
     for (const entry of manifest.shards) {
       const { shard: number, index, revision, time } = entry
       const shard = new OfflineShard(store.open(number + 1))
       await fill(entry, shard)
       await shard.checkpoint(true)
-      const snapshot = await shard.state.takeSnapshot()
-      const { facts, ...file } = await writeSnapshot(
-        number,
-        { ...snapshot.manifest, node: 'this machine' },
-        {
-          directory,
-          signal,
-          pace: fullSpeed,
-          read: async (_copy, part, position, length) => snapshot.read(part, position, length),
-          earlier: null,
-          onReused: () => {},
-          checkFacts: () => {},
-        },
-      ).finally(() => snapshot.release())
-      written.push({ ...file, ...countsOf(facts, names), shard: number, index, revision, time })
-      await store.destroy(number + 1)
+      shards.push({ ...(await save(number, manifest.streams)), index, revision, time })
     }
-    return written
+    return { ...manifest, format: physicalFormat, shards }
+  }
+  return withTemporaryShards(signal, build, use)
+}
+
+export interface TemporaryShards {
+  /** Shard n is its replica n + 1. */
+  readonly store: StateStore
+  /** Moves the shard's last checkpoint from the store into the backup. */
+  save(shard: number, streams: readonly StreamEntry[]): Promise<ShardEntry>
+}
+
+/** The store exists until `build` ends, and the backup until `use` ends. */
+export async function withTemporaryShards<Result>(
+  signal: AbortSignal,
+  build: (shards: TemporaryShards) => Promise<Manifest>,
+  use: (source: StreamsSource) => Promise<Result>,
+): Promise<Result> {
+  const directory = await mkdtemp(join(tmpdir(), 'roundhouse-restore-'))
+  try {
+    const manifest = await buildIn(directory, signal, build).catch((error: Error) => {
+      if (!isOutOfSpace(error)) throw error
+      const why = `there is no space to prepare the restore (${error.message}); set TMPDIR to a larger disk`
+      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+    })
+    return await use({ directory, manifest })
+  } finally {
+    await rm(directory, { recursive: true, force: true })
+  }
+}
+
+async function buildIn(
+  directory: string,
+  signal: AbortSignal,
+  build: (shards: TemporaryShards) => Promise<Manifest>,
+): Promise<Manifest> {
+  // LMDB is loaded on demand, because most restores do not need it.
+  const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
+  const path = join(directory, 'shards')
+  await mkdir(path)
+  const store = new LmdbStateStore({ directory: path, isTemporary: true, replicasMax })
+  store.hurry(true)
+  // The store's workers do not keep the process alive.
+  const alive = setInterval(() => {}, 60_000)
+  const save = async (shard: number, streams: readonly StreamEntry[]) => {
+    const snapshot = await store.open(shard + 1).takeSnapshot()
+    const copy = { ...snapshot.manifest, node: 'this machine' }
+    const { facts, ...file } = await writeSnapshot(shard, copy, {
+      directory,
+      signal,
+      pace: fullSpeed,
+      read: async (_copy, part, position, length) => snapshot.read(part, position, length),
+      earlier: null,
+      onReused: () => {},
+      checkFacts: () => {},
+    }).finally(() => snapshot.release())
+    await store.destroy(shard + 1)
+    const names = new Map(streams.map(({ id, name }) => [id, name]))
+    return { ...file, ...countsOf(facts, names), ...positionOf(facts), shard, index: copy.index }
+  }
+  try {
+    return await build({ store, save })
   } finally {
     await store.close()
     clearInterval(alive)
+    await rm(path, { recursive: true, force: true })
   }
 }

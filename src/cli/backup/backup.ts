@@ -3,29 +3,12 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
-import { compressionField } from '../../api/streams/compression.ts'
-import { partitionerField } from '../../api/streams/partitioner.ts'
-import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/dump/backup.ts'
+import { backUp, verifyBackup } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
-import { paced, type ReadCopy } from '../../backup/dump/pull.ts'
-import {
-  bytesOf,
-  finishedManifest,
-  kafkaConfigsField,
-  type Manifest,
-  type StreamEntry,
-} from '../../backup/format/manifest.ts'
-import { isOutOfSpace } from '../../backup/format/new-file.ts'
-import { type ArchiveWriter, openArchive, unpack } from '../../backup/format/tar.ts'
-import { isError, isTransient, RoundhouseError } from '../../errors.ts'
-import { AdminClient, AdminService, ReadCopyRequest } from '../../gen/roundhouse/v1/admin.ts'
-import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
-import { pause } from '../../lib/clock.ts'
+import { bytesOf, finishedManifest, type Manifest } from '../../backup/format/manifest.ts'
+import { type ArchiveWriter, openArchive } from '../../backup/format/tar.ts'
 import { bytesText } from '../../lib/units.ts'
-import { encodeMessage, strictReader } from '../../net/grpc/proto-io.ts'
 import type { StateStore } from '../../shard/ports.ts'
-import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
 import { shellError } from '../core/remote-error.ts'
@@ -38,17 +21,17 @@ import {
   type Subcommand,
   UsageError,
 } from '../core/shell.ts'
-import { BulkConnections } from './bulk-connection.ts'
+import { sourceOf } from './backup-source.ts'
 import { ByteBar } from './byte-bar.ts'
+import { follow, followOptions, unfollow } from './follow.ts'
 import { recordBackup } from './record-backup.ts'
+import { hasArchive, withBackup } from './source.ts'
+import { verifyArchives } from './verify-archives.ts'
 
 /** Opens a temporary state store in the given directory. */
 export type OpenCopies = (directory: string) => Promise<StateStore>
 
 const stepMs = 300_000
-const retryMs = 200
-/** A node that takes longer for a chunk may be frozen. */
-const chunkMsMax = 7_000
 
 export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['backup'],
@@ -59,12 +42,13 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
       name: 'directory',
       kind: 'required',
       describe:
-        'A new directory, the directory of an interrupted backup, - for standard output, or the word verify',
+        'A new directory, the directory of an interrupted backup, - for standard output, or the word verify or unfollow',
     },
     {
       name: 'verified',
       kind: 'optional',
-      describe: 'After verify: the directory to check, or - for standard input',
+      describe:
+        'After verify: the directory to check, or - for standard input. After unfollow: the ID of an archive',
     },
   ],
   options: {
@@ -91,6 +75,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
       describe:
         'Do not pause while this machine or the cluster is busy; finishes sooner but slows down clients',
     },
+    ...followOptions,
     ...outputOption,
     ...connectionOptions,
     ...timeoutOption('step', stepMs),
@@ -99,6 +84,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     ['backup /mnt/backups/monday', 'run it again to resume after an interruption'],
     ['backup /mnt/backups/tuesday --since /mnt/backups/monday', 'each backup is still self-contained'],
     ['backup - | ssh vault "cat > monday.tar"', 'writes a tar archive to the pipe'],
+    ['backup /mnt/backups --follow', 'takes daily backups and archives every write, for restore --at'],
     ['backup verify /mnt/backups/monday', 'checks every byte; needs no cluster'],
   ],
   notes:
@@ -107,9 +93,12 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     'With TLS, it requires an admin certificate. See docs/operations/backup.md.',
   async run(input, shell) {
     const [directory, verified] = input.positionals as [string, string?]
+    if (verified !== undefined && directory === 'unfollow') return await unfollow(verified, input, shell)
     if (verified !== undefined && directory !== 'verify')
       throw new UsageError([`expected one directory, but also got ${JSON.stringify(verified)}`])
     if (verified !== undefined) return await withBackup(verified, shell, found => verify(found, input, shell))
+    if (Object.keys(followOptions).some(name => input.options[name]))
+      return await follow(directory, input, shell, stepMs)
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
     const progress = new ByteBar(shell.stderr, 'backup', nodes)
@@ -163,42 +152,9 @@ async function moveInto(archive: ArchiveWriter, directory: string, name: string)
   await rm(join(directory, name))
 }
 
-/** For `-`, unpacks standard input into a temporary directory for the duration of `use`. */
-export async function withBackup<Result>(
-  directory: string,
-  { stdin }: Shell,
-  use: (directory: string) => Promise<Result>,
-): Promise<Result> {
-  if (directory !== '-') return await use(directory)
-  if (stdin.isTerminal || stdin.stream === null)
-    throw new UsageError(['-: a backup is expected on standard input'])
-  const path = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
-  try {
-    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, path, isOurs).catch((error: Error) => {
-      if (!isOutOfSpace(error)) throw error
-      const why = `there is no space to unpack the archive (${error.message}); set TMPDIR to a larger disk`
-      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
-    })
-    return await use(path)
-  } catch (error) {
-    throw named(error, path, '-')
-  } finally {
-    await rm(path, { recursive: true, force: true })
-  }
-}
-
-/** Replaces the temporary directory in an error with the name that the user gave. */
-function named(error: unknown, directory: string, name: string): unknown {
-  if (!isError(error)) return error
-  const facts = Object.entries(error.facts).map(([key, fact]) => [
-    key,
-    typeof fact === 'string' ? fact.replaceAll(directory, name) : fact,
-  ])
-  return new RoundhouseError(error.code, Object.fromEntries(facts))
-}
-
 /** Lists damaged files and exits with status 1 if there are any. */
 async function verify(directory: string, input: Input, shell: Shell): Promise<number> {
+  if (await hasArchive(directory)) return await verifyArchives(directory, input, shell)
   const manifest = await finishedManifest(directory)
   const progress = new ByteBar(shell.stderr, 'verify')
   const total = manifest.shards.length
@@ -242,125 +198,4 @@ function report(output: Output, isJson: boolean, manifest: Manifest, description
   const size = `${countText(shards.length, 'shard')}, ${bytesText(bytesOf(shards))}`
   const held = held_ms === null ? '' : `; writes were held for ${held_ms} ms`
   output.write(`${description}: ${contents.join(', ')}; ${size}, started ${started}${held}\n`)
-}
-
-/** The caller must close the source. */
-export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<BackupSource & { close(): void }> {
-  const { clusterId, shards } = await fetchStatus(nodes)
-  const connections = new BulkConnections(nodes.security)
-  const close = () => {
-    nodes.signal.removeEventListener('abort', close)
-    connections.close()
-  }
-  nodes.signal.addEventListener('abort', close)
-  const read = readerOf(nodes, connections)
-  return {
-    close,
-    clusterId,
-    shardCount: shards.length,
-    streams: () => streamsOf(nodes),
-    takeBarrier: async () => {
-      const { shards: barriers, heldMs } = await nodes.call(
-        'read',
-        AdminClient,
-        admin => admin.cut,
-        {},
-        nodes.timeoutMs,
-      )
-      return {
-        heldMs,
-        shards: barriers.map(({ nodeId: node, index }) => ({ node, index: Number(index) })),
-      }
-    },
-    copy: (shard, barrier) =>
-      withRetries(nodes, async () => {
-        const at = barrier === null ? {} : { cut: { nodeId: barrier.node, index: BigInt(barrier.index) } }
-        const found = await nodes.call(
-          'read',
-          AdminClient,
-          admin => admin.copyShard,
-          { shardId: shard, ...at },
-          // A concurrent second attempt would only slow the node down.
-          nodes.timeoutMs,
-        )
-        return {
-          node: found.nodeId,
-          id: found.copyId,
-          index: Number(found.index),
-          term: Number(found.term),
-          parts: found.parts.map(({ name, bytes, crc32 }) => ({ name, bytes: Number(bytes), crc: crc32 })),
-        }
-      }),
-    read: isFullSpeed ? read : paced(read),
-    featureLevel: async () => (await fetchStatus(nodes)).featureLevel,
-    revisionOf: async shard => {
-      // Any key of the shard works, because the response carries the shard's revision.
-      const key = `{${tagOfSlot(slotsOfShard(shard, shards.length).from)}}`
-      return Number((await nodes.run('GET', [key])).revision)
-    },
-    drop: async ({ node: nodeId, id: copyId }) => {
-      await nodes.call('read', AdminClient, admin => admin.dropCopy, { nodeId, copyId })
-    },
-  }
-}
-
-/** The protobuf tag of `ReadCopyResponse.bytes`. */
-const chunkTag = (1 << 3) | 2
-
-/** Reads over a bulk connection. After any failure, the ordinary call finds another node or reports the reason. */
-function readerOf(nodes: Nodes, connections: BulkConnections): ReadCopy {
-  return async ({ node: nodeId, id: copyId }, part, position, length) => {
-    const request = { nodeId, copyId, part, position: BigInt(position), length }
-    if (nodes.address !== null && !nodes.signal.aborted) {
-      const parts = [encodeMessage(ReadCopyRequest, request)]
-      const attempt = await connections.to(nodes.address).call(AdminService.readCopy.path, parts, chunkMsMax)
-      // The generated decoder would copy the chunk.
-      const reader = attempt.ok && attempt.response.length > length ? strictReader(attempt.response) : null
-      if (reader?.uint32() === chunkTag) return reader.bytes()
-    }
-    const call = () => nodes.call('read', AdminClient, admin => admin.readCopy, request)
-    return (await withRetries(nodes, call)).bytes
-  }
-}
-
-export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
-  const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
-  return streams.map(
-    ({
-      name,
-      id,
-      partitions,
-      retentionMs,
-      retentionBytes,
-      compactAfterMs,
-      partitioner,
-      compression,
-      kafkaConfigs,
-      slots,
-    }) => ({
-      name,
-      id: Number(id),
-      partitions,
-      retention_ms: retentionMs === undefined ? null : Number(retentionMs),
-      retention_bytes: retentionBytes === undefined ? null : Number(retentionBytes),
-      compact_after_ms: compactAfterMs === undefined ? null : Number(compactAfterMs),
-      ...partitionerField(partitioner),
-      ...compressionField(compression),
-      ...kafkaConfigsField(kafkaConfigs),
-      ...(slots.length === 0 ? {} : { slots }),
-    }),
-  )
-}
-
-/** Retries during elections and leadership transfers. */
-async function withRetries<Response>(nodes: Nodes, work: () => Promise<Response>): Promise<Response> {
-  const untilMs = Date.now() + nodes.timeoutMs
-  for (;;) {
-    try {
-      return await work()
-    } catch (error) {
-      if (!isTransient(error) || Date.now() > untilMs || nodes.signal.aborted) throw error
-      await pause(retryMs, nodes.signal)
-    }
-  }
 }

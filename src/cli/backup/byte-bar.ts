@@ -1,9 +1,13 @@
-import { byteProgressText } from '../../api/byte-progress.ts'
+import { byteProgressText, type Job } from '../../api/byte-progress.ts'
 import { jobReporter, ProgressMeter } from '../../backup/progress.ts'
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import type { Nodes } from '../core/connection.ts'
 import { ProgressBar } from '../core/progress.ts'
 import type { Output } from '../core/shell.ts'
+
+export function reportJob(nodes: Nodes, { id: jobId, doneBytes, totalBytes, isEstimate, ...job }: Job) {
+  const bytes = { bytesDone: BigInt(doneBytes), bytesTotal: BigInt(totalBytes), estimated: isEstimate }
+  return nodes.admin('reportProgress', { ...job, ...bytes, jobId })
+}
 
 /** Shows bytes, rate and time left in a terminal and, given `nodes`, in their web UI. */
 export class ByteBar extends ProgressMeter {
@@ -12,16 +16,7 @@ export class ByteBar extends ProgressMeter {
   constructor(output: Output, label: 'backup' | 'restore' | 'verify', nodes?: Nodes) {
     const bar = new ProgressBar(output, label, null)
     const report =
-      nodes === undefined || label === 'verify'
-        ? null
-        : jobReporter(label, ({ id: jobId, doneBytes, totalBytes, isEstimate, ...job }) => {
-            const bytes = {
-              bytesDone: BigInt(doneBytes),
-              bytesTotal: BigInt(totalBytes),
-              estimated: isEstimate,
-            }
-            return nodes.call('read', AdminClient, admin => admin.reportProgress, { ...job, ...bytes, jobId })
-          })
+      nodes === undefined || label === 'verify' ? null : jobReporter(label, job => reportJob(nodes, job))
     super(progress => {
       const { doneBytes: done, totalBytes } = progress
       if (output.isTerminal)

@@ -9,17 +9,15 @@ import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
 import { Puller } from '../../backup/dump/pull.ts'
 import { ExportFile } from '../../backup/format/export-file.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
-import {
-  finishedManifest,
-  kafkaConfigsField,
-  physicalFormat,
-  type StreamEntry,
-} from '../../backup/format/manifest.ts'
+import { kafkaConfigsField, physicalFormat, type StreamEntry } from '../../backup/format/manifest.ts'
 import { BackupReader } from '../../backup/restore/backup-reader.ts'
+import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
-import { exitCodes, type Input, type Output, type Shell, type Subcommand } from '../core/shell.ts'
-import { type OpenCopies, sourceOf, withBackup } from './backup.ts'
+import { exitCodes, type Input, type Output, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import type { OpenCopies } from './backup.ts'
+import { sourceOf } from './backup-source.ts'
+import { atOf, atOptions, withSource } from './source.ts'
 
 const blockChars = 256 * 1024
 
@@ -40,9 +38,11 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
     from: {
       kind: 'text',
       isFile: true,
-      describe: 'Read this backup instead of a cluster, or - for an archive on standard input',
+      describe:
+        'Read this backup instead of a cluster, - for standard input, or with --at these continuous backups',
       elsewhere: ['backup'],
     },
+    ...atOptions,
     ...connectionOptions,
   },
   examples: [
@@ -55,12 +55,15 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
     'admin certificate. docs/reference/backup-format.md describes the lines.',
   async run(input, shell) {
     const { from } = input.options
+    const at = atOf(input)
+    if (from === undefined && at !== null)
+      throw new UsageError(['--at requires --from with the directory of continuous backups'])
     if (from === undefined)
       return await withNodes(input, shell, async nodes =>
         exportFrom(await clusterSource(nodes, openState), input, shell),
       )
-    return await withBackup(String(from), shell, async directory =>
-      exportFrom(await backupSource(directory, shell.signal), input, shell),
+    return await withSource(String(from), at, shell, source =>
+      exportFrom(backupSource(source, shell.signal), input, shell),
     )
   },
 })
@@ -101,8 +104,8 @@ async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<Expor
   }
 }
 
-async function backupSource(directory: string, signal: AbortSignal): Promise<ExportSource> {
-  const { format, cluster_id, started, streams, shards } = await finishedManifest(directory)
+function backupSource({ directory, manifest }: StreamsSource, signal: AbortSignal): ExportSource {
+  const { format, cluster_id, started, streams, shards } = manifest
   if (format !== physicalFormat)
     throw new RoundhouseError('BACKUP', {
       directory,

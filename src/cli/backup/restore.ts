@@ -1,11 +1,13 @@
 /** `restore`: writes a backup into a cluster of any size. */
 
 import { verifyBackup } from '../../backup/dump/backup.ts'
-import { bytesOf, finishedManifest, sizeOf } from '../../backup/format/manifest.ts'
+import { bytesOf, sizeOf } from '../../backup/format/manifest.ts'
 import { type Choice, Filter } from '../../backup/restore/filter.ts'
 import { restore } from '../../backup/restore/restore.ts'
+import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { AdminClient, RestoreRequest } from '../../gen/roundhouse/v1/admin.ts'
+import { fetchStatus } from '../core/calls.ts'
 import {
   connectionOptions,
   Nodes,
@@ -17,10 +19,10 @@ import {
 import { printResult } from '../core/print.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
-import { withBackup } from './backup.ts'
 import { ByteBar } from './byte-bar.ts'
 import { reportJson, reportText } from './restore-report.ts'
 import { restoreTargetOf } from './restore-target.ts'
+import { atOf, atOptions, withSource } from './source.ts'
 
 const stepMs = 60_000
 
@@ -32,10 +34,12 @@ export const restoreSubcommand: Subcommand = {
     {
       name: 'directory',
       kind: 'optional',
-      describe: 'The backup directory, or - for standard input; --give-up needs none',
+      describe:
+        'A backup, - for standard input, or with --at the directory of continuous backups; --give-up needs none',
     },
   ],
   options: {
+    ...atOptions,
     keys: { kind: 'boolean', describe: 'Only keys and geo objects; streams stay as they are' },
     prefix: { kind: 'list', describe: 'Only keys with this prefix' },
     database: { kind: 'text', describe: 'Only keys in this database', elsewhere: ['db'] },
@@ -73,6 +77,10 @@ export const restoreSubcommand: Subcommand = {
   examples: [
     ['restore /mnt/backups/monday', 'run it again to resume after an interruption'],
     ['restore /mnt/backups/monday --keys --keep-existing', 'undoes a FLUSHALL, and keeps later writes'],
+    [
+      'restore /mnt/backups --at 10m --keys --keep-existing',
+      'the same from an archive, as of ten minutes ago',
+    ],
     ['restore /mnt/backups/monday --prefix user: --as old:user:', 'restores next to the current keys'],
   ],
   notes:
@@ -105,15 +113,32 @@ export const restoreSubcommand: Subcommand = {
     const [path] = input.positionals
     if (path === undefined)
       throw new UsageError(['directory: expected a backup directory, or - for standard input'])
-    return await withBackup(path, shell, directory =>
-      restoreFrom(directory, { hasKeys, database, prefixes, streams, as }, input, shell),
-    )
+    const at = atOf(input)
+    if (at !== null && input.options['skip-damaged'] === true)
+      throw new UsageError(['--at and --skip-damaged exclude each other'])
+    const choice = { hasKeys, database, prefixes, streams, as }
+    const nodes = Nodes.from(input, shell, stepMs)
+    try {
+      // An unreachable cluster is reported before the work of rolling forward.
+      const destinationId = at === null ? undefined : (await fetchStatus(nodes)).clusterId
+      return await withSource(path, at && { ...at, destinationId }, shell, source =>
+        restoreFrom(source, choice, nodes, input, shell),
+      )
+    } catch (error) {
+      throw shell.signal.aborted ? interrupted(shell.signal) : shellError(error, shell.signal)
+    } finally {
+      nodes.close()
+    }
   },
 }
 
-async function restoreFrom(directory: string, choice: Choice, input: Input, shell: Shell): Promise<number> {
-  const manifest = await finishedManifest(directory)
-  const nodes = Nodes.from(input, shell, stepMs)
+async function restoreFrom(
+  { directory, manifest }: StreamsSource,
+  choice: Choice,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+): Promise<number> {
   const checking = new ByteBar(shell.stderr, 'verify')
   const progress = new ByteBar(shell.stderr, 'restore', input.options['dry-run'] === true ? undefined : nodes)
   try {
@@ -150,13 +175,11 @@ async function restoreFrom(directory: string, choice: Choice, input: Input, shel
     progress.stop()
     for (const [shard, why] of damaged) report.skipped.push({ what: `shard ${shard} of the backup`, why })
     const outcome = { report, manifest, filter, isDryRun: dryRun === true }
-    printResult(input, shell, reportJson(outcome), reportText(outcome))
+    const at = input.options.at === undefined ? {} : { at: manifest.started }
+    printResult(input, shell, { ...reportJson(outcome), ...at }, reportText(outcome))
     return exitCodes.done
-  } catch (error) {
-    throw shell.signal.aborted ? interrupted(shell.signal) : shellError(error, shell.signal)
   } finally {
     checking.stop()
     progress.stop()
-    nodes.close()
   }
 }

@@ -14,7 +14,7 @@ import { ConsumeRequest, LogClient, Record } from '../../gen/log/v1/log.ts'
 import { CreateStreamRequest, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { emptyBytes, equalBytes } from '../../lib/bytes.ts'
 import type { Nodes } from '../core/connection.ts'
-import { streamsOf } from './backup.ts'
+import { streamsOf } from './backup-source.ts'
 
 /** With `isStaged`, clients never see a part of a large key. */
 export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false): CommandTarget {

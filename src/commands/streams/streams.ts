@@ -134,7 +134,7 @@ const streamTrim = write({
   run: (keyspace, args) => count(keyspace.partitions.trim(partitionOf(args), amountOf(args[3]!, 'start'))),
 })
 
-const streamDrop = write({
+export const streamDrop = write({
   name: 'STREAM.DROP',
   summary:
     'Permanently deletes the partitions of all streams with an ID below next, except those listed, and returns their number',

@@ -1,14 +1,12 @@
-import { get } from '../../commands/strings/strings.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
-import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RestoreRequest } from '../../metadata/backups.ts'
 import type { BackupRecord, RestoreRecord } from '../../metadata/metadata.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import type { Settled } from '../../shard/writes/proposal.ts'
 import { Leases } from '../../transfer/leases.ts'
 import {
   type BarrierStep,
@@ -23,6 +21,7 @@ import { requireAddress, requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Admission } from '../transactions/admission.ts'
 import { BarrierCopies } from './barrier-copies.ts'
+import { confirmedIndex } from './confirmed-index.ts'
 import type { ClusterBarrier, CopyService, ShardBarrier, ShardCopy } from './ports.ts'
 
 /** The most copies held or in progress at one node. Each takes as much disk space as its shard. */
@@ -166,7 +165,7 @@ export class ShardCopies implements CopyService {
   }
 
   create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy> {
-    requireShard(shard, requireJoined(this.options.shardCount()))
+    if (shard !== metaGroup) requireShard(shard, requireJoined(this.options.shardCount()))
     if (barrier !== null) {
       if (barrier.node === this.options.nodeId) return this.createLocally(shard, barrier.index)
       return this.callOther(barrier.node, 'copy-shard', { shard, index: barrier.index }, copyMsMax)
@@ -176,14 +175,15 @@ export class ShardCopies implements CopyService {
   }
 
   async read(node: string, { snapshot, part, position, length }: Omit<Transfer, 'shard'>): Promise<Bytes> {
-    const { nodeId, peers, timeoutMsMax } = this.options
+    const { nodeId, host, peers, timeoutMsMax } = this.options
     if (!(length > 0 && length <= copyReadBytesMax && Number.isSafeInteger(position)))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `length ${length}`,
         accepted: `1 to ${copyReadBytesMax} bytes of a part`,
       })
     const transfer = { shard: 0, snapshot, part, position, length }
-    if (node === nodeId) return this.readLocally(transfer)
+    if (node === nodeId)
+      return host.images.read(0, snapshot, part, position, length) ?? this.readLocally(transfer)
     return peers.fetchChunk(requireAddress(node, this.options.addressOf(node)), transfer, timeoutMsMax)
   }
 
@@ -250,7 +250,8 @@ export class ShardCopies implements CopyService {
   }
 
   private async copyNow(replica: Replica): Promise<Snapshot> {
-    await this.options.host.checkpointer.cover(replica, await this.confirmed(replica))
+    const index = await confirmedIndex(this.options, replica, this.options.timeoutMsMax)
+    await this.options.host.checkpointer.cover(replica, index)
     return await replica.state.takeSnapshot()
   }
 
@@ -261,18 +262,6 @@ export class ShardCopies implements CopyService {
     if (snapshot.manifest.index === index) return snapshot
     snapshot.release()
     throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${replica.group} at entry ${index}` })
-  }
-
-  /** Returns an applied index that covers every write acknowledged before the call. */
-  private confirmed(replica: Replica): Promise<number> {
-    const { host, clock, timeoutMsMax } = this.options
-    return new Promise((resolve, reject) => {
-      // The key is irrelevant: a linearizable read completes only after leadership is confirmed and the commit index is
-      // applied.
-      const settle = (result: Settled) => (result.ok ? resolve(replica.appliedIndex) : reject(result.error))
-      replica.enqueueRead({ command: get, args: [emptyBytes], deadline: clock.now() + timeoutMsMax, settle })
-      host.touch(replica)
-    })
   }
 
   private async callOther<Name extends PeerMethod>(

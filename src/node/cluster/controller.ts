@@ -49,6 +49,8 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   readonly isStopping: (node: string) => boolean
   /** The nodes whose addresses are known. */
   readonly members: () => readonly string[]
+  /** Whether a leader should not remove a member yet. */
+  readonly delaysRemoval: (leader: Replica) => boolean
   /** Records current sizes, or returns null if sizes do not count. */
   readonly measureForJoin: () => Promise<void> | null
   /** Called when the cluster metadata has changed. */
@@ -286,6 +288,7 @@ export class Controller {
         break
       }
       case 'change': {
+        if (step.changes[0]!.kind === 'removeNode' && this.options.delaysRemoval(replica)) return
         const context = encodeChange({
           operation: operation.id,
           expectedIndex: replica.configuration.index,

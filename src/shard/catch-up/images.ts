@@ -1,5 +1,3 @@
-import { isImageEntry } from '../../commands/machine/envelope.ts'
-import { decodeImageEntry } from '../../commands/machine/image-entry.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { type AwaitedLoad, type Image, imageParts } from '../../keyspace/rows/image.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -7,6 +5,7 @@ import type { Entry, Message } from '../../raft/types.ts'
 import { damagedPart, downloadPart, type Source } from '../../transfer/download.ts'
 import { Leases } from '../../transfer/leases.ts'
 import { isPartName } from '../../transfer/parts.ts'
+import { imageOf } from '../archive/slices.ts'
 import { type HostOptions, type Loop, noSpaceRetryMs } from '../loop/host-options.ts'
 import type { Replicas } from '../loop/replicas.ts'
 import type { ImageStore, ImageUpload } from '../ports.ts'
@@ -23,15 +22,21 @@ interface Held {
   readonly entryIndexes: Map<number, number>
   /** The disk space that loading it takes, once `requireSpaceToLoad` has been called. */
   loadBytes: number
+  /** When checkpoints first covered its entries, on the monotonic clock. */
+  coveredMs?: number
 }
 
 /** Marks a request for an image among those for snapshots. */
 const transferPrefix = 'image.'
+/** `index` is that of the image's entry, or 0 if the reader is no replica that waits for it. */
+export const imageTransfer = (id: string, index = 0) => `${transferPrefix}${id}.${index}`
 const chunkBytes = 1024 * 1024
 /** Rows take this much more space in the state than in an image. Record files are only linked. */
 const loadFactor = 1.25
 const retryMs = 1_000
 const scanBytes = 4 * 1024 * 1024
+/** How long an image is kept for an archive that does not reach its entry. */
+const archiveMsMax = 30 * 60_000
 
 /**
  * The images of this node (keyspace/rows/image.ts). An image is the payload of a log entry, stored outside the journal.
@@ -77,20 +82,35 @@ export class Images {
     return held
   }
 
-  /** Finds the images that the log of a replica from an earlier process needs. By the invariant, they are complete. */
+  /**
+   * Finds the images that the log of a replica from an earlier process needs. By the invariant, they are complete. One that only an
+   * archive may need is complete unless its deletion was interrupted, and the next review then deletes the rest.
+   */
   recovered(replica: Replica): void {
     if (this.held.size === 0) return
+    const { journal, archivedIndex } = this.options
     const { log } = replica.raft.raft
-    for (let next = replica.appliedIndex + 1; next <= log.lastIndex(); ) {
-      const entries = log.entriesFrom(next, scanBytes)
-      // The log is corrupt, and the replica has halted.
-      if (entries === null) return
+    const note = (entries: readonly Entry[]) => {
       for (const entry of entries) {
         const held = this.held.get(imageOf(entry)?.id ?? '')
         if (held?.state === 'leftover') held.state = 'complete'
         if (held !== undefined) noteEntry(held, replica, entry.index)
       }
-      next += entries.length
+      return entries.length
+    }
+    const end = replica.appliedIndex + 1
+    for (let next = end; next <= log.lastIndex(); ) {
+      const entries = log.entriesFrom(next, scanBytes)
+      // The log is corrupt, and the replica has halted.
+      if (entries === null) return
+      next += note(entries)
+    }
+    try {
+      for (let next = Math.max(log.firstIndex(), archivedIndex?.(replica.group) ?? end); next < end; )
+        next += note(journal.entries(replica.id, next, end, scanBytes))
+    } catch (error) {
+      // The replica does not need these entries, and an archive cannot read past the damage.
+      if (!isError(error, 'CORRUPT')) throw error
     }
   }
 
@@ -157,7 +177,7 @@ export class Images {
   private async download(image: Image, group: number, node: string, index: number): Promise<void> {
     this.requireSpace()
     await this.store.remove(image.id)
-    const snapshot = `${transferPrefix}${image.id}.${index}`
+    const snapshot = imageTransfer(image.id, index)
     const source: Source = {
       description: 'of an image',
       read: chunk => this.options.fetch(node, { shard: group, snapshot, ...chunk }),
@@ -270,14 +290,28 @@ export class Images {
     void start()
   }
 
-  /** Deletes the images that no log needs anymore. */
+  /** Deletes the images that no log and no archive needs anymore. */
   review(): void {
     if (this.held.size === 0) return
     this.held.expire()
-    for (const [id, { state, entryIndexes }] of this.held.entries()) {
+    for (const [id, held] of this.held.entries()) {
+      const { state, entryIndexes } = held
       if (state === 'leftover' && this.replicas.unreadable.size === 0) this.discard(id)
-      if (state === 'complete' && entryIndexes.size > 0 && this.areCovered(entryIndexes)) this.discard(id)
+      if (state !== 'complete' || entryIndexes.size === 0 || !this.areCovered(entryIndexes)) continue
+      held.loadBytes = 0
+      if (!this.awaitsArchive(held)) this.discard(id)
     }
+  }
+
+  private awaitsArchive(held: Held): boolean {
+    const { archivedIndex, clock, freeSpace, nodeId } = this.options
+    held.coveredMs ??= clock.now()
+    if (clock.now() - held.coveredMs > archiveMsMax || freeSpace?.isNearlyFull(nodeId) === true) return false
+    return [...held.entryIndexes].some(([id, index]) => {
+      const replica = this.replicas.get(id)
+      if (replica === undefined || index < replica.raft.firstIndex) return false
+      return index > (archivedIndex?.(replica.group) ?? index)
+    })
   }
 
   /**
@@ -295,10 +329,6 @@ export class Images {
     }
     return areCovered
   }
-}
-
-function imageOf({ kind, data }: Entry): Image | null {
-  return kind === 'normal' && isImageEntry(data) ? decodeImageEntry(data).image : null
 }
 
 function noteEntry({ entryIndexes }: Held, { id }: Replica, index: number): void {

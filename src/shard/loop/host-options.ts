@@ -41,6 +41,8 @@ export interface HostOptions extends SharedOptions {
   readonly longRunner?: LongRunner | undefined
   /** If absent, disks are assumed never to fill up. */
   readonly freeSpace?: FreeSpace
+  /** The index through which the archives have a group's log: infinite if there are none, which is the default. */
+  readonly archivedIndex?: (group: number) => number
   /** Called when writes can no longer be made durable (a failed sync or commit). The node must stop serving. */
   readonly onFatal: (error: Error) => void
   readonly onNotice?: OnNotice

@@ -11,17 +11,19 @@ const firstEntryIndex = initialIndex + 1
 /**
  * Decides how much of a replica's checkpointed log the journal retains. The fuller the journal, the less:
  *
- *     below half of its budget    the latest `entriesRetained` entries, and all that a member needs (catch-up.ts)
- *     within its budget           the entries that a member needs
+ *     below half of its budget    the latest `entriesRetained` entries, and all that a member (catch-up.ts) or an archive needs
+ *     within its budget           the entries that a member or an archive needs
  *     at its budget               the protected entries, those that a follower not yet behind lacks, and as many other needed ones as fit
- *     on a nearly full disk       nothing for other members, which a snapshot can still bring back
+ *     on a nearly full disk       nothing for other members, which a snapshot can still bring back, or for an archive
+ *
+ * Every replica retains entries for an archive, because any of them may lead next. They are never protected: a slow archive gets a gap.
  */
 export class Compactor {
   private readonly options: HostOptions
   private readonly limits: HostLimits
   private readonly replicas: Replicas
   private readonly catchUp: CatchUp
-  /** Replicas that retain checkpointed entries only because another member lacks them. */
+  /** Replicas that retain checkpointed entries only because another member or an archive lacks them. */
   private readonly waiting = new Set<Replica>()
 
   constructor(options: HostOptions, limits: HostLimits, replicas: Replicas, catchUp: CatchUp) {
@@ -92,7 +94,11 @@ export class Compactor {
     if (this.isDiskShort) return Number.POSITIVE_INFINITY
     const { neededAfter, protectedAfter } = this.catchUp.retentionOf(replica)
     const oldest = checkpointOf(replica) - this.limits.neededEntriesMax
-    return Math.min(Math.max(neededAfter, oldest), protectedAfter || Number.POSITIVE_INFINITY)
+    const archived = this.options.archivedIndex?.(replica.group) ?? Number.POSITIVE_INFINITY
+    return Math.min(
+      Math.max(Math.min(neededAfter, archived), oldest),
+      protectedAfter || Number.POSITIVE_INFINITY,
+    )
   }
 
   private keptAfter(replica: Replica): number {

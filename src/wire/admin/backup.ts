@@ -6,6 +6,7 @@ import type { Administrator } from '../../auth/operation.ts'
 import { keyObject, objectOf } from '../../auth/rules/rights.ts'
 import { invalid } from '../../errors.ts'
 import { dispose } from '../../lib/disposable.ts'
+import { metaGroup } from '../../metadata/metadata.ts'
 import { checkedPartitioner } from '../../metadata/streams.ts'
 import type { NodeService } from '../../node/node-service.ts'
 import type { AdminCalls } from './call.ts'
@@ -13,7 +14,7 @@ import type { AdminCalls } from './call.ts'
 const jobIdMax = 64
 
 /** A copy of a shard contains all of its data, so it requires the right to read everything. */
-function readsAll({ authorize }: Checks): void {
+export function readsAll({ authorize }: Checks): void {
   authorize('consume', 'stream:*')
   for (const object of ['key:*', 'geo:*']) authorize('read', object)
 }
@@ -69,7 +70,9 @@ export const backupCalls = {
       const { node: nodeId, id: copyId, index, term, parts } = await node.copies.create(shardId, at)
       try {
         // A database stays listed once it was written, so this later check covers every database in the copy.
-        for (const database of await usedDatabasesOf(node, shardId, guard.rights()))
+        for (const database of shardId === metaGroup
+          ? []
+          : await usedDatabasesOf(node, shardId, guard.rights()))
           authorize('read', keyObject(database, '*'))
       } catch (error) {
         await node.copies.drop(nodeId, copyId)

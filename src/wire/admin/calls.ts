@@ -1,3 +1,4 @@
+import { archiveCalls } from './archive.ts'
 import { backupCalls } from './backup.ts'
 import type { AdminCall, AdminCalls } from './call.ts'
 import { clusterCalls } from './cluster.ts'
@@ -13,6 +14,7 @@ const calls: AdminCalls = {
   ...slowLogCalls,
   ...eventLogCalls,
   ...backupCalls,
+  ...archiveCalls,
   ...userCalls,
 }
 

@@ -57,7 +57,8 @@ describe('administrative calls', () => {
     touched.length = 0
     for (const [name, call] of adminCalls) {
       const callers = [...strangers, ...(call.need === 'admin' ? [reader] : [])]
-      if (['cut', 'copyShard', 'readCopy', 'dropCopy'].includes(name)) callers.push(blind)
+      if (['cut', 'copyShard', 'readCopy', 'dropCopy', 'openArchive', 'readLogs'].includes(name))
+        callers.push(blind)
       for (const caller of callers)
         await assert.rejects(caller.administer(call, {}), { code: /^(DENIED|UNAUTHENTICATED)$/ }, name)
     }
@@ -73,6 +74,7 @@ describe('administrative calls', () => {
       'metrics',
       'copies',
       'images',
+      'archives',
       'slowCalls',
     ])
       assert.ok(!(name in service), name)

@@ -119,6 +119,14 @@ export class FakeService implements NodeService {
     open: () => ({ ready: Promise.resolve(), track() {}, untrack() {}, trackPrefix() {}, close() {} }),
   }
   readonly staging: NodeService['staging'] = { stage: async () => [], publish: async () => {} }
+  readonly archives: NodeService['archives'] = {
+    requireCluster() {},
+    open: async () => 1,
+    read: async () => new Uint8Array(0),
+    noteGap: async () => {},
+    remove: async () => {},
+    status: () => [],
+  }
   readonly images: NodeService['images'] = {
     write: async () => {},
     install: async ({ id }, authorize) => {

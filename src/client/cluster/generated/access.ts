@@ -27,5 +27,9 @@ export const adminAccess = {
   installImage: 'write',
   stageStreams: 'write',
   publishStreams: 'write',
+  openArchive: 'write',
+  readLogs: 'write',
+  recordArchiveGap: 'write',
+  removeArchive: 'write',
   listUsers: 'write',
 } as const

@@ -573,6 +573,59 @@ export interface DropCopyRequest {
 export interface DropCopyResponse {
 }
 
+export interface OpenArchiveRequest {
+  archiveId: string;
+  /** Where the files are, for operators. */
+  location: string;
+  /** Random, and the same in a repeated call. */
+  nonce: number;
+  /** Another cluster at the same address rejects the call with WRONG_CLUSTER. */
+  clusterId: string;
+}
+
+export interface OpenArchiveResponse {
+  writer: bigint;
+}
+
+export interface ReadLogsRequest {
+  archiveId: string;
+  writer: bigint;
+  /**
+   * The index and term of the last stored entry of each shard, and then of the meta shard. With an index of 0, the response only
+   * gives the current position. Both are empty if the writer cannot read its files.
+   */
+  indexes: bigint[];
+  terms: bigint[];
+  /** The time through which the archive is complete, in ms since 1970, or 0. */
+  throughMs: bigint;
+  /** Why the writer cannot store entries. If it is set, none are returned. */
+  error: string;
+  clusterId: string;
+}
+
+export interface ReadLogsResponse {
+  /** In an internal encoding (src/shard/archive/slices.ts). */
+  slices: Buffer;
+}
+
+export interface RecordArchiveGapRequest {
+  archiveId: string;
+  writer: bigint;
+  /** Why entries are lost. Absent once a backup has closed the gap. */
+  why?: string | undefined;
+  throughMs: bigint;
+}
+
+export interface RecordArchiveGapResponse {
+}
+
+export interface RemoveArchiveRequest {
+  archiveId: string;
+}
+
+export interface RemoveArchiveResponse {
+}
+
 export interface RestoreRequest {
   /** The progress to record. If absent, the call only queries it. An empty string ends or aborts the restore. */
   note?:
@@ -6124,6 +6177,615 @@ export const DropCopyResponse: MessageFns<DropCopyResponse> = {
   },
 };
 
+function createBaseOpenArchiveRequest(): OpenArchiveRequest {
+  return { archiveId: "", location: "", nonce: 0, clusterId: "" };
+}
+
+export const OpenArchiveRequest: MessageFns<OpenArchiveRequest> = {
+  encode(message: OpenArchiveRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.archiveId !== "") {
+      writer.uint32(10).string(message.archiveId);
+    }
+    if (message.location !== "") {
+      writer.uint32(18).string(message.location);
+    }
+    if (message.nonce !== 0) {
+      writer.uint32(24).uint32(message.nonce);
+    }
+    if (message.clusterId !== "") {
+      writer.uint32(34).string(message.clusterId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenArchiveRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenArchiveRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.archiveId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.location = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.nonce = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.clusterId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<OpenArchiveRequest>): OpenArchiveRequest {
+    return OpenArchiveRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<OpenArchiveRequest>): OpenArchiveRequest {
+    const message = createBaseOpenArchiveRequest();
+    message.archiveId = object.archiveId ?? "";
+    message.location = object.location ?? "";
+    message.nonce = object.nonce ?? 0;
+    message.clusterId = object.clusterId ?? "";
+    return message;
+  },
+};
+
+function createBaseOpenArchiveResponse(): OpenArchiveResponse {
+  return { writer: 0n };
+}
+
+export const OpenArchiveResponse: MessageFns<OpenArchiveResponse> = {
+  encode(message: OpenArchiveResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.writer !== 0n) {
+      if (BigInt.asUintN(64, message.writer) !== message.writer) {
+        throw new globalThis.Error("value provided for field message.writer of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.writer);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenArchiveResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenArchiveResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.writer = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<OpenArchiveResponse>): OpenArchiveResponse {
+    return OpenArchiveResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<OpenArchiveResponse>): OpenArchiveResponse {
+    const message = createBaseOpenArchiveResponse();
+    message.writer = (object.writer !== undefined && object.writer !== null) ? BigInt(object.writer) : 0n;
+    return message;
+  },
+};
+
+function createBaseReadLogsRequest(): ReadLogsRequest {
+  return { archiveId: "", writer: 0n, indexes: [], terms: [], throughMs: 0n, error: "", clusterId: "" };
+}
+
+export const ReadLogsRequest: MessageFns<ReadLogsRequest> = {
+  encode(message: ReadLogsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.archiveId !== "") {
+      writer.uint32(10).string(message.archiveId);
+    }
+    if (message.writer !== 0n) {
+      if (BigInt.asUintN(64, message.writer) !== message.writer) {
+        throw new globalThis.Error("value provided for field message.writer of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.writer);
+    }
+    if (message.indexes.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.indexes) {
+        if (BigInt.asUintN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field indexes of type uint64 is too large");
+        }
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.terms.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.terms) {
+        if (BigInt.asUintN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field terms of type uint64 is too large");
+        }
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.throughMs !== 0n) {
+      if (BigInt.asUintN(64, message.throughMs) !== message.throughMs) {
+        throw new globalThis.Error("value provided for field message.throughMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.throughMs);
+    }
+    if (message.error !== "") {
+      writer.uint32(50).string(message.error);
+    }
+    if (message.clusterId !== "") {
+      writer.uint32(58).string(message.clusterId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReadLogsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReadLogsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.archiveId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.writer = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.indexes.push(reader.uint64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.indexes.push(reader.uint64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 4: {
+            if (tag === 32) {
+              message.terms.push(reader.uint64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.terms.push(reader.uint64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.throughMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.clusterId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReadLogsRequest>): ReadLogsRequest {
+    return ReadLogsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReadLogsRequest>): ReadLogsRequest {
+    const message = createBaseReadLogsRequest();
+    message.archiveId = object.archiveId ?? "";
+    message.writer = (object.writer !== undefined && object.writer !== null) ? BigInt(object.writer) : 0n;
+    message.indexes = object.indexes?.map((e) => BigInt(e)) || [];
+    message.terms = object.terms?.map((e) => BigInt(e)) || [];
+    message.throughMs = (object.throughMs !== undefined && object.throughMs !== null) ? BigInt(object.throughMs) : 0n;
+    message.error = object.error ?? "";
+    message.clusterId = object.clusterId ?? "";
+    return message;
+  },
+};
+
+function createBaseReadLogsResponse(): ReadLogsResponse {
+  return { slices: Buffer.alloc(0) };
+}
+
+export const ReadLogsResponse: MessageFns<ReadLogsResponse> = {
+  encode(message: ReadLogsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.slices.length !== 0) {
+      writer.uint32(10).bytes(message.slices);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReadLogsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReadLogsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.slices = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReadLogsResponse>): ReadLogsResponse {
+    return ReadLogsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReadLogsResponse>): ReadLogsResponse {
+    const message = createBaseReadLogsResponse();
+    message.slices = object.slices ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseRecordArchiveGapRequest(): RecordArchiveGapRequest {
+  return { archiveId: "", writer: 0n, why: undefined, throughMs: 0n };
+}
+
+export const RecordArchiveGapRequest: MessageFns<RecordArchiveGapRequest> = {
+  encode(message: RecordArchiveGapRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.archiveId !== "") {
+      writer.uint32(10).string(message.archiveId);
+    }
+    if (message.writer !== 0n) {
+      if (BigInt.asUintN(64, message.writer) !== message.writer) {
+        throw new globalThis.Error("value provided for field message.writer of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.writer);
+    }
+    if (message.why !== undefined) {
+      writer.uint32(26).string(message.why);
+    }
+    if (message.throughMs !== 0n) {
+      if (BigInt.asUintN(64, message.throughMs) !== message.throughMs) {
+        throw new globalThis.Error("value provided for field message.throughMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.throughMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordArchiveGapRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordArchiveGapRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.archiveId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.writer = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.why = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.throughMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordArchiveGapRequest>): RecordArchiveGapRequest {
+    return RecordArchiveGapRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordArchiveGapRequest>): RecordArchiveGapRequest {
+    const message = createBaseRecordArchiveGapRequest();
+    message.archiveId = object.archiveId ?? "";
+    message.writer = (object.writer !== undefined && object.writer !== null) ? BigInt(object.writer) : 0n;
+    message.why = object.why ?? undefined;
+    message.throughMs = (object.throughMs !== undefined && object.throughMs !== null) ? BigInt(object.throughMs) : 0n;
+    return message;
+  },
+};
+
+function createBaseRecordArchiveGapResponse(): RecordArchiveGapResponse {
+  return {};
+}
+
+export const RecordArchiveGapResponse: MessageFns<RecordArchiveGapResponse> = {
+  encode(_: RecordArchiveGapResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordArchiveGapResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordArchiveGapResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordArchiveGapResponse>): RecordArchiveGapResponse {
+    return RecordArchiveGapResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<RecordArchiveGapResponse>): RecordArchiveGapResponse {
+    const message = createBaseRecordArchiveGapResponse();
+    return message;
+  },
+};
+
+function createBaseRemoveArchiveRequest(): RemoveArchiveRequest {
+  return { archiveId: "" };
+}
+
+export const RemoveArchiveRequest: MessageFns<RemoveArchiveRequest> = {
+  encode(message: RemoveArchiveRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.archiveId !== "") {
+      writer.uint32(10).string(message.archiveId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveArchiveRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveArchiveRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.archiveId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveArchiveRequest>): RemoveArchiveRequest {
+    return RemoveArchiveRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RemoveArchiveRequest>): RemoveArchiveRequest {
+    const message = createBaseRemoveArchiveRequest();
+    message.archiveId = object.archiveId ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveArchiveResponse(): RemoveArchiveResponse {
+  return {};
+}
+
+export const RemoveArchiveResponse: MessageFns<RemoveArchiveResponse> = {
+  encode(_: RemoveArchiveResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveArchiveResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveArchiveResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RemoveArchiveResponse>): RemoveArchiveResponse {
+    return RemoveArchiveResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<RemoveArchiveResponse>): RemoveArchiveResponse {
+    const message = createBaseRemoveArchiveResponse();
+    return message;
+  },
+};
+
 function createBaseRestoreRequest(): RestoreRequest {
   return { note: undefined, holdsClients: false, replacedStreams: [], restoreId: "" };
 }
@@ -8120,6 +8782,52 @@ export const AdminService = {
       Buffer.from(PublishStreamsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PublishStreamsResponse => PublishStreamsResponse.decode(value),
   },
+  /**
+   * Makes the caller the only writer of an archive for continuous backup. Nodes then retain the entries that it lacks, as far
+   * as their journals' budget allows. These four calls need feature level 7.
+   */
+  openArchive: {
+    path: "/roundhouse.v1.Admin/OpenArchive" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: OpenArchiveRequest): Buffer => Buffer.from(OpenArchiveRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): OpenArchiveRequest => OpenArchiveRequest.decode(value),
+    responseSerialize: (value: OpenArchiveResponse): Buffer => Buffer.from(OpenArchiveResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): OpenArchiveResponse => OpenArchiveResponse.decode(value),
+  },
+  /** Reports what an archive has stored, and returns the committed entries that follow. It fails with ARCHIVE_TAKEN. */
+  readLogs: {
+    path: "/roundhouse.v1.Admin/ReadLogs" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ReadLogsRequest): Buffer => Buffer.from(ReadLogsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ReadLogsRequest => ReadLogsRequest.decode(value),
+    responseSerialize: (value: ReadLogsResponse): Buffer => Buffer.from(ReadLogsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReadLogsResponse => ReadLogsResponse.decode(value),
+  },
+  /** Records that an archive has lost entries, or that a backup has closed the gap. */
+  recordArchiveGap: {
+    path: "/roundhouse.v1.Admin/RecordArchiveGap" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RecordArchiveGapRequest): Buffer =>
+      Buffer.from(RecordArchiveGapRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RecordArchiveGapRequest => RecordArchiveGapRequest.decode(value),
+    responseSerialize: (value: RecordArchiveGapResponse): Buffer =>
+      Buffer.from(RecordArchiveGapResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RecordArchiveGapResponse => RecordArchiveGapResponse.decode(value),
+  },
+  /** Stops retaining entries for an archive, and reporting on it. Its files stay. */
+  removeArchive: {
+    path: "/roundhouse.v1.Admin/RemoveArchive" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveArchiveRequest): Buffer => Buffer.from(RemoveArchiveRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveArchiveRequest => RemoveArchiveRequest.decode(value),
+    responseSerialize: (value: RemoveArchiveResponse): Buffer =>
+      Buffer.from(RemoveArchiveResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveArchiveResponse => RemoveArchiveResponse.decode(value),
+  },
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
@@ -8198,6 +8906,17 @@ export interface AdminServer extends UntypedServiceImplementation {
   stageStreams: handleUnaryCall<StageStreamsRequest, StageStreamsResponse>;
   /** Makes staged streams visible at once, in place of any streams with their names. It can be repeated. */
   publishStreams: handleUnaryCall<PublishStreamsRequest, PublishStreamsResponse>;
+  /**
+   * Makes the caller the only writer of an archive for continuous backup. Nodes then retain the entries that it lacks, as far
+   * as their journals' budget allows. These four calls need feature level 7.
+   */
+  openArchive: handleUnaryCall<OpenArchiveRequest, OpenArchiveResponse>;
+  /** Reports what an archive has stored, and returns the committed entries that follow. It fails with ARCHIVE_TAKEN. */
+  readLogs: handleUnaryCall<ReadLogsRequest, ReadLogsResponse>;
+  /** Records that an archive has lost entries, or that a backup has closed the gap. */
+  recordArchiveGap: handleUnaryCall<RecordArchiveGapRequest, RecordArchiveGapResponse>;
+  /** Stops retaining entries for an archive, and reporting on it. Its files stay. */
+  removeArchive: handleUnaryCall<RemoveArchiveRequest, RemoveArchiveResponse>;
 }
 
 export interface AdminClient extends Client {
@@ -8647,6 +9366,73 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PublishStreamsResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Makes the caller the only writer of an archive for continuous backup. Nodes then retain the entries that it lacks, as far
+   * as their journals' budget allows. These four calls need feature level 7.
+   */
+  openArchive(
+    request: OpenArchiveRequest,
+    callback: (error: ServiceError | null, response: OpenArchiveResponse) => void,
+  ): ClientUnaryCall;
+  openArchive(
+    request: OpenArchiveRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: OpenArchiveResponse) => void,
+  ): ClientUnaryCall;
+  openArchive(
+    request: OpenArchiveRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: OpenArchiveResponse) => void,
+  ): ClientUnaryCall;
+  /** Reports what an archive has stored, and returns the committed entries that follow. It fails with ARCHIVE_TAKEN. */
+  readLogs(
+    request: ReadLogsRequest,
+    callback: (error: ServiceError | null, response: ReadLogsResponse) => void,
+  ): ClientUnaryCall;
+  readLogs(
+    request: ReadLogsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ReadLogsResponse) => void,
+  ): ClientUnaryCall;
+  readLogs(
+    request: ReadLogsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ReadLogsResponse) => void,
+  ): ClientUnaryCall;
+  /** Records that an archive has lost entries, or that a backup has closed the gap. */
+  recordArchiveGap(
+    request: RecordArchiveGapRequest,
+    callback: (error: ServiceError | null, response: RecordArchiveGapResponse) => void,
+  ): ClientUnaryCall;
+  recordArchiveGap(
+    request: RecordArchiveGapRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: RecordArchiveGapResponse) => void,
+  ): ClientUnaryCall;
+  recordArchiveGap(
+    request: RecordArchiveGapRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: RecordArchiveGapResponse) => void,
+  ): ClientUnaryCall;
+  /** Stops retaining entries for an archive, and reporting on it. Its files stay. */
+  removeArchive(
+    request: RemoveArchiveRequest,
+    callback: (error: ServiceError | null, response: RemoveArchiveResponse) => void,
+  ): ClientUnaryCall;
+  removeArchive(
+    request: RemoveArchiveRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: RemoveArchiveResponse) => void,
+  ): ClientUnaryCall;
+  removeArchive(
+    request: RemoveArchiveRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: RemoveArchiveResponse) => void,
   ): ClientUnaryCall;
 }
 

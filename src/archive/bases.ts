@@ -1,0 +1,16 @@
+import type { ListedBackup } from '../backup/dump/backup-list.ts'
+import { copiesOf } from '../backup/format/manifest.ts'
+import type { Base } from './ranges.ts'
+
+export type BackupBase = Base & ListedBackup
+
+/** The backups that were taken while an archive was running. */
+export function basesAmong(backups: readonly ListedBackup[]): BackupBase[] {
+  return backups.flatMap(({ path, manifest }) => {
+    if (manifest.archive === undefined) return []
+    const copies = copiesOf(manifest)
+    const positions = copies.map(({ index, snapshot }) => ({ index, term: snapshot!.term }))
+    const latestMs = Math.max(...copies.map(({ time }) => Date.parse(time)))
+    return [{ path, manifest, run: manifest.archive.run, positions, latestMs }]
+  })
+}

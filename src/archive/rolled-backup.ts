@@ -1,0 +1,113 @@
+/** Turns a moment of an archive into a temporary physical backup, which `restore` and `export` read like any other. */
+import { installCopy } from '../backup/dump/pull.ts'
+import { copiesOf, type Manifest, type ShardEntry, streamEntryOf } from '../backup/format/manifest.ts'
+import { copyIn, readerOf } from '../backup/restore/backup-reader.ts'
+import type { StreamsSource } from '../backup/restore/streams/ports.ts'
+import { type TemporaryShards, withTemporaryShards } from '../backup/restore/temporary-backup.ts'
+import { isError, RoundhouseError } from '../errors.ts'
+import { pause } from '../lib/clock.ts'
+import { archivedClusters, readArchive } from './catalog.ts'
+import { chooseMoment, type Moment, type MomentRequest, timeText } from './moment.ts'
+import { RollForward } from './roll-forward.ts'
+
+export interface RolledRequest extends MomentRequest {
+  /** Selects one of several archives. */
+  readonly clusterId?: string | undefined
+  readonly signal: AbortSignal
+  /** Called before the work starts, and again if damage leads to an earlier backup. */
+  readonly onMoment: (moment: Moment) => void
+  /** Called with the share of the archive that has been applied. */
+  readonly onProgress?: (share: number) => void
+}
+
+/** How long to wait for a running archive to reach the moment. */
+const catchUpMsMax = 10_000
+const pollMs = 250
+/** Cluster time differs between nodes by far less. */
+const heldBackMsMax = 5_000
+
+/** Throws BACKUP, with the nearest times that can be restored. */
+export async function withRolledBackup<Result>(
+  request: RolledRequest,
+  use: (source: StreamsSource) => Promise<Result>,
+): Promise<Result> {
+  let isRolled = false
+  const attempt = (moment: Moment) => {
+    request.onMoment(moment)
+    return withTemporaryShards(
+      request.signal,
+      shards => roll(moment, shards, request),
+      source => {
+        isRolled = true
+        return use(source)
+      },
+    )
+  }
+  const moment = await findMoment(request, false)
+  try {
+    return await attempt(moment)
+  } catch (error) {
+    if (isRolled || !(isError(error, 'CORRUPT') || (error as NodeJS.ErrnoException).code === 'ENOENT'))
+      throw error
+    // Checking every byte either shows which times are left, or finds an earlier backup that leads to the same moment.
+    return await attempt(
+      await findMoment({ ...request, at: moment.atMs, clusterId: moment.archive.clusterId }, true),
+    )
+  }
+}
+
+async function findMoment(request: RolledRequest, isThorough: boolean): Promise<Moment> {
+  const { directory, at, clusterId, signal } = request
+  const known = await archivedClusters(directory)
+  if (clusterId !== undefined && !known.includes(clusterId))
+    throw new RoundhouseError('BACKUP', {
+      directory,
+      why: `it has no archive of the cluster ${clusterId}, only of: ${known.join(', ') || 'none'}`,
+    })
+  for (const untilMs = Date.now() + catchUpMsMax; ; await pause(pollMs, signal)) {
+    signal.throwIfAborted()
+    const ids = clusterId === undefined ? known : [clusterId]
+    const archives = await Promise.all(ids.map(id => readArchive(directory, id, isThorough, signal)))
+    const mayReach = archives.some(({ spans }) => {
+      const endMs = spans.at(-1)?.throughMs ?? 0
+      return at !== 'latest' && at > endMs && at < untilMs && Date.now() - endMs < catchUpMsMax
+    })
+    if (!mayReach || isThorough || Date.now() > untilMs) return chooseMoment(archives, request)
+  }
+}
+
+async function roll(
+  { atMs, archive, range }: Moment,
+  { store, save }: TemporaryShards,
+  { directory, signal, onProgress }: RolledRequest,
+): Promise<Manifest> {
+  const { path, manifest } = range.base
+  const copies = copiesOf(manifest)
+  const states = copies.map(({ shard }) => store.open(shard + 1))
+  for (const [log, entry] of copies.entries())
+    await installCopy(states[log]!, entry.shard, copyIn(entry), readerOf(path, entry, signal))
+  const rolling = new RollForward({
+    atMs,
+    states,
+    images: store.images,
+    storage: archive.storage,
+    files: range.files,
+    signal,
+    onProgress: throughMs =>
+      onProgress?.(Math.min(1, Math.max(0, throughMs - range.fromMs) / (atMs - range.fromMs || 1))),
+  })
+  await rolling.apply()
+  if (rolling.heldBackMs < atMs - heldBackMsMax)
+    throw new RoundhouseError('BACKUP', {
+      directory,
+      why: `a transaction depends on entries that the archive lacks; the nearest time that can be restored is ${timeText(rolling.heldBackMs - 1)}`,
+    })
+  await rolling.complete()
+  const { streams: catalog, level } = rolling.metadata
+  const streams = [...catalog.values()].map(streamEntryOf)
+  const shards: ShardEntry[] = []
+  for (const { shard } of manifest.shards) shards.push(await save(shard, streams))
+  const { archive: _, start_revisions: __, ...facts } = manifest
+  const time = timeText(atMs)
+  return { ...facts, feature_level: level, started: time, finished: time, held_ms: null, streams, shards }
+}

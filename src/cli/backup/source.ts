@@ -1,0 +1,145 @@
+/** What `restore`, `export --from` and `backup verify` read: a directory, a pipe, or a moment of an archive. */
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { parseStartPosition } from '../../api/streams/start-position.ts'
+import { archivedClusters } from '../../archive/catalog.ts'
+import { type Moment, timeText } from '../../archive/moment.ts'
+import { type RolledRequest, withRolledBackup } from '../../archive/rolled-backup.ts'
+import { isOurs } from '../../backup/dump/backup.ts'
+import { finishedManifest } from '../../backup/format/manifest.ts'
+import { isOutOfSpace } from '../../backup/format/new-file.ts'
+import { unpack } from '../../backup/format/tar.ts'
+import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { secondsText } from '../../lib/units.ts'
+import { ProgressBar } from '../core/progress.ts'
+import { type Input, type OptionSpec, type Shell, UsageError } from '../core/shell.ts'
+
+export const atOptions: Readonly<Record<string, OptionSpec>> = {
+  at: {
+    kind: 'text',
+    describe:
+      'Roll continuous backups forward to this moment: 2026-12-29T14:02:59.500Z, a local "2026-12-29 15:02", an age such as 10m, or latest',
+    elsewhere: ['time', 'until', 'as-of', 'point-in-time', 'restored-ts'],
+  },
+  cluster: {
+    kind: 'text',
+    describe: 'With --at: the ID of the cluster whose archive is read, if there are several',
+  },
+}
+
+type At = Pick<RolledRequest, 'at' | 'clusterId' | 'destinationId'>
+
+/** Returns null without `--at`. */
+export function atOf({ options }: Input, nowMs = Date.now()): At | null {
+  const clusterId = options.cluster === undefined ? undefined : String(options.cluster)
+  if (options.at === undefined && clusterId !== undefined) throw new UsageError(['--cluster requires --at'])
+  if (options.at === undefined) return null
+  const text = String(options.at).trim()
+  const reject = (why: string) => new UsageError([`--at: ${JSON.stringify(text)} ${why}`])
+  // RFC 3339 allows a lowercase t and z.
+  const position = parseStartPosition(
+    /^\d{4}-/.test(text) ? text.toUpperCase() : text.toLowerCase(),
+    nowMs,
+    true,
+  )
+  if (position?.kind === 'latest') return { at: 'latest', clusterId }
+  if (position?.kind !== 'time')
+    throw reject(
+      'is not a time such as 2026-12-29T14:02:59.500Z or "2026-12-29 15:02", an age such as 10m, or latest',
+    )
+  if (
+    /^\d{4}-/.test(text) &&
+    !/(z|[+-]\d\d:\d\d)$/i.test(text) &&
+    !isUniqueLocally(text, position.timestampMs)
+  )
+    throw reject(
+      'is skipped or repeated by a change of daylight saving time; add Z or an offset such as +01:00',
+    )
+  return { at: position.timestampMs, clusterId }
+}
+
+function isUniqueLocally(text: string, timeMs: number): boolean {
+  const offsetMs = (atMs: number) => new Date(atMs).getTimezoneOffset() * 60_000
+  const wallMs = (
+    parseStartPosition(`${text.toUpperCase()}${text.length === 10 ? 'T00:00' : ''}Z`, 0, false) as {
+      timestampMs: number
+    }
+  ).timestampMs
+  const offsets = new Set([-1, 1].map(days => offsetMs(timeMs + days * 86_400_000)))
+  return [...offsets].filter(offset => offsetMs(wallMs + offset) === offset).length === 1
+}
+
+export async function withSource<Result>(
+  path: string,
+  at: At | null,
+  shell: Shell,
+  use: (source: StreamsSource) => Promise<Result>,
+): Promise<Result> {
+  if (at === null)
+    return await withBackup(path, shell, async directory => {
+      if (await hasArchive(directory))
+        throw new RoundhouseError('BACKUP', {
+          directory,
+          why: 'it has continuous backups; add --at with a time or latest, or name one of its backups',
+        })
+      return await use({ directory, manifest: await finishedManifest(directory) })
+    })
+  if (path === '-') throw new UsageError(['--at needs a directory, not standard input'])
+  const bar = new ProgressBar(shell.stderr, 'roll forward', null)
+  const request: RolledRequest = {
+    ...at,
+    directory: path,
+    signal: shell.signal,
+    onMoment: moment => shell.stderr.write(momentText(moment)),
+    onProgress: share =>
+      shell.stderr.isTerminal && bar.show({ done: Math.floor(100 * share), total: 100, detail: '' }),
+  }
+  return await withRolledBackup(request, source => {
+    bar.stop()
+    return use(source)
+  }).finally(() => bar.stop())
+}
+
+export const hasArchive = async (directory: string) => (await archivedClusters(directory)).length > 0
+
+function momentText({ atMs, archive, range }: Moment): string {
+  const age = secondsText(Math.max(0, Date.now() - atMs) / 1_000)
+  const problems = archive.problems.map(each => `warning: ${each}\n`).join('')
+  return `${problems}as of ${timeText(atMs)} (${age} ago): cluster ${archive.clusterId}, rolled forward from ${range.base.path}\n`
+}
+
+/** For `-`, unpacks standard input into a temporary directory for the duration of `use`. */
+export async function withBackup<Result>(
+  directory: string,
+  { stdin }: Shell,
+  use: (directory: string) => Promise<Result>,
+): Promise<Result> {
+  if (directory !== '-') return await use(directory)
+  if (stdin.isTerminal || stdin.stream === null)
+    throw new UsageError(['-: a backup is expected on standard input'])
+  const path = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+  try {
+    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, path, isOurs).catch((error: Error) => {
+      if (!isOutOfSpace(error)) throw error
+      const why = `there is no space to unpack the archive (${error.message}); set TMPDIR to a larger disk`
+      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+    })
+    return await use(path)
+  } catch (error) {
+    throw named(error, path, '-')
+  } finally {
+    await rm(path, { recursive: true, force: true })
+  }
+}
+
+/** Replaces the temporary directory in an error with the name that the user gave. */
+function named(error: unknown, directory: string, name: string): unknown {
+  if (!isError(error)) return error
+  const facts = Object.entries(error.facts).map(([key, fact]) => [
+    key,
+    typeof fact === 'string' ? fact.replaceAll(directory, name) : fact,
+  ])
+  return new RoundhouseError(error.code, Object.fromEntries(facts))
+}

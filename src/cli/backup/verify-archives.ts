@@ -1,0 +1,35 @@
+/** `backup verify` for a directory of continuous backups. */
+import { archivedClusters, type ClusterArchive, readArchive } from '../../archive/catalog.ts'
+import { timeText } from '../../archive/moment.ts'
+import { periodsOf } from '../../archive/ranges.ts'
+import { countText, printResult } from '../core/print.ts'
+import { exitCodes, type Input, type Shell } from '../core/shell.ts'
+
+/** Exits with status 1 if a file is damaged or missing, or if no time can be restored. A gap alone is not damage. */
+export async function verifyArchives(directory: string, input: Input, shell: Shell): Promise<number> {
+  const archives: ReturnType<typeof summaryOf>[] = []
+  for (const clusterId of await archivedClusters(directory))
+    archives.push(summaryOf(await readArchive(directory, clusterId, true, shell.signal)))
+  const lines = archives.flatMap(({ cluster_id, backups, files, ranges, damaged }) => [
+    `cluster ${cluster_id}: ${countText(backups, 'intact backup')}, ${countText(files, 'archive file')}`,
+    ...damaged.map(problem => `  ${problem}`),
+    ...ranges.map(({ from, through }) => `  can be restored from ${from} through ${through}`),
+    ...(ranges.length === 0 ? ['  no time can be restored'] : []),
+  ])
+  printResult(input, shell, { archives }, lines.join('\n'))
+  const isIntact = archives.every(({ damaged }) => damaged.length === 0)
+  return isIntact && archives.some(({ ranges }) => ranges.length > 0) ? exitCodes.done : exitCodes.failed
+}
+
+function summaryOf({ clusterId, backups, spans, ranges, problems }: ClusterArchive) {
+  return {
+    cluster_id: clusterId,
+    backups: backups.length,
+    files: spans.reduce((sum, { files }) => sum + files.length, 0),
+    ranges: periodsOf(ranges).map(({ fromMs, throughMs }) => ({
+      from: timeText(fromMs),
+      through: timeText(throughMs),
+    })),
+    damaged: problems,
+  }
+}
