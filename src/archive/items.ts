@@ -4,6 +4,7 @@
  *
  *     item = length u32, little-endian | bytes
  */
+import { brotliDecompressSync } from 'node:zlib'
 import { crc32 } from '@node-rs/crc32'
 import { decodeFrame, FrameEncoder, frameBytesMax, headBytes, type ReadAt } from '../backup/format/frames.ts'
 import { isError, RoundhouseError } from '../errors.ts'
@@ -98,11 +99,20 @@ async function isTorn(read: ReadAt, position: number, end: number): Promise<bool
   if (head.length < headBytes) return true
   const [length, stored] = [head.readUInt32LE(0), head.readUInt32LE(4)]
   const frameEnd = position + headBytes + (stored <= length && length <= frameBytesMax ? stored : 0)
-  if (frameEnd > end) return true
+  // If what remains is a whole compressed frame, its length is damaged instead.
+  if (frameEnd > end) return !isBrotliStream(await read(position + headBytes, stored), length)
   // The frame's last byte is included, so that damage to a complete last frame is reported.
   for (let at = frameEnd - 1; at < end; at += windowBytes)
     if ((await read(at, windowBytes)).some(byte => byte !== 0)) return false
   return true
+}
+
+function isBrotliStream(bytes: Buffer, length: number): boolean {
+  try {
+    return brotliDecompressSync(bytes, { maxOutputLength: length }).length === length
+  } catch {
+    return false
+  }
 }
 
 function windowed(storage: ArchiveStorage, name: string, size: number, readBytes: number): ReadAt {

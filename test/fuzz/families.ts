@@ -1,3 +1,4 @@
+import { archiveFamilies } from './archive-families.ts'
 import { backupFamilies } from './backup-families.ts'
 import { commandFamilies } from './command-families.ts'
 import { diskFamilies } from './disk-families.ts'
@@ -36,4 +37,5 @@ export const families: readonly Family[] = [
   ...textFamilies,
   ...importFamilies,
   ...backupFamilies,
+  ...archiveFamilies,
 ]

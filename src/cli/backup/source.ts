@@ -38,13 +38,10 @@ export function atOf({ options }: Input, nowMs = Date.now()): At | null {
   if (options.at === undefined) return null
   const text = String(options.at).trim()
   const reject = (why: string) => new UsageError([`--at: ${JSON.stringify(text)} ${why}`])
+  if (text.toLowerCase() === 'latest') return { at: 'latest', clusterId }
+  const isDate = /^\d{4}-/.test(text)
   // RFC 3339 allows a lowercase t and z.
-  const position = parseStartPosition(
-    /^\d{4}-/.test(text) ? text.toUpperCase() : text.toLowerCase(),
-    nowMs,
-    true,
-  )
-  if (position?.kind === 'latest') return { at: 'latest', clusterId }
+  const position = parseStartPosition(isDate ? text.toUpperCase() : text, nowMs, true)
   if (position?.kind !== 'time')
     throw reject(
       'is not a time such as 2026-12-29T14:02:59.500Z or "2026-12-29 15:02", an age such as 10m, or latest',

@@ -1,0 +1,74 @@
+/** A cluster of two shards, reduced to the positions of its three logs. */
+import { archiveFormat, type Header } from '../../src/archive/format.ts'
+import type { ArchiveSource } from '../../src/archive/ports.ts'
+import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { clockEnvelope } from '../../src/commands/machine/machine.ts'
+import { RoundhouseError } from '../../src/errors.ts'
+import type { Clock } from '../../src/lib/clock.ts'
+import { encodeSlices, packEntries, type ReadSlice, type Slice } from '../../src/shard/archive/slices.ts'
+
+export const clusterId = 'c1'
+
+export const positionsAt = (...indexes: number[]) => indexes.map(index => ({ index, term: 1 }))
+
+export const headerOf = (sequence: number): Header => ({
+  format: archiveFormat,
+  cluster_id: clusterId,
+  archive_id: 'a',
+  run: 'ab',
+  sequence,
+  previous_bytes: 0,
+  through_ms: 0,
+  positions: positionsAt(1, 1, 1),
+})
+
+/** The entries [first, last] of a log. */
+export function sliceOf(log: number, first: number, last: number): Slice {
+  const entries = Array.from({ length: last + 1 - first }, (_, i) => ({
+    index: first + i,
+    term: 1,
+    kind: 'normal' as const,
+    data: encodeEnvelope(clockEnvelope(1_790_000_000_000)),
+  }))
+  return { log, last: { index: last, term: 1 }, clockMs: 0, entries: packEntries(entries) }
+}
+
+export class FakeLogs implements ArchiveSource {
+  readonly clusterId = clusterId
+  readonly shardCount = 2
+  /** By log: the last entry, and the last one that the nodes have freed. */
+  readonly last = [1, 1, 1]
+  readonly freed = [0, 0, 0]
+  /** The logs that have no leader, and those whose next entry only a silent node may have. */
+  readonly leaderless = new Set<number>()
+  readonly missing = new Set<number>()
+  readonly gaps: (string | undefined)[] = []
+  reported: Parameters<ArchiveSource['read']>[0] | null = null
+  private readonly clock: Clock
+  private writer = 0
+
+  constructor(clock: Clock) {
+    this.clock = clock
+  }
+
+  open = async () => ++this.writer
+
+  read: ArchiveSource['read'] = async request => {
+    if (request.writer !== this.writer) throw new RoundhouseError('ARCHIVE_TAKEN', { id: request.id })
+    this.reported = request
+    const slices = request.positions.flatMap(({ index }, log): ReadSlice[] => {
+      if (this.leaderless.has(log)) return []
+      const last = this.last[log]!
+      const none = { ...sliceOf(log, index + 1, index), node: 'node1', throughMs: 0 }
+      if (index === 0) return [{ ...none, last: { index: last, term: 1 }, state: 'current' }]
+      if (index < this.freed[log]!) return [{ ...none, state: 'lost' }]
+      if (this.missing.has(log)) return [{ ...none, state: 'missing' }]
+      return [{ ...none, ...sliceOf(log, index + 1, last), state: 'current', throughMs: this.clock.wall() }]
+    })
+    return encodeSlices(slices)
+  }
+
+  noteGap: ArchiveSource['noteGap'] = async ({ why }) => void this.gaps.push(why)
+
+  readChunk: ArchiveSource['readChunk'] = () => Promise.reject(new Error('there are no images'))
+}
