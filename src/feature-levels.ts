@@ -103,7 +103,7 @@ export const featureLevels = {
   awaitedRestores: 7,
   /** A committed offset has its leader epoch, and SyncGroup checks the protocol. */
   kafkaFields: 7,
-  /** DAMAGED_KEY, also for damage that an earlier release passes over. */
+  /** DAMAGED_KEY, also for damage that an earlier release passes over. A deletion spares the rows of other owners. */
   damagedKeys: 7,
   /** An idempotent producer continues its sequence in a restored or re-created stream. */
   resumedProducers: 7,

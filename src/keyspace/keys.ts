@@ -6,6 +6,7 @@ import { Prng, type Random } from '../lib/prng.ts'
 import { Absences } from './absences.ts'
 import { countText, damagedKey, undecodableText } from './damage.ts'
 import { Flushes } from './flushes.ts'
+import { isOffsetRow } from './groups/rows.ts'
 import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
 import { getReplaced, type RowStore } from './rows/row-store.ts'
 import {
@@ -67,6 +68,8 @@ export class Keys {
   limits: ApplyLimits = firstLimits
   /** The feature level recorded in the entry or piece being applied, or `readLevel`. */
   level = 1
+  /** Whether deleting a key or a group leaves the rows of another that has its generation (damage.ts). */
+  sparesSharedRows = false
   /** Raft term of the entry that is being applied. */
   term = 0
   /** Number of collections created by the current entry. */
@@ -107,6 +110,7 @@ export class Keys {
     this.hasStored = false
     this.isEntry = true
     this.level = level
+    this.sparesSharedRows = level >= featureLevels.damagedKeys
     this.limits = limitsOf(level)
     this.entryRandom = null
   }
@@ -343,6 +347,8 @@ export class Keys {
     for (const [row, { length }] of this.rows.range(prefix, endOf(prefix))) {
       bytes += length
       if (bytes > fewElements.bytesMax) return false
+      // The sweep finds out whether it belongs to a group that shares the generation (damage.ts).
+      if (this.sparesSharedRows && isOffsetRow(row)) return false
       found.push(row)
     }
     for (const row of found) this.rows.delete(row)

@@ -353,10 +353,10 @@ export class Keyspace {
   }
 
   /** Removes about `rowsMax` unreachable rows of all databases and returns how many. */
-  sweep(rowsMax: number, skipsLocked = false): number {
+  sweep(rowsMax: number, skipsLocked = false, sparesSharedRows = false): number {
     let swept = 0
     for (const each of this.everyDatabase())
-      if (swept < rowsMax) swept += each.parts.sweeper.sweep(rowsMax - swept, skipsLocked)
+      if (swept < rowsMax) swept += each.parts.sweeper.sweep(rowsMax - swept, skipsLocked, sparesSharedRows)
     return swept
   }
 }

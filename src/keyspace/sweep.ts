@@ -3,6 +3,7 @@ import { toLatin1 } from '../lib/bytes.ts'
 import type { Fences } from './geo/fences.ts'
 import type { GeoObjects } from './geo/objects.ts'
 import type { Groups } from './groups/groups.ts'
+import { isOffsetRow, offsetPrefixesIn } from './groups/rows.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
 import { findOpenImage } from './open-image.ts'
@@ -12,6 +13,7 @@ import {
   dueRange,
   elementPrefixes,
   endOf,
+  generationBytes,
   type Header,
   isUndecodable,
   numberKey,
@@ -74,10 +76,11 @@ export class Sweeper {
   /**
    * Removes what has expired by the log clock in (expiry, key) order, then garbage, then flushed keys. Returns the number of
    * rows removed, which the last key may push slightly above `rowsMax`. Without `skipsLocked`, as in entries below feature
-   * level 5, locked keys use up the sweep or end it.
+   * level 5, locked keys use up the sweep or end it. The entry of a sweep has no level, so it brings `Keys.sparesSharedRows`.
    */
-  sweep(rowsMax: number, skipsLocked: boolean): number {
+  sweep(rowsMax: number, skipsLocked: boolean, sparesSharedRows: boolean): number {
     const { keys } = this
+    keys.sparesSharedRows = sparesSharedRows
     const due: string[] = []
     for (const [row] of keys.rows.range(...dueRange(keys.logNowMs), true)) {
       if (skipsLocked && this.isLocked(row)) continue
@@ -183,6 +186,12 @@ export class Sweeper {
 
   private sweepGarbage(rowsMax: number, bytesMax: number, skipsLocked: boolean): number {
     const { rows } = this.keys
+    let ofGroups: ReadonlySet<string> | undefined
+    const isSpared = (row: string) => {
+      if (!this.keys.sparesSharedRows || !isOffsetRow(row)) return false
+      ofGroups ??= offsetPrefixesIn(rows)
+      return ofGroups.has(row.slice(0, 1 + generationBytes))
+    }
     let swept = 0
     let bytes = 0
     const isSpent = () => swept >= rowsMax || bytes > bytesMax
@@ -203,6 +212,7 @@ export class Sweeper {
         const gone: string[] = []
         if (isSpent()) break
         for (const [row, value] of rows.range(from, to, true)) {
+          if (isSpared(row)) continue
           gone.push(row)
           swept++
           bytes += value.length

@@ -6,6 +6,7 @@ import { isError } from '../../src/errors.ts'
 import { checkPage } from '../../src/keyspace/check.ts'
 import { decodeGroup, encodeGroup, groupKeys } from '../../src/keyspace/groups/rows.ts'
 import { Keyspace } from '../../src/keyspace/keyspace.ts'
+import { limits } from '../../src/keyspace/limits.ts'
 import { decodeHeader, elementPrefixes, endOf, prefixes } from '../../src/keyspace/rows/rows.ts'
 import { rejection, Shard } from './shard.ts'
 
@@ -88,8 +89,11 @@ const damages: Record<string, (shard: Shard) => void> = {
   'shares its generation with a group': shareWithGroup,
   'has lost its rows with that group': shard => {
     shareWithGroup(shard)
+    const { level } = shard
+    shard.level = 6
     run(shard, 'GROUP.DELETE billing FORCE')
     while (shard.sweep() > 0);
+    shard.level = level
   },
   'has lost one row': shard => shard.rows.delete(rowsOf(shard, elementPrefixes)[0]!),
   'has truncated rows': overwrite([5]),
@@ -169,6 +173,48 @@ for (const [description, damage] of Object.entries(damages))
         }
     })
   })
+
+describe('a key and a group that share a generation', () => {
+  const sweepAll = (shard: Shard) => {
+    while (shard.sweep(undefined, shard.level) > 0);
+  }
+
+  it('leave the key intact when the group is deleted or expires', async () => {
+    for (const type of Object.keys(types))
+      for (const line of ['GROUP.DELETE billing FORCE', 'PERSIST K']) {
+        const [shard, intact] = [shareWithGroup, () => {}].map(damage => damaged(type, damage)) as [
+          Shard,
+          Shard,
+        ]
+        for (const each of [shard, intact]) {
+          run(each, line)
+          if (line === 'PERSIST K') each.nowMs += 2 * limits.groupEmptyMs
+          sweepAll(each)
+        }
+        assert.deepEqual(rowsOf(shard, elementPrefixes), rowsOf(intact, elementPrefixes), type)
+        assert.deepEqual(await check(shard, 100), [])
+      }
+  })
+
+  it('leave the group intact when the key is deleted or expires', async () => {
+    for (const type of Object.keys(types))
+      for (const line of ['DEL K', 'PING', 'FLUSHDB']) {
+        const shard = damaged(type, shareWithGroup)
+        run(shard, line)
+        shard.nowMs += 200_000
+        sweepAll(shard)
+        assert.deepEqual(run(shard, 'GROUP.OFFSETS billing'), [['1 0', '5']], `${line} on a ${type}`)
+        assert.deepEqual(await check(shard, 100), [])
+        run(shard, 'GROUP.DELETE billing FORCE')
+        run(shard, 'DEL other')
+        sweepAll(shard)
+        assert.deepEqual(
+          data(shard).filter(([row]) => elementPrefixes.some(prefix => row[0] === prefix)),
+          [],
+        )
+      }
+  })
+})
 
 describe('a hash that shares its generation with a group', () => {
   it('fails to be read with an error that names it, while the group keeps its offsets', () => {

@@ -77,8 +77,8 @@ export class Shard {
     return this.machine.apply(this.entries.length, entry)
   }
 
-  sweep(rows?: number): number {
-    const applied = this.apply(encodeEnvelope(sweepEnvelope(this.nowMs, rows)))
+  sweep(rows?: number, level?: number): number {
+    const applied = this.apply(encodeEnvelope(sweepEnvelope(this.nowMs, rows, level)))
     if (applied.kind === 'rejected') throw applied.error
     const [reply] = applied.replies
     if (reply?.kind !== 'count') throw new Error('a sweep counts rows')

@@ -519,7 +519,8 @@ const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.
 
 /** The entry to propose when `nextExpiry()` has passed. */
 export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax, level = 1): Envelope {
-  const args = (level >= featureLevels.sweepsSkipLocked ? [rows, 1] : [rows]).map(each => integerBytes(each))
+  const flags = [featureLevels.sweepsSkipLocked, featureLevels.damagedKeys].filter(since => level >= since)
+  const args = [rows, ...flags.map(() => 1)].map(each => integerBytes(each))
   return { timestampMs, session: null, operations: [{ command: sweep.name, args }] }
 }
 

@@ -9,12 +9,15 @@ import { parseSafeInteger } from '../shared/integer.ts'
 export const sweep = write({
   name: 'SWEEP',
   summary: 'Removes expired rows',
-  usage: 'rows [skip-locked]',
+  usage: 'rows [skip-locked] [spare-shared]',
   keys: 'none',
   isInternal: true,
-  run(keyspace, [rows, skipLocked]) {
+  run(keyspace, [rows, skipLocked, spareShared]) {
     const rowsMax = parseSafeInteger(rows!)
     assert(rowsMax !== undefined && rowsMax > 0, 'SWEEP without a number of rows')
-    return { kind: 'count', count: keyspace.sweep(rowsMax, skipLocked !== undefined) }
+    return {
+      kind: 'count',
+      count: keyspace.sweep(rowsMax, skipLocked !== undefined, spareShared !== undefined),
+    }
   },
 })

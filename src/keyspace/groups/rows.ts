@@ -2,8 +2,9 @@ import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import { numberKey, prefixes, readNumberKey } from '../rows/rows.ts'
+import { type Bytes, fromUtf8, latin1Of, toUtf8 } from '../../lib/bytes.ts'
+import type { RowStore } from '../rows/row-store.ts'
+import { endOf, generationBytes, numberKey, prefixes, readNumberKey } from '../rows/rows.ts'
 import { type Strategy, strategies } from './assignment.ts'
 
 /**
@@ -121,6 +122,17 @@ export function partitionKey({ stream, partition }: Partition): string {
 /** Whether a row of the group's generation is an offset, and not an element of a key that shares it (../damage.ts). */
 export function isOffsetKey(key: string): boolean {
   return key.length === 16 && key[0] === '\0' && key.startsWith('\0\0\0\0', 8)
+}
+
+export const isOffsetRow = (row: string) =>
+  row.length === 1 + generationBytes + 16 &&
+  row[0] === prefixes.field &&
+  isOffsetKey(row.slice(1 + generationBytes))
+
+/** The start of the row keys of each group's offsets. */
+export function offsetPrefixesIn(rows: RowStore): Set<string> {
+  const groups = rows.range(groupKeys.groups, endOf(groupKeys.groups))
+  return new Set(Array.from(groups, ([, group]) => groupKeys.offsets(latin1Of(group, 0, generationBytes))))
 }
 
 export function readPartitionKey(key: string, position: number): Partition {

@@ -6,6 +6,7 @@ import type { Keys } from '../keys.ts'
 import { largeGroupLimits, limits } from '../limits.ts'
 import {
   dueKey,
+  elementPrefixes,
   emptyRow,
   endOf,
   numberKey,
@@ -29,6 +30,7 @@ import {
   type GroupRow,
   groupKeys,
   isOffsetKey,
+  isOffsetRow,
   type MemberRow,
   type Members,
   type OffsetRow,
@@ -98,6 +100,18 @@ export class GroupStore {
     for (const [name, row] of empty.slice(0, count)) this.drop(name, row)
   }
 
+  /** Whether a key has rows in the group's generation (../damage.ts), which must then not become garbage. */
+  private isShared({ incarnation }: GroupRow): boolean {
+    // Offsets start with a zero byte, and can be too many to visit.
+    for (const prefix of elementPrefixes.map(each => each + incarnation))
+      for (const _ of this.keys.rows.range(
+        prefix[0] === prefixes.field ? `${prefix}\x01` : prefix,
+        endOf(prefix),
+      ))
+        return true
+    return false
+  }
+
   /** Deletes the group and returns the number of rows removed. */
   drop(name: string, row: GroupRow): number {
     const { rows } = this.keys
@@ -106,8 +120,12 @@ export class GroupStore {
     const { members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments } = groupKeys
     for (const prefix of [members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments].map(of => of(name)))
       for (const [key] of rows.range(prefix, endOf(prefix))) going.push(key)
+    const isShared = row.offsets > 0 && this.keys.sparesSharedRows && this.isShared(row)
+    const offsets = groupKeys.offsets(row.incarnation)
+    for (const [key] of isShared ? rows.range(offsets, `${offsets}\x01`) : [])
+      if (isOffsetRow(key)) going.push(key)
     for (const key of going) rows.delete(key)
-    if (row.offsets > 0) rows.put(prefixes.garbage + row.incarnation, emptyRow)
+    if (row.offsets > 0 && !isShared) rows.put(prefixes.garbage + row.incarnation, emptyRow)
     writeCount(rows, systemRows.groups, this.count - 1)
     const highest = readCount(rows, systemRows.groupGeneration)
     if (row.generation > highest) writeCount(rows, systemRows.groupGeneration, row.generation)
