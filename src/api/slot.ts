@@ -73,7 +73,9 @@ export function tagOfSlot(slot: number): string {
     const found = new Array<string>(slotCount)
     for (let number = 0, left = slotCount; left > 0; number++) {
       const tag = number.toString(36)
-      const its = slotOf(Uint8Array.from(tag, character => character.charCodeAt(0)))
+      let crc = 0
+      for (let i = 0; i < tag.length; i++) crc = crcStep(crc, tag.charCodeAt(i))
+      const its = crc & (slotCount - 1)
       if (found[its] !== undefined) continue
       found[its] = tag
       left--

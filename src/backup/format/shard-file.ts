@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { copyFile, link, open, rm } from 'node:fs/promises'
+import { copyFile, type FileHandle, link, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -101,16 +101,25 @@ async function checkFile(
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: path, what })
   const sum = createHash('sha256')
   let bytes = 0
+  let file: FileHandle | undefined
   try {
-    for await (const chunk of createReadStream(path, { signal, highWaterMark: 1024 * 1024 })) {
-      sum.update(chunk as Buffer)
-      bytes += (chunk as Buffer).length
-      onRead?.((chunk as Buffer).length)
-      dispose(disposable(chunk as Buffer))
+    file = await open(path, 'r')
+    // One buffer is hashed while the other is being read.
+    const buffers = [0, 1].map(() => Buffer.allocUnsafeSlow(Math.min(entry.bytes + 1, 1024 * 1024)))
+    for (let read = await file.read(buffers[0]!); read.bytesRead > 0; ) {
+      signal.throwIfAborted()
+      const next = file.read(buffers.reverse()[0]!)
+      sum.update(read.buffer.subarray(0, read.bytesRead))
+      bytes += read.bytesRead
+      onRead?.(read.bytesRead)
+      read = await next
     }
+    for (const buffer of buffers) dispose(disposable(buffer))
   } catch (error) {
     if (signal.aborted) throw error
     throw corrupt((error as NodeJS.ErrnoException).code === 'ENOENT' ? 'it is missing' : String(error))
+  } finally {
+    await file?.close()
   }
   if (bytes !== entry.bytes) throw corrupt(`it has ${bytes} bytes, but ${entry.bytes} were written`)
   if (sum.digest('hex') !== entry.sha256) throw corrupt('checksum mismatch')

@@ -21,7 +21,6 @@ const timeAttemptsMax = 15
 const dataTag = (4 << 3) | 2
 
 export function installTargetOf(nodes: Nodes): InstallTarget {
-  const map = () => nodes.call('read', AdminClient, admin => admin.map, {})
   const { timeoutMs, signal } = nodes
   // Each image that is being installed has a call that listens to the signal.
   setMaxListeners(0, signal)
@@ -41,16 +40,21 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
     }
   }
   const connections = new BulkConnections(nodes.security)
+  // The map lists every shard, so reading it for each would take quadratic time.
+  let known: { readonly shardCount: number; readonly timeMs: number; readonly atMs: number } | undefined
+  const describe = async () => {
+    for (let attempt = 1; known === undefined; attempt++) {
+      // A node that has just started may not know the time yet.
+      const { shardCount, timeMs } = await nodes.call('read', AdminClient, admin => admin.map, {})
+      if (timeMs === 0n && attempt < timeAttemptsMax) await pause(retryMs)
+      else known = { shardCount, timeMs: Number(timeMs), atMs: performance.now() }
+    }
+    const { shardCount, timeMs, atMs } = known
+    return { shardCount, timeMs: timeMs && timeMs + Math.floor(performance.now() - atMs) }
+  }
   return {
     close: () => connections.close(),
-    describe: async () => {
-      for (let attempt = 1; ; attempt++) {
-        // A node that has just started may not know the time yet.
-        const { shardCount, timeMs } = await map()
-        if (timeMs > 0n || attempt === timeAttemptsMax) return { shardCount, timeMs: Number(timeMs) }
-        await pause(retryMs)
-      }
-    },
+    describe,
     isVacant: async shardId => {
       const request = InstallImageRequest.create({ imageId: randomBytes(16).toString('hex'), shardId })
       for (;;) {
@@ -61,7 +65,7 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
     },
     nodeFor: async shard => {
       // The leader needs the image anyway.
-      const slot = slotsOfShard(shard, (await map()).shardCount).from
+      const slot = slotsOfShard(shard, (await describe()).shardCount).from
       const link = await nodes.link(Buffer.from(`{${tagOfSlot(slot)}}`))
       const connection = connections.to(link.address)
       return {
