@@ -23,7 +23,7 @@ import { bitmapOf, newNote, parseNote, shardsIn } from './note.ts'
 import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
-import { restoreStreams, shardsOf } from './streams/restore-streams.ts'
+import { isOwnStream, restoreStreams, shardsOf } from './streams/restore-streams.ts'
 
 export interface RestoreTarget extends CommandTarget {
   readonly images: InstallTarget
@@ -139,7 +139,8 @@ export async function restore(
   const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   const report = emptyReport()
   const streamRule = hasRemains ? 'overwrite' : rule
-  const run: Run = {
+  const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
+  const given = {
     ...options,
     directory,
     manifest,
@@ -148,10 +149,10 @@ export async function restore(
     report,
     save,
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
-    streams: await chooseStreams({ directory, manifest, filter, rule: streamRule, note, report }, target),
-    leastId: seconds + Math.max(0, ...manifest.streams.map(({ id }) => id)),
-    keepsRetention: stream => filter.isAll && regainsRetention(stream, manifest),
+    leastId,
+    keepsRetention: (stream: StreamEntry) => filter.isAll && regainsRetention(stream, manifest),
   }
+  const run: Run = { ...given, streams: await chooseStreams({ ...given, rule: streamRule }, target) }
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision)) + seconds * entriesASecondMax
   // Revisions are raised before the first write, so that no ETag or cursor that a client still holds can match.
   if (!isDryRun) await target.run('KEY.RAISE', [String(revision)])
@@ -261,17 +262,8 @@ export function regainsRetention(
  * A client that reconnects to a new cluster creates its topics again, with default settings. A full restore replaces those
  * while they have no records, and says so.
  */
-async function chooseStreams(
-  {
-    directory,
-    manifest,
-    filter,
-    rule,
-    note,
-    report,
-  }: Pick<Run, 'directory' | 'manifest' | 'filter' | 'rule' | 'note' | 'report'>,
-  target: RestoreTarget,
-): Promise<ChosenStream[]> {
+async function chooseStreams(run: Omit<Run, 'streams'>, target: RestoreTarget): Promise<ChosenStream[]> {
+  const { directory, manifest, filter, rule, note, report } = run
   const existing = await target.streams()
   const intact = new Set(manifest.shards.map(({ shard }) => shard))
   const mayBeOwn = note.hasStreams || note.images !== undefined
@@ -279,7 +271,13 @@ async function chooseStreams(
   for (const entry of manifest.streams) {
     const name = filter.stream(entry.name)
     if (name === null) continue
-    const exists = existing.has(name)
+    const isOwn =
+      existing.has(name) &&
+      note.images !== undefined &&
+      rule !== 'overwrite' &&
+      !run.isDryRun &&
+      (await isOwnStream(manifest, target.staged, { ...run, restoreId: note.nonce }, { entry, name }))
+    const exists = existing.has(name) && !isOwn
     const isWhole = note.hasStreams || shardsOf(entry, manifest).every(shard => intact.has(shard))
     const mayOverwrite = rule === 'overwrite' && isWhole
     const isUnwritten = exists && !mayOverwrite && (await target.isUnwritten(name))

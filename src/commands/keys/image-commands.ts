@@ -12,7 +12,7 @@ import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { rowChecksum } from '../../lib/crc.ts'
 import { type Reply, read, write } from '../command.ts'
 import type { Rights } from '../rights.ts'
-import { count, done } from '../shared/replies.ts'
+import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 import { decodeSlice, type SliceRow } from './image-slice.ts'
 
@@ -47,7 +47,8 @@ const open = write({
 const merge = write({
   ...common,
   name: 'IMAGE.MERGE',
-  summary: 'Adds a slice of an open image to the shard',
+  summary:
+    'Adds a slice of an open image to the shard, and returns the number of bytes that are left to send again',
   usage: 'key revision KEEP | OVERWRITE slice',
   events: 'restore',
   rights: args => rightsOf('write', args[3]!),
@@ -61,7 +62,11 @@ const merge = write({
   run(keyspace, args) {
     const image = requireOpen(keyspace, args[1]!)
     const isOverwriting = overwrites(args[2]!)
+    let left = args[3]!.length
     for (const row of decodeSlice(args[3]!, image.revision)) {
+      // The other half of the entry's budget covers the events of any one geo object.
+      if (keyspace.fences.isAtLimit) break
+      left = args[3]!.length - (row.value.byteOffset + row.value.length - args[3]!.byteOffset)
       const own = keyspace.inDatabase(row.database)
       if (row.kind === 'element') addElement(own, row)
       else if (row.expiresAtMs !== null && row.expiresAtMs <= keyspace.nowMs) image.expired++
@@ -74,7 +79,7 @@ const merge = write({
       addToDigest(image, rowChecksum(row.row, row.value))
     }
     storeOpenImage(keyspace.rows, { ...image, dueMs: keyspace.nowMs + openImageIdleMs })
-    return done
+    return count(left)
   },
 })
 

@@ -94,6 +94,7 @@ describe('a restore into as many shards', () => {
       rule = 'reject',
       path,
       extendsTtl = false,
+      failsAt,
     } = {}) => {
       const target = restoreTargetOf(nodes, await nodes.connected(), false)
       const watched =
@@ -104,6 +105,8 @@ describe('a restore into as many shards', () => {
         }
       const changed: RestoreTarget = {
         ...target,
+        run: (command, args) =>
+          command === failsAt ? assert.fail('interrupted') : target.run(command, args),
         images: { ...target.images, nodeFor: watched(target.images.nodeFor) },
         staged: { ...target.staged, nodeFor: watched(target.staged.nodeFor) },
       }
@@ -253,6 +256,30 @@ describe('a restore into as many shards', () => {
       )
     }))
 
+  it('ends watches with COMPACTED and fails a WATCH, when it loads their shard', () =>
+    withCluster({ nodes: 1 }, async (to, client) => {
+      const token = Number(await client.run('KEY.WATCH', 'key:1'))
+      const untouched = Number(await client.run('KEY.WATCH', '{key:1}other'))
+      const watcher = client.watch({ key: 'key:1' })
+      await watcher.ready()
+      const ended = assert.rejects(watcher[Symbol.asyncIterator]().next(), { name: 'CompactedError' })
+      assert.match(await run(to, 'restore', directory, '--keys'), /4 loaded whole/)
+      await ended
+      await assert.rejects(client.run('KEY.GUARD', 'key:1', token), { code: 'CONDITION_NOT_MET' })
+      await client.run('DEL', 'key:1')
+      await assert.rejects(client.run('KEY.GUARD', 'key:1', token), { code: 'CONDITION_NOT_MET' })
+      await client.run('KEY.GUARD', '{key:1}other', untouched)
+    }))
+
+  it('lists only the streams of others as kept when it is resumed', () =>
+    withCluster({ nodes: 1 }, async (_, client, restoreWith) => {
+      await client.streams.create('latest', { partitions: 1 })
+      await client.produce('latest', 'own')
+      await assert.rejects(restoreWith({ rule: 'keep', failsAt: 'GEO.FENCE.CREATE' }), /interrupted/)
+      const { keptStreams, replacedStreams, streams, records } = await restoreWith({ rule: 'keep' })
+      assert.deepEqual([keptStreams, replacedStreams, streams, records], [['latest'], [], 2, 50])
+    }))
+
   it('restores JSON lines through the same images', () =>
     withCluster({ nodes: 1, shardCount: 2 }, async to => {
       const lines = join(directory, 'lines')
@@ -292,6 +319,7 @@ type RestoreWith = (options?: {
   readonly change?: (chunk: ImageChunk) => ImageChunk | Promise<ImageChunk>
   readonly rule?: Rule
   readonly path?: string
+  readonly failsAt?: string
   readonly extendsTtl?: boolean
 }) => Promise<Report>
 

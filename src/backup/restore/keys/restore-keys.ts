@@ -218,16 +218,16 @@ class Job {
   private async slice(reader: SourceRows, kind: RowKind, images: readonly KeyImage[]): Promise<void> {
     const { overwrite, isDryRun } = this.options
     const calls = new CallWindow(slices.bytesInFlightMax)
+    const rule = overwrite ? 'OVERWRITE' : 'KEEP'
     const isGeo = kind === 'geo objects'
     for (const image of images) {
       const send = async (slice: Buffer) => {
         const { shard, revision } = image
-        if (!isDryRun)
-          await this.call('IMAGE.MERGE', shard, String(revision), overwrite ? 'OVERWRITE' : 'KEEP', slice)
-        else {
-          const count = Number(await this.call('IMAGE.EXISTING', shard, slice))
-          image.existing[isGeo ? 'places' : 'keys'] += count
-        }
+        const found = isDryRun ? Number(await this.call('IMAGE.EXISTING', shard, slice)) : 0
+        image.existing[isGeo ? 'places' : 'keys'] += found
+        // A shard stops early once its fences have emitted many events.
+        for (let left = isDryRun ? 0 : slice.length; left > 0; )
+          left = Number(await this.call('IMAGE.MERGE', shard, String(revision), rule, slice.subarray(-left)))
       }
       image.sink = {
         rowsMax: isGeo ? slices.geoObjectsMax : slices.rowsMax,

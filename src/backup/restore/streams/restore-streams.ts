@@ -29,7 +29,7 @@ export async function restoreStreams(
   const { manifest } = source
   const { restoreId, isDryRun, signal } = options
   const { shardCount } = await target.describe()
-  const streams = await stage(manifest, target, options, shardCount)
+  const streams = await stage(manifest, target, options)
   const isPending = (id: number) => !isDryRun && !streams.get(id)!.isPublished
   const { shards, skipped } = shardsFor(manifest, options.streams)
 
@@ -107,12 +107,26 @@ export async function restoreStreams(
 
 const slotsOf = ({ name, partitions, slots }: StreamEntry) => slots ?? slotsByName(name, partitions)
 
+/** Whether an earlier run of this restore has published the stream that has this name now. */
+export async function isOwnStream(
+  manifest: Manifest,
+  target: StreamsTarget,
+  options: Pick<StreamsOptions, 'restoreId' | 'leastId' | 'signal'>,
+  stream: Omit<ChosenStream, 'isReplacing'>,
+): Promise<boolean> {
+  const streams = [{ ...stream, isReplacing: false }]
+  return await stage(manifest, target, { ...options, streams, isDryRun: false }).then(
+    () => true,
+    (error: unknown) => (hasCode(error, 'STREAM_EXISTS') ? false : Promise.reject(error)),
+  )
+}
+
 async function stage(
   manifest: Manifest,
   target: StreamsTarget,
-  { streams, restoreId, leastId, isDryRun, signal }: StreamsOptions,
-  shardCount: number,
+  { streams, restoreId, leastId, isDryRun, signal }: Omit<StreamsOptions, 'keepsRetention' | 'onProgress'>,
 ): Promise<Streams> {
+  const { shardCount } = await target.describe()
   const staged = new Map<number, ChosenStream & StagedStream>()
   for (const some of batchesOf(streams, stagedPerCallMax)) {
     signal.throwIfAborted()

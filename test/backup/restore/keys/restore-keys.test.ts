@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { shardOfDatabase } from '../../../../src/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../../src/api/slot.ts'
 import { dump } from '../../../../src/backup/dump/dump.ts'
+import { countsOf } from '../../../../src/backup/dump/shard-facts.ts'
 import { type Choice, Filter } from '../../../../src/backup/restore/filter.ts'
 import {
   type KeySource,
@@ -244,6 +245,23 @@ describe('the restore of keys', () => {
     })
   }
 
+  it('merges geo objects whose events do not fit into one entry', async () => {
+    const [old, young] = emptyShards(2) as [Shard, Shard]
+    for (let i = 0; i < 120; i++) old.call('GEO.SAVE', 'cars', String(i), '1', '1')
+    const fences = Array.from({ length: 100 }, (_, i) => ({
+      id: i + 1,
+      namespace: 'cars',
+      name: `fence ${i}`,
+      shape: { kind: 'circle', latitude: 1, longitude: 1, meters: 100 },
+      detect: ['enter'],
+      isInitial: false,
+      events: { stream: 1, partition: 0, key: 'events/0' },
+    }))
+    young.call('FENCE.SET', '1', JSON.stringify(fences))
+    assert.equal((await restore([old], [young], { hasKeys: true })).places, 120)
+    assert.equal(countsOf(young.rows, new Map([[1, 'events']])).records, 120 * 100)
+  })
+
   it('replaces a damaged key, and keeps it on request', async () => {
     const [old, young] = emptyShards(2) as [Shard, Shard]
     for (const shard of [old, young]) shard.call('HSET', 'cut', 'field', '1')
@@ -301,7 +319,7 @@ describe('the restore of keys', () => {
         run: async (command, args) => {
           if (command !== 'IMAGE.MERGE') return await target.run(command, args)
           const slice = change(args[3] as Buffer)
-          return slice === null ? true : await target.run(command, [...args.slice(0, 3), slice])
+          return slice === null ? 0 : await target.run(command, [...args.slice(0, 3), slice])
         },
       })
       await assert.rejects(restore([old], [young], { wrap }), /shard 0.*but the backup has 1 keys/)
