@@ -7,7 +7,7 @@
  * original bytes of the part from its start through this frame. It therefore also detects a frame that is missing or out of
  * place, and that of the last frame is the CRC that the node computed for the whole part.
  */
-import { open } from 'node:fs/promises'
+import { closeSync, existsSync, openSync, read } from 'node:fs'
 import { promisify } from 'node:util'
 import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import { crc32 } from '@node-rs/crc32'
@@ -24,6 +24,7 @@ const sampleBytes = 32 * 1024
 /** After a sample that does not compress, this many further frames are stored without one. */
 const skippedFrames = 7
 
+const readInto = promisify(read)
 const decompress = promisify(brotliDecompress)
 const compressWith = promisify(brotliCompress)
 
@@ -104,19 +105,16 @@ export async function decodeFrame(
   return { bytes, crc, next: position + headBytes + storedLength }
 }
 
-/** Holds the file open only during the call, so that a reader can stop at any frame. Throws CORRUPT. */
+/**
+ * Holds the file open only during the call, so that a reader can stop at any frame. Opening and closing it on the thread pool
+ * would cost more than reading the frame. Throws CORRUPT.
+ */
 export async function readFrame(path: string, position: number, crcBefore: number): Promise<Frame> {
-  const file = await open(path, 'r').catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== 'ENOENT') throw error
-    throw new RoundhouseError('CORRUPT', { where: path, what: 'it is missing' })
-  })
-  const read: ReadAt = async (at, length) => {
-    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafeSlow(length), 0, length, at)
+  if (!existsSync(path)) throw new RoundhouseError('CORRUPT', { where: path, what: 'it is missing' })
+  const file = openSync(path, 'r')
+  const readAt: ReadAt = async (at, length) => {
+    const { buffer, bytesRead } = await readInto(file, Buffer.allocUnsafeSlow(length), 0, length, at)
     return buffer.subarray(0, bytesRead)
   }
-  try {
-    return await decodeFrame(read, position, crcBefore, path)
-  } finally {
-    await file.close()
-  }
+  return await decodeFrame(readAt, position, crcBefore, path).finally(() => closeSync(file))
 }
