@@ -154,18 +154,25 @@ export class KeyWriter {
       this.calls.hold(number)
       const isRetained = staging !== undefined && existing === 'new' && (await staging.has(key))
       const name = staging === undefined ? key : stagedName(key, this.suffix)
-      this.long = { name, number, outcome: isRetained ? 'kept' : 'keys' }
+      this.long = {
+        name,
+        number,
+        outcome: isRetained ? 'kept' : 'keys',
+        canExpire: staging !== undefined && part.type === 'hash',
+      }
     }
     const long = this.long!
     if (long.outcome === 'keys') {
       const how = !isFirst ? 'more' : staging === undefined ? existing : 'replace'
       const untilMs = staging === undefined ? expiresAtMs : Date.now() + stagedMs
-      const value = encodeWhole({ ...part, how, expiresAtMs: untilMs })
+      const load = async (how: WholeValue['how']) =>
+        (await this.target.load([[long.name, encodeWhole({ ...part, how, expiresAtMs: untilMs })]]))[0]!
       // If the call fails, the cluster is probably unavailable, so `abandon` must not try to remove the key.
       this.long = null
       // Parts are sent sequentially, because elements are ordered and later parts need the key to exist.
-      const [outcome] = await this.target.load([[long.name, value]])
-      long.outcome = outcome!
+      long.outcome = await load(how)
+      if (long.outcome === 'expired' && long.canExpire) long.outcome = await load('replace')
+      long.canExpire &&= part.elements.every((each, i) => i % 3 < 2 || each.length > 0)
       this.long = long
     }
     if (!isLast) return
@@ -191,6 +198,8 @@ interface LongKey {
   readonly name: Buffer
   readonly number: number
   outcome: KeyOutcome
+  /** The key is a staged hash whose fields so far all expire, so it may vanish although its later fields live on. */
+  canExpire: boolean
 }
 
 /** A name in the key's slot. It starts with the key if possible, because access rules usually match prefixes. */

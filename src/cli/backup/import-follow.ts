@@ -15,6 +15,7 @@ import { type Nodes, withNodes } from '../core/connection.ts'
 import { isJson, printJson, printResult, quoted } from '../core/print.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, exitCodes, type Input, type Shell, UsageError } from '../core/shell.ts'
+import { keepHeapSmall } from './small-heap.ts'
 import { targetOf } from './write-target.ts'
 
 /** The default of --timeout. */
@@ -121,6 +122,7 @@ async function follow(
   })
   let shown = { phase: '', atMs: 0 }
   const timer = setInterval(() => {
+    keepHeapSmall()
     const { progress } = follower
     const phase = shell.signal.aborted ? 'draining' : progress.behindMs === null ? 'copying' : 'following'
     if (phase !== shown.phase && phase === 'draining') log('copying the rest; a second signal aborts')

@@ -18,6 +18,11 @@ export interface Sync {
   readonly position: string | null
 }
 
+export interface Scan {
+  readonly database: number
+  readonly round: Round
+}
+
 export type Lane = 'small' | 'large'
 
 export interface Entry {
@@ -40,7 +45,7 @@ export const nameOf = (id: string) => Buffer.from(id.slice(1), 'latin1')
 
 export class Backlog {
   /** The databases that must be copied again as a whole. */
-  readonly scans = new Map<number, Round>()
+  private readonly scans = new Map<number, Round>()
   private readonly lanes = { small: new Map<string, Entry>(), large: new Map<string, Entry>() }
   private readonly taken = new Set<string>()
   private readonly rounds: Round[] = [{ number: 0, unfinished: 0, sync: null }]
@@ -114,6 +119,19 @@ export class Backlog {
     this.scans.set(database, round)
     round.unfinished++
     return waiting === undefined
+  }
+
+  /** The caller must call `endScan`, after adding the scan again if it has failed. */
+  takeScan(): Scan | null {
+    for (const [database, round] of this.scans) {
+      this.scans.delete(database)
+      return { database, round }
+    }
+    return null
+  }
+
+  endScan({ round }: Scan): void {
+    round.unfinished--
   }
 
   /** The caller must `release` the entries, after adding those again that it has not copied. */

@@ -2,6 +2,7 @@
 import { slotCount } from '../../api/slot.ts'
 import { CallWindow } from '../../backup/restore/call-window.ts'
 import { type KeyPart, type KeyTarget, KeyWriter } from '../../backup/restore/key-writer.ts'
+import { RemoteError } from '../../errors.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import type { KeyReader } from '../source.ts'
 import { databaseOf, idOf, nameOf } from './backlog.ts'
@@ -48,6 +49,7 @@ export async function copyKeys(
     calls,
     names.length < fewKeys ? slotCount : undefined,
   )
+  const unpublished = new Set<string>()
   const staged = new Map<string, Buffer>()
   const large = new KeyWriter(
     {
@@ -60,6 +62,7 @@ export async function copyKeys(
       staging: {
         ...staging,
         publish: async (name, key, ...rest) => {
+          unpublished.delete(idOf(database, key))
           await ledger.add(database, [key])
           return await staging.publish(name, key, ...rest)
         },
@@ -88,6 +91,7 @@ export async function copyKeys(
     await reader.read(database, names, {
       add: async part => {
         if (part.isLast) found(part.key)
+        if (!part.isFirst && part.isLast) unpublished.add(idOf(database, part.key))
         if (!part.isFirst || !part.isLast) return await large.add(part, 0)
         held.push(part)
         heldBytes += part.bytes
@@ -105,6 +109,8 @@ export async function copyKeys(
     await calls.settled()
   }
   if (calls.failure !== null) throw calls.failure
+  if (unpublished.size > 0)
+    throw new RemoteError('NOT_READY', 'a large key was deleted while it was being written')
   await ledger.remove(database, deleted)
   await ledger.remove(stagedSpace, [...staged.values()])
   return { written: counts.keys, deleted: deleted.length, deferred, leftOut }

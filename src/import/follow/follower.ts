@@ -2,6 +2,7 @@
  * Keeps the destination's keys equal to those of a source that is in use. The source only names the keys that have changed.
  * Each is read again after it was named, so its last copy has its last value, whatever the order of the changes.
  */
+import { setMaxListeners } from 'node:events'
 import { pause } from '../../lib/clock.ts'
 import type { Changes, Source, Subscription } from '../source.ts'
 import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Round } from './backlog.ts'
@@ -88,6 +89,8 @@ export class Follower {
   private async attempt(): Promise<void> {
     const controller = new AbortController()
     const { signal } = controller
+    // Each worker and each connection listens.
+    setMaxListeners(0, signal)
     const fail = (error: unknown) => controller.abort(error)
     const tasks: Promise<void>[] = []
     let subscription: Subscription | undefined
@@ -165,13 +168,12 @@ export class Follower {
   private async scan(from: Subscription, signal: AbortSignal): Promise<void> {
     const { backlog } = this
     while (!signal.aborted) {
-      const [next] = backlog.scans
-      if (next === undefined) {
+      const scan = backlog.takeScan()
+      if (scan === null) {
         await pause(pollMs, signal)
         continue
       }
-      const [database, round] = next
-      backlog.scans.delete(database)
+      const { database, round } = scan
       try {
         const leftOut = [...this.leftOut.keys()].filter(id => databaseOf(id) === database).map(nameOf)
         await this.addScanned(database, leftOut, round, signal)
@@ -182,7 +184,7 @@ export class Follower {
         backlog.addScan(database, round)
         throw error
       } finally {
-        round.unfinished--
+        backlog.endScan(scan)
       }
     }
   }

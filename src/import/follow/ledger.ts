@@ -52,9 +52,11 @@ export class Ledger {
 
   /** Takes over from any earlier process, and returns the position that it stored. */
   async claim(): Promise<string | null> {
+    // After a drain, clients may have changed the destination, so everything must be copied again.
+    const obsolete = (await this.state()) === 'drained' ? ['position'] : []
     await this.client.atomic([
       ['HSET', this.key, 'source', this.source, 'owner', this.owner],
-      ['HDEL', this.key, 'drained'],
+      ['HDEL', this.key, 'drained', ...obsolete],
       ...(await this.keysWith(this.key)).map(key => ['PERSIST', key] as const),
     ])
     return (await this.client.hget(this.key, 'position'))?.toString() ?? null

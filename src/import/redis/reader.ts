@@ -168,6 +168,10 @@ export class RedisReader {
         continue
       }
       const parts = partsOf(type, elements)
+      if (parts.length > 1 && this.sink.defer) {
+        this.sink.defer(name)
+        continue
+      }
       for (let at = 0; at < parts.length; at++) {
         const { elements, bytes } = parts[at]!
         const isLast = at === parts.length - 1

@@ -22,6 +22,7 @@ import { etcd, failover } from './etcd.ts'
 import { expiry } from './expiry.ts'
 import { factsNow } from './facts.ts'
 import { floor } from './floor.ts'
+import { follow } from './follow.ts'
 import { keys, nodes, shards, values } from './growth.ts'
 import { idle, move } from './idle-and-move.ts'
 import { kafka } from './kafka.ts'
@@ -69,6 +70,7 @@ const suites: readonly Suite[] = [
     floor,
     areas,
     backup,
+    follow,
     large,
     cold,
   ],
@@ -115,6 +117,9 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --queue-parts rate,rate-sharded,failover,failover-redis
                                 parts of the queues suite; failover-sharded adds failovers in database 0
   --queue-duration 4s           duration of each of the --rounds runs for a rate; --queue-jobs 10000 in the failover parts
+  --follow-keys 1000000,10000000
+                                keys under load in the follow suite, with --follow-jobs 50000 for --follow-duration 30s;
+                                --follow-type-keys 100000 in the first copy of each type, or 0 to skip these
   --kafka-parts compressed,records,partitions
                                 parts of the kafka-cost suite
   --cpu-parts ${cpuParts.join(',')}
@@ -124,7 +129,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-The areas, queues, large, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
+The areas, queues, follow, large, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
 The etcd, failover and backup
 suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
 The cold suite needs Docker on Linux, and root to read the container's counters.
@@ -166,6 +171,10 @@ const { values: flags, positionals } = parseArgs({
     'queue-parts': { type: 'string', default: 'rate,rate-sharded,failover,failover-redis' },
     'queue-duration': { type: 'string', default: '4s' },
     'queue-jobs': { type: 'string', default: '10000' },
+    'follow-keys': { type: 'string', default: '1000000,10000000' },
+    'follow-jobs': { type: 'string', default: '50000' },
+    'follow-duration': { type: 'string', default: '30s' },
+    'follow-type-keys': { type: 'string', default: '100000' },
     'restart-keys': { type: 'string', default: '1000000' },
     'restart-streams': { type: 'string', default: '1GiB' },
     move: { type: 'string', default: '100MiB' },
@@ -269,6 +278,10 @@ function optionsOf(): SuiteOptions {
     coldReadsPerSecond: one('cold-iops'),
     queueParts: flags['queue-parts'].split(','),
     queueMs: one('queue-duration', parseDuration),
+    followKeys: list('follow-keys'),
+    followJobs: one('follow-jobs'),
+    followMs: one('follow-duration', parseDuration),
+    followTypeKeys: one('follow-type-keys', integer, 0),
     queueJobs: one('queue-jobs', integer, 10),
   }
 }

@@ -85,6 +85,12 @@ export interface SuiteOptions {
   readonly queueMs: number
   /** Number of jobs in each run with failovers. */
   readonly queueJobs: number
+  /** Numbers of keys in the follow suite's runs under load, each with `followJobs` waiting jobs and for `followMs`. */
+  readonly followKeys: readonly number[]
+  readonly followJobs: number
+  readonly followMs: number
+  /** Number of keys in its first copy of each type. */
+  readonly followTypeKeys: number
 }
 
 export interface Context {

@@ -1,0 +1,207 @@
+/** `import redis://… --follow`: the rate of the first copy, the lag under load, the drain and the process's memory. */
+import { Queue, Worker } from 'bullmq'
+import { Prng } from '../../../src/lib/prng.ts'
+import { RealRedis, RedisConnection } from '../../commands/redis/real-redis.ts'
+import { Importer } from '../../import/follow/importer.ts'
+import { portOfAddress } from '../../lib/redis-failover.ts'
+import { spaceNeeded } from './disk-space.ts'
+import { memoryOfProcess } from './memory.ts'
+import { pause } from './pause.ts'
+import { type Cell, type Context, eachOf, type Suite, withCluster } from './suite.ts'
+
+const targets = { keysPerSecond: 5_000, behindS: 2, drainS: 5, memoryMib: 256 }
+const writesPerSecond = 2_000
+const jobsPerSecond = 200
+const tickMs = 50
+const hourMs = 3_600_000
+const value = 'v'.repeat(64)
+/** The command that creates a small key of each type. */
+const creators: Readonly<Record<string, readonly string[]>> = {
+  string: ['SET', value],
+  hash: ['HSET', 'a', value, 'b', '1', 'c', '2'],
+  list: ['RPUSH', value, 'b', 'c'],
+  set: ['SADD', value, 'b', 'c'],
+  zset: ['ZADD', '1', value, '2', 'b', '3', 'c'],
+  stream: ['XADD', '*', 'a', value],
+}
+
+interface Pair {
+  readonly source: RedisConnection
+  readonly port: number
+  readonly target: RedisConnection
+  run(flag: string): Importer
+}
+
+export const follow: Suite = {
+  name: 'follow',
+  summary: 'Importing from a Redis that is in use',
+  limitMs: 3 * hourMs,
+  spaceNeeded: ({ followKeys }) => spaceNeeded(3, Math.max(...followKeys), 150),
+  async run(context) {
+    const { followKeys, followTypeKeys, followJobs } = context.options
+    const [rates, loads]: [Cell[][], Cell[][]] = [[], []]
+    const missing = [
+      ...(followTypeKeys === 0
+        ? []
+        : await eachOf(context, Object.keys(creators), String, async type => {
+            const { perSecond } = await withPair(context, pair =>
+              firstCopy(context, pair, type, followTypeKeys),
+            )
+            rates.push([type, perSecond, verdict(perSecond >= targets.keysPerSecond)])
+          })),
+      ...(await eachOf(context, followKeys, String, async keys => {
+        loads.push(await withPair(context, pair => underLoad(context, pair, keys)))
+      })),
+    ]
+    const tables = [
+      {
+        caption: `The first copy of ${followTypeKeys.toLocaleString('en')} small keys`,
+        head: ['type', 'keys/s', `at least ${targets.keysPerSecond}`],
+        rows: rates,
+      },
+      {
+        caption: `${writesPerSecond} writes per second, and a BullMQ queue with ${followJobs.toLocaleString('en')} waiting jobs`,
+        head: [
+          'keys',
+          'first copy, keys/s',
+          'behind p50, s',
+          'behind p99, s',
+          'drain, s',
+          'peak MiB',
+          'targets',
+        ],
+        rows: loads,
+      },
+    ]
+    const notes = [
+      `The destination has three nodes. A rate includes the start of the process. The queue gains and completes ${jobsPerSecond} jobs per second. The lag is the time until a new small key can be read from the destination, sampled every ${tickMs} ms after the first copy. The memory is the importer's peak resident size, and --compare finds no difference after the drain.`,
+      `The targets are under ${targets.behindS} s behind (p99), a drain under ${targets.drainS} s, and at most ${targets.memoryMib} MiB.`,
+    ]
+    return { tables, charts: [], notes, missing, data: { rates, loads } }
+  },
+}
+
+const verdict = (isMet: boolean) => (isMet ? 'met' : 'missed')
+
+async function withPair<T>(context: Context, work: (pair: Pair) => Promise<T>): Promise<T> {
+  const redis = await RealRedis.start()
+  if (redis === null) throw new Error('redis-server is not in PATH')
+  const { port } = redis
+  return await withCluster(context, {}, async cluster => {
+    const { address } = cluster.nodes[0]!
+    const [source, target] = [
+      await RedisConnection.open(port),
+      await RedisConnection.open(portOfAddress(address)),
+    ]
+    const importers: Importer[] = []
+    const run = (flag: string) => {
+      importers.push(new Importer(context.program, address, `redis://127.0.0.1:${port}`, flag))
+      return importers.at(-1)!
+    }
+    try {
+      return await work({ source, port, target, run })
+    } finally {
+      await Promise.all(importers.map(importer => importer.kill()))
+      source.close()
+      target.close()
+    }
+  }).finally(() => redis.stop())
+}
+
+/** `onFilled` runs just before the import starts. */
+async function firstCopy(
+  { print, signal }: Context,
+  pair: Pair,
+  type: string,
+  keys: number,
+  onFilled = () => {},
+) {
+  const [command, ...args] = creators[type]!
+  const script = `for i = ARGV[1], ARGV[2] do redis.call('${command}', 'key:' .. i, unpack(ARGV, 3)) end`
+  for (let first = 0; first < keys; first += 100_000) {
+    signal.throwIfAborted()
+    const last = Math.min(keys, first + 100_000) - 1
+    const reply = await pair.source.call(['EVAL', script, '0', `${first}`, `${last}`, ...args])
+    if (reply !== null) throw new Error(String(reply))
+  }
+  onFilled()
+  const startedMs = performance.now()
+  const importer = pair.run('--follow')
+  await importer.prints(/^following/m, hourMs)
+  const perSecond = (keys * 1_000) / (performance.now() - startedMs)
+  print(`${keys} keys of type ${type}: ${Math.round(perSecond)} per second`)
+  return { importer, perSecond }
+}
+
+async function underLoad(context: Context, pair: Pair, keys: number): Promise<Cell[]> {
+  const { options, signal, print } = context
+  const { source, target } = pair
+  const connection = { host: '127.0.0.1', port: pair.port, db: 1 }
+  const queue = new Queue('jobs', { connection })
+  const add = (count: number) =>
+    queue.addBulk(Array.from({ length: count }, () => ({ name: 'job', data: { value } })))
+  const limiter = { max: jobsPerSecond / 10, duration: 100 }
+  const worker = new Worker('jobs', async () => {}, { connection, limiter, concurrency: 10, autorun: false })
+  const random = new Prng(1)
+  let isLoaded = true
+  const load = async () => {
+    void worker.run()
+    for (let dueMs = performance.now(); isLoaded; dueMs += tickMs) {
+      await pause(Math.max(0, dueMs - performance.now()), signal)
+      const writes = Array.from({ length: (writesPerSecond * tickMs) / 1_000 }, () =>
+        source.call(['SET', `key:${random.below(keys)}`, `${dueMs}`.padEnd(value.length)]),
+      )
+      await Promise.all([...writes, add((jobsPerSecond * tickMs) / 1_000)])
+    }
+  }
+  let loading = Promise.resolve()
+  const stopLoad = async () => {
+    isLoaded = false
+    await loading.finally(() => Promise.all([worker.close(), queue.close()]))
+  }
+  try {
+    for (let left = options.followJobs; left > 0; left -= 1_000) await add(Math.min(left, 1_000))
+    const { importer, perSecond } = await firstCopy(context, pair, 'string', keys, () => {
+      loading = load()
+      loading.catch(() => {})
+    })
+    const lagS = await lagsOf(context, source, target)
+    await stopLoad()
+    let peakMib = 0
+    const timer = setInterval(() => {
+      peakMib = memoryOfProcess(importer.pid)?.mostMib ?? peakMib
+    }, 20)
+    const stoppedMs = performance.now()
+    await importer.drain().finally(() => clearInterval(timer))
+    const drainS = (performance.now() - stoppedMs) / 1_000
+    print(`drained in ${drainS.toFixed(1)} s with a peak of ${Math.round(peakMib)} MiB; comparing`)
+    const comparison = pair.run('--compare')
+    if ((await comparison.ended).code !== 0) throw new Error(comparison.lastLines())
+    const [p50, p99] = [0.5, 0.99].map(share => lagS[Math.floor(share * lagS.length)]!) as [number, number]
+    const isMet = p99 < targets.behindS && drainS < targets.drainS && peakMib <= targets.memoryMib
+    return [keys, perSecond, p50, p99, drainS, peakMib, verdict(isMet)]
+  } finally {
+    await stopLoad()
+  }
+}
+
+/** Returns the seconds until each of a series of new keys is in the destination, in ascending order. */
+async function lagsOf({ options, signal }: Context, source: RedisConnection, target: RedisConnection) {
+  const lagS: number[] = []
+  const waiting = new Map<string, number>()
+  const untilMs = performance.now() + options.followMs
+  for (let probe = 0; performance.now() < untilMs || waiting.size > 0; probe++) {
+    if (performance.now() < untilMs) {
+      waiting.set(`probe:${probe}`, performance.now())
+      await source.call(['SET', `probe:${probe}`, '1'])
+    }
+    await pause(tickMs, signal)
+    const check = async ([key, writtenMs]: [string, number]) => {
+      if ((await target.call(['GET', key])) !== '1') return
+      lagS.push((performance.now() - writtenMs) / 1_000)
+      waiting.delete(key)
+    }
+    await Promise.all([...waiting].map(check))
+  }
+  return lagS.sort((a, b) => a - b)
+}

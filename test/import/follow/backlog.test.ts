@@ -1,0 +1,64 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { Backlog, type Entry } from '../../../src/import/follow/backlog.ts'
+
+const ids = (entries: readonly Entry[]) => entries.map(({ id }) => id)
+const syncAt = (startedMs: number) => ({ startedMs, position: `${startedMs}` })
+
+describe('the backlog of an import', () => {
+  it('holds a key once, in the order of its first change', () => {
+    const backlog = new Backlog()
+    for (const id of ['a', 'b', 'a', 'c', 'a']) backlog.addChanged(id)
+    assert.deepEqual(ids(backlog.take('small', 2)), ['a', 'b'])
+    assert.deepEqual(ids(backlog.take('small', 2)), ['c'])
+  })
+
+  it('withholds a key that changes during its copy until that copy has ended', () => {
+    const backlog = new Backlog()
+    backlog.addChanged('a')
+    const first = backlog.take('small', 9)
+    for (const id of ['a', 'b']) backlog.addChanged(id)
+    assert.deepEqual(ids(backlog.take('small', 9)), ['b'])
+    backlog.release(first)
+    assert.deepEqual(ids(backlog.take('small', 9)), ['a'])
+  })
+
+  it('completes a sync once the keys before it are copied, even while they keep changing', () => {
+    const backlog = new Backlog()
+    backlog.addChanged('a')
+    backlog.endRound(syncAt(1))
+    backlog.endRound(syncAt(2))
+    const small = backlog.take('small', 9)
+    backlog.add(small[0]!, 'large')
+    backlog.release(small)
+    const large = backlog.take('large', 1)
+    backlog.addChanged('a')
+    backlog.endRound(syncAt(3))
+    assert.equal(backlog.complete, null)
+    backlog.release(large)
+    assert.deepEqual(backlog.complete, syncAt(2))
+  })
+
+  it('counts a key toward an earlier scan that finds it already waiting', () => {
+    const backlog = new Backlog()
+    const { round } = backlog
+    backlog.addScan(0)
+    backlog.endRound(syncAt(1))
+    backlog.addChanged('a')
+    backlog.add({ id: 'a', round, isScanned: true }, 'small')
+    backlog.endScan(backlog.takeScan()!)
+    assert.equal(backlog.complete, null)
+    backlog.release(backlog.take('small', 9))
+    assert.deepEqual(backlog.complete, syncAt(1))
+  })
+
+  it('rejects further keys when it is full', () => {
+    const backlog = new Backlog(200)
+    assert.deepEqual(
+      ['a', 'b', 'c', 'a'].map(id => backlog.addChanged(id)),
+      [true, true, false, true],
+    )
+    backlog.take('small', 1)
+    assert.equal(backlog.addChanged('c'), true)
+  })
+})

@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { copyKeys, type Destination } from '../../../src/import/follow/copy-keys.ts'
+import type { Ledger } from '../../../src/import/follow/ledger.ts'
+import type { KeyReader } from '../../../src/import/source.ts'
+import { decodeWhole } from '../../../src/keyspace/types/whole-value.ts'
+
+/** Copies a hash in two parts, and loses the staged key between them. Returns what was done to the destination. */
+async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
+  const key = Buffer.from('hash')
+  const steps: string[] = []
+  const read: KeyReader['read'] = async (_database, _names, sink) => {
+    for (const [i, expiry] of [firstExpiry, ''].entries()) {
+      const elements = [`field${i}`, 'value', expiry].map(text => Buffer.from(text))
+      await sink.add({
+        key,
+        type: 'hash',
+        elements,
+        expiresAtMs: null,
+        bytes: 9,
+        isFirst: i === 0,
+        isLast: i === 1,
+      })
+    }
+  }
+  const ledger: Partial<Ledger> = {
+    add: async (space, names) => void (names.length > 0 && steps.push(`record ${space}`)),
+    among: async () => [],
+    remove: async () => {},
+  }
+  const target: Awaited<ReturnType<Destination['targetOf']>> = {
+    load: async keys => {
+      const { how } = decodeWhole(keys[0]![1])
+      steps.push(how)
+      return [how === 'more' ? 'expired' : 'keys']
+    },
+    staging: {
+      has: () => assert.fail(),
+      remove: () => assert.fail(),
+      publish: async () => {
+        steps.push('publish')
+        return 'keys'
+      },
+    },
+  }
+  const destination = { ledger: ledger as Ledger, targetOf: async () => target }
+  await copyKeys({ read } as KeyReader, destination, 0, [key], false).catch(({ code }) => steps.push(code))
+  return steps
+}
+
+describe('a large hash that vanishes while it is staged', () => {
+  it('gets its later fields if the earlier ones have expired', async () => {
+    assert.deepEqual(await copyVanishingHash('1'), [
+      'record staged',
+      'replace',
+      'more',
+      'replace',
+      'record 0',
+      'publish',
+    ])
+  })
+
+  it('is otherwise not published, and fails so that it is copied again', async () => {
+    assert.deepEqual(await copyVanishingHash(''), ['record staged', 'replace', 'more', 'NOT_READY'])
+  })
+})

@@ -1,0 +1,189 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { Backlog } from '../../../src/import/follow/backlog.ts'
+import type { Destination } from '../../../src/import/follow/copy-keys.ts'
+import { Follower } from '../../../src/import/follow/follower.ts'
+import type { Ledger } from '../../../src/import/follow/ledger.ts'
+import type { Changes, Source } from '../../../src/import/source.ts'
+import { decodeWhole } from '../../../src/keyspace/types/whole-value.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
+import { eventually } from '../../lib/cluster-harness.ts'
+
+class Temporary extends Error {}
+
+/** A source that resumes at its position, and a destination. Both have only strings, and keys named `large…` are large. */
+class World {
+  readonly source = new Map<string, string>()
+  readonly destination = new Map<string, string>()
+  readonly stop = new AbortController()
+  readonly lines: string[] = []
+  readonly positions: string[] = []
+  readonly follower: Follower
+  isDrained = false
+  version = 0
+  beforeLoad: (key: string) => unknown = () => {}
+  private changes: Changes | null = null
+
+  constructor(backlog?: Backlog, retryMs = 60_000) {
+    const temporary = (error: unknown) => (error instanceof Temporary ? error.message : null)
+    const options = {
+      stop: this.stop.signal,
+      retryMs,
+      temporary,
+      log: (line: string) => this.lines.push(line),
+    }
+    this.follower = new Follower(this.asSource(), this.asDestination(), options, backlog)
+  }
+
+  set(key: string, value: string | null): void {
+    if (value === null) this.source.delete(key)
+    else this.source.set(key, value)
+    this.version++
+    this.changes?.key(0, Buffer.from(key))
+  }
+
+  /** Resolves after the first copy, with a function that drains. */
+  async start(): Promise<() => Promise<void>> {
+    const running = this.follower.run()
+    running.catch(() => {})
+    await eventually('the first copy', 30_000, () => this.follower.progress.behindMs !== null)
+    return () => {
+      this.stop.abort()
+      return running
+    }
+  }
+
+  private asSource(): Source {
+    const { source } = this
+    const subscribe: Source['subscribe'] = async changes => {
+      if (this.changes === null) changes.everything([0], null)
+      this.changes = changes
+      return {
+        async *scan() {
+          yield [...source.keys()].map(key => Buffer.from(key))
+        },
+        missing: async (_, names) => names.filter(name => !source.has(String(name))),
+        read: async (_, names, sink) => {
+          for (const key of names) {
+            const value = source.get(String(key))
+            const part = {
+              key,
+              type: 'string',
+              expiresAtMs: null,
+              bytes: 1,
+              isFirst: true,
+              isLast: true,
+            } as const
+            if (value === 'invalid') sink.leaveOut(key, 'that is invalid')
+            else if (String(key).startsWith('large') && sink.defer) sink.defer(key)
+            else if (value !== undefined) await sink.add({ ...part, elements: [Buffer.from(value)] })
+          }
+        },
+        sync: async () => String(this.version),
+        close: () => {},
+      }
+    }
+    return { name: 'fake', clusterId: null, databases: [0], subscribe, open: () => assert.fail() }
+  }
+
+  private asDestination(): Destination {
+    const copied = new Set<string>()
+    const ledger: Partial<Ledger> = {
+      claim: async () => null,
+      requireOwner: async () => {},
+      savePosition: async position => void this.positions.push(position),
+      markDrained: async () => {
+        this.isDrained = true
+      },
+      add: async (_, names) => void names.map(name => copied.add(String(name))),
+      remove: async (_, names) => void names.map(name => copied.delete(String(name))),
+      among: async (_, names) => names.filter(name => copied.has(String(name))),
+      async *pages(space) {
+        if (space === 0) yield [...copied].map(name => Buffer.from(name))
+      },
+    }
+    const target: Awaited<ReturnType<Destination['targetOf']>> = {
+      load: async keys => {
+        for (const [key, value] of keys) {
+          await this.beforeLoad(String(key))
+          const { expiresAtMs, elements } = decodeWhole(value)
+          if (expiresAtMs !== null) this.destination.delete(String(key))
+          else this.destination.set(String(key), String(Buffer.from(elements[0]!)))
+        }
+        return keys.map(() => 'keys')
+      },
+      staging: { has: () => assert.fail(), publish: () => assert.fail(), remove: () => assert.fail() },
+    }
+    return { ledger: ledger as Ledger, targetOf: async () => target }
+  }
+}
+
+describe('an import that follows its source', () => {
+  it('copies small keys while large ones are stuck, and stores no position beyond them', async () => {
+    const world = new World()
+    const drain = await world.start()
+    const gate = deferred<void>()
+    world.beforeLoad = key => key.startsWith('large') && gate.promise
+    for (const key of ['large1', 'large2', 'large3', 'large4', 'small']) world.set(key, '1')
+    await eventually('the small key', 30_000, () => world.destination.has('small'))
+    const draining = drain()
+    world.set('small', '2')
+    await eventually('its change', 30_000, () => world.destination.get('small') === '2')
+    assert.deepEqual([world.isDrained, world.positions.filter(each => each !== '0')], [false, []])
+    gate.resolve()
+    await draining
+    assert.deepEqual([world.destination, world.positions.at(-1)], [world.source, '6'])
+  })
+
+  it('drains although a key changes during each of its copies', async () => {
+    const world = new World()
+    const drain = await world.start()
+    world.beforeLoad = key => world.set(key, `${world.version}`)
+    world.set('large', 'first')
+    await drain()
+    assert.ok(world.isDrained && world.destination.has('large'))
+  })
+
+  it('copies a database again instead of queuing too many keys', async () => {
+    const world = new World(new Backlog(500))
+    world.set('old', '1')
+    world.destination.set('foreign', '1')
+    const drain = await world.start()
+    for (let i = 0; i < 50; i++) world.set(`key${i}`, '1')
+    world.set('old', null)
+    await drain()
+    assert.deepEqual(world.destination, new Map([...world.source, ['foreign', '1']]))
+    assert.deepEqual(world.lines, ['copying again: database 0 changes faster than it can be copied'])
+  })
+
+  it('repeats a write that has failed temporarily', async () => {
+    const world = new World()
+    const drain = await world.start()
+    world.beforeLoad = () => {
+      world.beforeLoad = () => {}
+      throw new Temporary('no leader')
+    }
+    world.set('key', '1')
+    await drain()
+    assert.deepEqual([world.destination, world.lines], [world.source, ['retrying: no leader']])
+  })
+
+  it('fails a drain that cannot write', async () => {
+    const world = new World(undefined, 0)
+    const drain = await world.start()
+    world.beforeLoad = () => Promise.reject(new Temporary('no leader'))
+    world.set('key', '1')
+    await assert.rejects(drain(), Temporary)
+    assert.equal(world.isDrained, false)
+  })
+
+  it('reports a key that it cannot copy only as long as that is so', async () => {
+    const world = new World()
+    for (const key of ['a', 'b', 'c']) world.set(key, 'invalid')
+    const drain = await world.start()
+    world.set('a', '1')
+    world.set('b', null)
+    await drain()
+    assert.deepEqual([[...world.follower.leftOut], world.positions], [[['\0c', 'that is invalid']], []])
+  })
+})

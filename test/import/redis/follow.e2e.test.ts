@@ -1,0 +1,388 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it, type TestContext } from 'node:test'
+import { setTimeout as pause } from 'node:timers/promises'
+import { Queue, Worker } from 'bullmq'
+import { importSubcommand } from '../../../src/cli/backup/import.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { Prng } from '../../../src/lib/prng.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
+import { randomCall } from '../../commands/redis/random-calls.ts'
+import { freePort, RealRedis, RedisConnection } from '../../commands/redis/real-redis.ts'
+import { eventually } from '../../lib/cluster-harness.ts'
+import { programPath } from '../../lib/cluster-program.ts'
+import { portOfAddress } from '../../lib/redis-failover.ts'
+import { scale } from '../../lib/scale.ts'
+import { CertificateDirectory } from '../../tls/certificates.ts'
+import { Importer } from '../follow/importer.ts'
+import { contentsOf } from './contents.ts'
+
+const deadlineMs = 120_000
+const numbers = (count: number) => Array.from({ length: count }, (_, i) => `${i}`)
+const urlOf = ({ port }: { readonly port: number }) => `redis://127.0.0.1:${port}`
+
+/** Sends random commands of every type to each of the connections that `to` returns, until it is stopped. */
+function randomWrites(t: TestContext, to: () => readonly RedisConnection[]) {
+  const random = new Prng(7)
+  let [count, isStopped] = [0, false]
+  const next = () => {
+    const tag = `{${random.below(scale(12, 200))}}`
+    // Nothing may expire during the final comparison.
+    const words = randomCall(random, () => true).map(word =>
+      word.replace('{k}', tag).replace(/^100$/, '9000'),
+    )
+    return words.map(word => word.replace(/^[129]00000$/, '9000000'))
+  }
+  const running = (async () => {
+    for (; !isStopped; count += 50, await pause(10)) {
+      const commands = Array.from({ length: 50 }, next)
+      await Promise.allSettled(to().flatMap(connection => commands.map(words => connection.call(words))))
+    }
+  })()
+  const stop = async () => {
+    isStopped = true
+    await running
+  }
+  t.after(stop)
+  const more = async () => {
+    const until = count + scale(1_500, 20_000)
+    await eventually('more commands', deadlineMs, () => count >= until)
+  }
+  return { stop, more }
+}
+
+describe('an import that follows Redis', () => {
+  let redis: RealRedis | null
+  let cluster: Cluster
+  /** By database. */
+  let sources: RedisConnection[] = []
+  let targets: RedisConnection[] = []
+  const inDatabases = (port: number) =>
+    Promise.all(
+      numbers(3).map(async database => {
+        const connection = await RedisConnection.open(port)
+        await connection.call(['SELECT', database])
+        return connection
+      }),
+    )
+  before(async () => {
+    redis = await RealRedis.start('--databases', '17')
+    if (redis === null) return
+    cluster = await startCluster({ nodes: 1, shardCount: 4 })
+    sources = await inDatabases(redis.port)
+    targets = await inDatabases(portOfAddress(cluster.addresses[0]!))
+  })
+  after(async () => {
+    for (const connection of [...sources, ...targets]) connection.close()
+    await Promise.all([redis?.stop(), cluster?.stop()])
+  })
+
+  const test = (name: string, run: (t: TestContext) => Promise<void>) =>
+    it(name, async t => {
+      if (redis === null) return t.skip('redis-server is not installed')
+      await Promise.all([sources[0]!.call(['FLUSHALL']), targets[0]!.call(['FLUSHALL'])])
+      await run(t)
+    })
+  const source = (line: string, database = 0) => sources[database]!.call(line.split(' '))
+  const target = (line: string, database = 0) => targets[database]!.call(line.split(' '))
+  const arrives = (line: string, expected: unknown, database = 0) =>
+    eventually(line, deadlineMs, async () => assert.deepEqual(await target(line, database), expected) ?? true)
+
+  /** Runs the subcommand in this process. */
+  function start(t: TestContext, ...args: string[]) {
+    const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
+    let hasEnded = false
+    const ended = runCli(['import', ...args], shell, [importSubcommand]).then(exit => {
+      hasEnded = true
+      return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
+    })
+    const stop = () => {
+      shell.controller.abort()
+      return ended
+    }
+    t.after(stop)
+    return {
+      ended,
+      stop,
+      following: async () => {
+        await eventually(
+          'the first copy',
+          deadlineMs,
+          () => hasEnded || /^following/m.test(shell.stderr.text()),
+        )
+        assert.equal(hasEnded, false, shell.stderr.text())
+      },
+      drain: async () => {
+        const result = await stop()
+        assert.equal(result.exit, 0, result.err)
+        return result
+      },
+    }
+  }
+  const follow = async (t: TestContext, ...args: string[]) => {
+    const running = start(t, urlOf(redis!), '--follow', ...args)
+    await running.following()
+    return running
+  }
+  const spawn = (t: TestContext, url: string) => {
+    const importer = new Importer([process.execPath, programPath()], cluster.addresses[0]!, url, '--follow')
+    t.after(() => importer.kill())
+    return importer
+  }
+  async function assertSame(t: TestContext, url = urlOf(redis!), from = sources.map(each => [each])) {
+    for (const [database, servers] of from.entries())
+      assert.deepEqual(await contentsOf(targets[database]!), await contentsOf(...servers))
+    const { exit, out, err } = await start(t, url, '--compare').ended
+    assert.match(`${exit} ${out}${err}`, /^0 compared [\d,]+ keys?: no differences\n$/)
+  }
+
+  test('ends without a difference after random commands, cut connections and kill -9', async t => {
+    await Promise.all(numbers(scale(1_500, 100_000)).map(i => source(`SET old:${i} ${i}`)))
+    await source(`RPUSH long ${numbers(1_500).join(' ')}`)
+    const writes = randomWrites(t, () => sources.slice(0, 2))
+    for (const round of numbers(scale(1, 8))) {
+      const importer = spawn(t, urlOf(redis!))
+      await importer.prints(/^(copying|following)/m)
+      await source('CLIENT KILL TYPE pubsub')
+      await source(`DEL old:1${round}`)
+      await importer.prints(/^copying again: changes may have been missed/m)
+      await writes.more()
+      await importer.kill()
+      await source(`DEL old:2${round}`)
+    }
+    const importer = spawn(t, urlOf(redis!))
+    await importer.prints(/^following: [\d.]+ s behind/m)
+    await source('LPOP long')
+    await writes.more()
+    await writes.stop()
+    await importer.drain('SIGTERM')
+    await assertSame(t)
+  })
+
+  test('copies the changes for which Redis names no key', async t => {
+    for (const line of ['XADD s 1-1 a b', 'XADD s 2-1 a b', 'XADD plain 1-1 a b', 'SET k zero'])
+      await source(line)
+    await Promise.all(numbers(1_100).map(i => source(`XADD long ${i}-1 a b`)))
+    const running = await follow(t)
+    const isCopied = () =>
+      eventually('the change', deadlineMs, async () => {
+        for (const [database, server] of sources.entries())
+          assert.deepEqual(await contentsOf(targets[database]!), await contentsOf(server))
+        return true
+      })
+    for (const lines of [
+      ['XGROUP CREATE s g 0', 'XGROUP CREATE long g 0'],
+      ['XREADGROUP GROUP g c STREAMS s long > >'],
+      // More pending entries than one reply has, in a stream that is now small.
+      ['XTRIM long MAXLEN 1'],
+      ['XACK s g 1-1'],
+      ['XCLAIM s g d 0 2-1'],
+      ['XSETID plain 9-9'],
+      ['MOVE k 1'],
+      ['SWAPDB 0 1'],
+      ['SWAPDB 0 2', 'CONFIG RESETSTAT'],
+    ]) {
+      for (const line of lines) await source(line)
+      await isCopied()
+    }
+    await source('FLUSHDB', 2)
+    await source('XACK s g 2-1', 1)
+    await running.drain()
+    await assertSame(t)
+  })
+
+  test('rejects a destination with data, and never deletes a key that it did not copy', async t => {
+    for (const line of ['SET both new', 'SET gone 1', 'SET later 1']) await source(line)
+    for (const line of ['SET both old', 'SET own 1']) await target(line)
+    const rejected = await start(t, urlOf(redis!), '--follow').ended
+    assert.match(
+      `${rejected.exit} ${rejected.err}`,
+      /^1 .*the destination has 2 keys in database 0; .*--overwrite/,
+    )
+    const first = await follow(t, '--overwrite')
+    await target('SET meanwhile 1')
+    await Promise.all(['MULTI', 'SET own 2', 'DEL own gone', 'EXEC'].map(line => source(line)))
+    await first.drain()
+    assert.deepEqual(await target('MGET both own meanwhile gone later'), ['new', '1', '1', null, '1'])
+
+    await target('SET gone again')
+    await source('FLUSHALL')
+    const again = await start(t, urlOf(redis!), '--follow').ended
+    assert.match(`${again.exit} ${again.err}`, /^1 .*was completed, and clients may have written/)
+    await start(t, urlOf(redis!), '--follow', '--overwrite').drain()
+    assert.deepEqual(((await target('KEYS *')) as string[]).sort(), ['gone', 'meanwhile', 'own'])
+  })
+
+  test('rejects itself, a file and contradictory flags, and yields to a second process', async t => {
+    for (const [args, expected] of [
+      [[`redis://${cluster.addresses[0]}`, '--follow'], /^1 .*it is a Roundhouse node/],
+      [['dump.rdb', '--follow'], /^2 .*--follow needs the URL/s],
+      [[urlOf(redis!), '--follow', '--compare'], /^2 .*--follow does not apply to --compare/s],
+      [[urlOf({ port: await freePort() }), '--follow'], /^75 .*cannot reach/],
+    ] as const) {
+      const { exit, err } = await start(t, ...args).ended
+      assert.match(`${exit} ${err}`, expected)
+    }
+    const first = await follow(t)
+    const second = await follow(t)
+    assert.match((await first.ended).err, /another process has taken over/)
+    await second.drain()
+  })
+
+  test('never shows a part of a large key, and removes the parts that kill -9 leaves', async t => {
+    const elements = numbers(scale(6_000, 100_000)).map(i => i.padEnd(500))
+    await sources[0]!.call(['RPUSH', 'large', ...elements])
+    let isChanging = true
+    t.after(() => {
+      isChanging = false
+    })
+    const lengths = new Set<unknown>([0])
+    const changing = (async () => {
+      for (; isChanging; await pause(5)) {
+        await source('LMOVE large large LEFT RIGHT')
+        lengths.add(await target('LLEN large'))
+      }
+    })()
+    const importer = spawn(t, urlOf(redis!))
+    await arrives('LLEN large', elements.length)
+    await source('SET small 1')
+    await arrives('GET small', '1')
+    while (((await target('KEYS *importing*')) as string[]).length === 0) assert.ok(importer.isRunning)
+    await importer.kill()
+    isChanging = false
+    await changing
+    await start(t, urlOf(redis!), '--follow').drain()
+    assert.deepEqual(lengths, new Set([0, elements.length]))
+    await assertSame(t)
+  })
+
+  test('reports what it cannot copy, with the documented rights and TLS', async t => {
+    const certificates = new CertificateDirectory('node1')
+    const { cert, key, ca } = certificates.of('node1')
+    const port = await freePort()
+    const tls = [
+      '--tls-port',
+      `${port}`,
+      '--tls-cert-file',
+      cert,
+      '--tls-key-file',
+      key,
+      '--tls-ca-cert-file',
+      ca,
+    ]
+    const secure = await RealRedis.start(...tls, '--tls-auth-clients', 'no', '--databases', '17')
+    if (secure === null) return t.skip('this redis-server has no TLS')
+    const admin = await RedisConnection.open(secure.port)
+    const rights =
+      '+@read +info +select +cluster|slots +ping +client|id +client|tracking +subscribe &__redis__:invalidate'
+    for (const line of [
+      `ACL SETUSER reader on >secret ~* ${rights}`,
+      'SET  empty',
+      'SET k 1',
+      'EVAL return 0',
+    ])
+      await admin.call(line.split(' '))
+    const running = start(t, `rediss://reader:secret@127.0.0.1:${port}`, '--follow', '--from-tls-ca-path', ca)
+    t.after(() => secure.stop())
+    await running.following()
+    for (const line of ['SET k 2', 'SELECT 16', 'SET k 3']) await admin.call(line.split(' '))
+    const { exit, out, err } = await running.stop()
+    assert.match(`${exit} ${out}`, /^1 incomplete/)
+    assert.match(err, /not imported: 1 key with an empty name.*not imported: database 16.*1 cached script/s)
+    assert.equal(await target('GET k'), '2')
+  })
+
+  test('lists each kind of difference with --compare', async t => {
+    const same = [
+      'ZADD z 1e3 a 0.1 b',
+      'XADD s 1-1 a b',
+      'XGROUP CREATE s g 0',
+      'HSET h a 1',
+      'SET e 1',
+      'SADD t a b',
+    ]
+    for (const line of [...same, 'RPUSH l a b', 'SET only 1', 'SET type 1', 'HSET h b 2']) await source(line)
+    for (const line of [...same, 'RPUSH l b a', 'SADD type 1', 'HSET h b 3', 'PEXPIREAT e 4000000000000'])
+      await target(line)
+    await source('XREADGROUP GROUP g c STREAMS s >')
+    await target('SET only 1', 2)
+    const { exit, out } = await start(t, urlOf(redis!), '--compare').ended
+    assert.equal(exit, 1)
+    assert.deepEqual(out.trim().split('\n').sort(), [
+      'compared 8 keys: 7 differences',
+      'different key "e": no expiry in the source, expiry at 4000000000000 ms in the destination',
+      'different key "h": the contents of the hash',
+      'different key "l": the contents of the list',
+      'different key "s": the contents of the stream',
+      'different key "type": string in the source, set in the destination',
+      'extra key "only" in database 2',
+      'missing key "only"',
+    ])
+  })
+
+  test('lets BullMQ workers switch over without losing a job', async t => {
+    const at = (port: number, db: number) => ({ connection: { host: '127.0.0.1', port, db } })
+    const [old, next] = [at(redis!.port, 0), at(portOfAddress(cluster.addresses[0]!), 1)]
+    const done: string[] = []
+    const work = async ({ name }: { readonly name: string }) => void done.push(name)
+    const queue = new Queue('jobs', old)
+    const jobs = numbers(scale(300, 5_000))
+    const add = (names: string[]) =>
+      queue.addBulk(
+        names.map((name, i) => ({ name, data: {}, opts: [{}, { priority: 1 }, { delay: 500 }][i % 3]! })),
+      )
+    await add(jobs.slice(0, 100))
+    const running = await follow(t, '--database', '1')
+    const first = new Worker('jobs', work, old)
+    await eventually('some jobs', deadlineMs, () => done.length >= 30)
+    await first.close()
+    await add(jobs.slice(100))
+    await queue.close()
+    await running.drain()
+    const second = new Worker('jobs', work, { ...next, concurrency: 20 })
+    t.after(() => second.close())
+    await eventually('all jobs', deadlineMs, () => done.length >= jobs.length)
+    assert.deepEqual(done.sort(), jobs.sort())
+  })
+
+  test('follows a Redis Cluster through a moved slot and the failure of the node in its URL', async t => {
+    const flags = ['--cluster-node-timeout', '60000', '--repl-diskless-sync-delay', '0']
+    const nodes = await RealRedis.cluster(...flags)
+    const bus = `${await freePort()}`
+    nodes.push((await RealRedis.start('--cluster-enabled', 'yes', '--cluster-port', bus, ...flags))!)
+    const all = await Promise.all(nodes.map(node => RedisConnection.open(node.port)))
+    const on = async (node: number, line: string) => String(await all[node]!.call(line.split(' ')))
+    const until = (node: number, line: string, pattern: RegExp) =>
+      eventually(line, deadlineMs, async () => assert.match(await on(node, line), pattern) ?? true)
+    const importer = spawn(t, urlOf(nodes[0]!))
+    t.after(() => Promise.all(nodes.map(node => node.stop('SIGKILL'))))
+    const ids = await Promise.all(nodes.map((_, node) => on(node, 'CLUSTER MYID')))
+    for (const node of [0, 1, 2]) await on(node, `CLUSTER MEET 127.0.0.1 ${nodes[3]!.port} ${bus}`)
+    await until(3, `CLUSTER REPLICATE ${ids[0]}`, /OK/)
+    // Each command goes to every node, and all but one reject it.
+    const writes = randomWrites(t, () => all)
+    await importer.prints(/^following/m)
+
+    // The key "a" is in slot 15495, which the third node owns.
+    await on(2, 'SET a moved')
+    await on(1, `CLUSTER SETSLOT 15495 IMPORTING ${ids[2]}`)
+    await on(2, `CLUSTER SETSLOT 15495 MIGRATING ${ids[1]}`)
+    assert.equal(await on(2, `MIGRATE 127.0.0.1 ${nodes[1]!.port} a 0 60000`), 'OK')
+    for (const node of [1, 2, 0]) await on(node, `CLUSTER SETSLOT 15495 NODE ${ids[1]}`)
+    await writes.more()
+
+    await until(3, 'INFO replication', /master_link_status:up/)
+    // The first node's last write reaches the destination but not its replica, so the failover undoes it.
+    await on(3, 'CONFIG SET masterauth wrong')
+    await on(3, 'CLIENT KILL TYPE master')
+    assert.equal(await on(0, 'SET b lost'), 'OK')
+    await arrives('GET b', 'lost')
+    await nodes[0]!.stop('SIGKILL')
+    assert.equal(await on(3, 'CLUSTER FAILOVER TAKEOVER'), 'OK')
+    await writes.more()
+    await writes.stop()
+    await importer.drain()
+    assert.deepEqual(await target('MGET a b'), ['moved', null])
+    await assertSame(t, urlOf(nodes[1]!), [all.slice(1)])
+  })
+})
