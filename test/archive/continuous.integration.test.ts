@@ -80,15 +80,18 @@ describe('continuous backup by the nodes', () => {
           .run('EVAL', transfer, 2, accounts[i % 8]!, accounts[(i + 1 + first) % 8]!)
           .catch(() => {})
     })
-    for (const node of cluster.nodes.slice(0, 2)) {
-      await node.stop()
-      await node.start()
-      await cluster.settled()
+    try {
+      for (const node of cluster.nodes.slice(0, 2)) {
+        await node.stop()
+        await node.start()
+        await cluster.settled(90_000)
+      }
+      await cluster.add()
+      await cluster.settled(90_000)
+    } finally {
+      isRunning = false
+      await Promise.all(transfers)
     }
-    await cluster.add()
-    await cluster.settled()
-    isRunning = false
-    await Promise.all(transfers)
     const toMs = Date.now()
     const { ranges, damaged } = await archived(directory)
     assert.deepEqual([ranges.length, damaged], [1, []])

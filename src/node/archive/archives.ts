@@ -5,7 +5,7 @@
 import { invalid, RoundhouseError } from '../../errors.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { ArchiveGapRequest, OpenArchiveRequest } from '../../metadata/archives.ts'
-import { metaGroup } from '../../metadata/metadata.ts'
+import { membersOf, metaGroup } from '../../metadata/metadata.ts'
 import {
   bytesOfSlices,
   decodeSlices,
@@ -14,6 +14,7 @@ import {
   type ReadSlice,
 } from '../../shard/archive/slices.ts'
 import type { Journal } from '../../shard/ports.ts'
+import type { Member } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
@@ -104,14 +105,17 @@ export class Archives {
         if (other === undefined || rankOf(slice) > rankOf(other)) byLog.set(slice.log, slice)
       }
     }
-    merge((await this.readEverywhere(request)).slices)
+    merge(await this.readEverywhere(request))
     // A leader that has joined the shard with a snapshot lacks entries that the older replicas still have.
     const wanted = [...byLog.values()].flatMap(({ log, state }) => (state === 'missing' ? [log] : []))
-    if (wanted.length > 0) {
-      const { slices, isFromAll } = await this.readEverywhere(request, wanted)
-      merge(slices)
-      for (const slice of wanted.map(log => byLog.get(log)!))
-        if (isFromAll && slice.state === 'missing') byLog.set(slice.log, { ...slice, state: 'lost' })
+    const others = wanted.length === 0 ? [] : await this.readEverywhere(request, wanted)
+    merge(others)
+    for (const slice of wanted.map(log => byLog.get(log)!)) {
+      // A member that is silent, or is still applying its log, may have them.
+      const lacks = ({ node }: Member) =>
+        others.some(each => each.log === slice.log && each.node === node && each.state === 'missing')
+      if (slice.state === 'missing' && this.membersOf(slice.log).every(lacks))
+        byLog.set(slice.log, { ...slice, state: 'lost' })
     }
     let bytes = 0
     const fitting = [...byLog.values()].map((slice): ReadSlice => {
@@ -123,6 +127,11 @@ export class Archives {
     return encodeSlices(fitting)
   }
 
+  private membersOf(log: number): readonly Member[] {
+    const { shards, settings } = requireJoined(this.context.metadata())
+    return membersOf(shards.get(log === settings.shardCount ? metaGroup : log)!)
+  }
+
   private async readEverywhere(request: ReadLogsRequest, wanted?: readonly number[]) {
     const { metadata, nodeId, isDown, peers, addressOf } = this.context
     const members = requireJoined(metadata()).nodes.filter(({ state }) => state !== 'left')
@@ -131,17 +140,16 @@ export class Archives {
     const call = { ...plainCall(readLogsCommand, args, peerMsMax), forward: false, hops: 1 }
     const readAt = async (node: string) => {
       if (node === nodeId) return await this.logs.read(request.positions, bytesMax, wanted)
-      if (isDown(node)) return null
+      if (isDown(node)) return []
       try {
         const { reply } = await peers.execute(requireAddress(node, addressOf(node)), call)
-        return reply.kind === 'value' ? decodeSlices(reply.value) : null
+        return reply.kind === 'value' ? decodeSlices(reply.value) : []
       } catch {
         // Its logs are read in a later call, from it or from their next leaders.
-        return null
+        return []
       }
     }
-    const responses = await Promise.all(members.map(member => readAt(member.nodeId)))
-    return { slices: responses.flatMap(each => each ?? []), isFromAll: !responses.includes(null) }
+    return (await Promise.all(members.map(member => readAt(member.nodeId)))).flat()
   }
 
   /** Serves `readLogsCommand`. */

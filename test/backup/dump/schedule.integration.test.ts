@@ -7,9 +7,11 @@ import { BackupSchedule, type ScheduleOptions } from '../../../src/backup/dump/s
 import { sourceOf } from '../../../src/cli/backup/backup-source.ts'
 import { Nodes } from '../../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
+import { until } from '../../wire/grpc/harness.ts'
 
 describe('scheduled backups', () => {
   let cluster: Cluster
@@ -94,6 +96,70 @@ describe('scheduled backups', () => {
     await next(4)
     assert.match(created[3]!.error, /bytes free, but/)
     assert.equal((await readdir(join(directory, 'backups'))).length, 2)
+    nodes.close()
+  })
+
+  it('give each run of an archive a backup, without shortening the time that can be restored', async () => {
+    const input = { options: { timeout: '60s' }, positionals: [], problems: [] }
+    const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))
+    const source = await sourceOf(nodes)
+    const path = join(directory, 'continuous')
+    const created: Parameters<ScheduleOptions['note']>[0][] = []
+    const covered: string[] = []
+    const archive = { run: '', covered: async (run: string) => void covered.push(run) }
+    let [aheadMs, isEmpty] = [0, true]
+    let retained: string[] = []
+    const scheduleOf = () =>
+      new BackupSchedule({
+        directory: path,
+        intervalMs: 86_400_000,
+        keep: 2,
+        clock: { ...systemClock, now: () => aheadMs, wall: () => Date.now() + aheadMs },
+        log: silentLogger,
+        reserveBytes: 0,
+        isResponsible: () => true,
+        backups: () => created.toReversed(),
+        restoresEnded: () => 0,
+        isEmpty: async () => isEmpty,
+        source: () => source,
+        report: async () => {},
+        note: async backup => void created.push(backup),
+        archive,
+        onPruned: async backups => {
+          retained = backups.map(({ manifest }) => manifest.archive!.run)
+        },
+      })
+    const next = async (schedule: BackupSchedule, run: string) => {
+      const count = covered.length
+      archive.run = run
+      aheadMs += 600_000
+      await until('the run is covered', () => {
+        schedule.check()
+        return covered.length > count
+      })
+      assert.equal(covered.at(-1), run)
+    }
+    const daily = scheduleOf()
+    await next(daily, 'a')
+    assert.deepEqual(
+      [await readdir(path), created],
+      [['archive'], []],
+      'an empty cluster is not listed as backed up',
+    )
+    isEmpty = false
+    for (const run of ['b', 'c', 'd']) await next(daily, run)
+    assert.deepEqual(retained, ['a', 'b', 'c', 'd'])
+    await next(daily, 'e')
+    assert.deepEqual(retained, ['b', 'c', 'd', 'e'])
+    await daily.close()
+
+    const restarted = scheduleOf()
+    await next(restarted, 'e')
+    assert.equal(created.length, 4, 'another process finds the backup of the run')
+    aheadMs += 86_400_000
+    await next(restarted, 'e')
+    assert.deepEqual(retained, ['e', 'e'])
+    await restarted.close()
     nodes.close()
   })
 })

@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { BackupBase } from '../../src/archive/bases.ts'
+import type { ClusterArchive } from '../../src/archive/catalog.ts'
+import { chooseMoment, type MomentRequest, timeText } from '../../src/archive/moment.ts'
+import type { Manifest } from '../../src/backup/format/manifest.ts'
+import { MemoryStorage } from './memory-storage.ts'
+
+function backupAt(ms: number, run: string | null, parent = 'backups'): BackupBase {
+  const manifest = {
+    shards: [{ time: timeText(ms) }],
+    ...(run && { archive: { run } }),
+  } as unknown as Manifest
+  return { path: `${parent}/${ms}`, manifest, run: run ?? '', positions: [], latestMs: ms }
+}
+
+/** Each pair is the time of a backup and the end of its run. */
+function archiveOf(
+  clusterId: string,
+  pairs: readonly [number, number][],
+  more: Partial<ClusterArchive> = {},
+): ClusterArchive {
+  const ranges = pairs.map(([fromMs, throughMs]) => ({
+    fromMs,
+    throughMs,
+    files: [],
+    base: backupAt(fromMs, `r${throughMs}`),
+  }))
+  const backups = ranges.map(({ base }) => base)
+  return {
+    clusterId,
+    storage: new MemoryStorage(),
+    backups,
+    ranges,
+    spans: ranges,
+    problems: [],
+    hasEnd: true,
+    ...more,
+  }
+}
+
+function choose(archives: readonly ClusterArchive[], at: MomentRequest['at'], destinationId?: string) {
+  const { archive, range, atMs } = chooseMoment(archives, { directory: 'backups', at, destinationId })
+  return [archive.clusterId, range.fromMs, atMs]
+}
+
+describe('the moment of a restore', () => {
+  const pairs: [number, number][] = [
+    [10, 30],
+    [20, 30],
+    [50, 60],
+  ]
+  const gapped = archiveOf('a', pairs)
+
+  it('starts from the latest backup before it', () => {
+    const chosen = [10, 19, 20, 30, 50, 'latest' as const].map(at => choose([gapped], at).slice(1).join())
+    assert.deepEqual(chosen, ['10,10', '10,19', '20,20', '20,30', '50,50', '50,60'])
+  })
+
+  it('is never replaced by an earlier one', () => {
+    assert.throws(() => choose([gapped], 31), /in a gap .* nearest times .* are \S+\.030Z and \S+\.050Z$/)
+    assert.throws(() => choose([gapped], 9), /before the oldest backup .* nearest time .* is \S+\.010Z$/)
+    assert.throws(() => choose([gapped], 61), /after the end .* nearest time .* is \S+\.060Z$/)
+    assert.throws(() => choose([], 5), /it has no archive/)
+    const uncovered = archiveOf('a', pairs, { spans: [...gapped.spans, { files: [], throughMs: 90 }] })
+    assert.throws(
+      () => choose([uncovered], 'latest'),
+      /no backup was completed after the last gap.* is \S+\.060Z$/,
+    )
+    const outdated = archiveOf('a', pairs, { backups: [...gapped.backups, backupAt(70, null)] })
+    assert.throws(() => choose([outdated], 'latest'), /the backup backups\/70 is later than the archive/)
+  })
+
+  it('is in the archive of the only cluster that can be meant', () => {
+    const replacing = archiveOf('b', [[80, 90]])
+    const empty = archiveOf('b', [[80, 90]], { backups: [backupAt(80, 'r90', 'archive')] })
+    assert.deepEqual(
+      [choose([gapped, replacing], 25, 'b')[0], choose([gapped, replacing], 85)[0]],
+      ['a', 'b'],
+    )
+    assert.deepEqual(
+      [choose([gapped, empty], 'latest', 'b')[0], choose([empty], 'latest', 'b')[0]],
+      ['a', 'b'],
+    )
+    for (const [other, at, destination] of [
+      [replacing, 'latest', 'b'],
+      [empty, 'latest', 'c'],
+      [archiveOf('b', [[35, 45]]), 40, 'a'],
+    ] as const)
+      assert.throws(() => choose([gapped, other], at, destination), /several clusters: a \(.*\), b \(/)
+  })
+})
