@@ -174,13 +174,3 @@ export const timesPrefixOf = (id: PartitionId) => prefixes.node + generationOf(i
 function generationOf({ stream, partition }: PartitionId): string {
   return `\x01${numberKey(stream).slice(1)}${numberKey(partition).slice(4)}`
 }
-
-/** The stream ID in the key of a row of this index. */
-export function streamOfTimesRow(row: string): number {
-  return readNumberKey(`\x00${row.slice(2)}`, 0)
-}
-
-/** The key of the same row for another stream ID. */
-export function inStream(row: string, stream: number): string {
-  return row.slice(0, 2) + numberKey(stream).slice(1) + row.slice(9)
-}
