@@ -372,11 +372,14 @@ export class Pipeline<Request> implements Session {
   }
 
   /**
-   * Moves a blocked request behind the pushed messages, which must not wait without limit. An exclusive request runs
-   * alone, so every other slot is complete. Returns false if there is nothing to pass it.
+   * Moves a blocked request behind the pushed messages, which must not wait without limit. Returns false if there is
+   * nothing to pass it.
    */
   private passBlocked(): boolean {
     if (!this.isBlocked || this.slots.length < 2 || this.group !== exclusiveClass.group) return false
+    // No request starts after an exclusive one, but an earlier local one, such as PING, may still lack its response. The
+    // blocked request is then not the first slot.
+    if ([...this.slots].some(({ response }, index) => index > 0 && response === null)) return false
     this.slots.push(this.slots.shift()!)
     return true
   }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
@@ -41,6 +42,18 @@ describe('a blocking pop', () => {
     assert.deepEqual(await first.response, ['jobs', 'a'])
     assert.deepEqual(await second.response, ['jobs', 'b'])
     assert.deepEqual(await call(other, 'LRANGE jobs 0 -1'), ['c'])
+  })
+
+  it('follows the responses of PING and ECHO that arrive in the same packet', async t => {
+    const socket = connect(Number(cluster.addresses[0]!.split(':')[1]), '127.0.0.1')
+    t.after(() => socket.destroy())
+    let received = ''
+    socket.on('data', chunk => (received += chunk))
+    socket.write('PING\r\nECHO a\r\nBLPOP later 0\r\nPING\r\n')
+    await until('the first two responses', () => received === '+PONG\r\n$1\r\na\r\n')
+    received = ''
+    await call(other, 'RPUSH later b')
+    await until('the other two', () => received === '*2\r\n$5\r\nlater\r\n$1\r\nb\r\n+PONG\r\n')
   })
 
   it('takes one element even if several of its keys receive elements at once', async () => {
