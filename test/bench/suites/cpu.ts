@@ -50,13 +50,15 @@ function keys(plan: Partial<BenchPlan>): Part {
 
 const job: Part = async ({ signal }, cluster, use) => {
   const port = portOfAddress((await leaderOfQueue(cluster, 1, queueName)).address)
-  return await whileJobsRun({ port, db: 1 }, signal, completed =>
-    use(async durationMs => {
+  return await whileJobsRun({ port, db: 1 }, signal, async completed => {
+    // The clients first connect and send their scripts.
+    while (completed() === 0) await sleep(10, null, { signal })
+    return await use(async durationMs => {
       const before = completed()
       await sleep(durationMs, null, { signal })
       return completed() - before
-    }),
-  )
+    })
+  })
 }
 
 const parts: Readonly<Record<string, Part>> = {
