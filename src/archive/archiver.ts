@@ -57,6 +57,7 @@ export class Archiver {
   private storingSinceMs: number | null = null
   private isStopped = false
   private drains = false
+  private isDrained = false
   private wake = () => {}
   private cancelWatch = () => {}
   private ended: Promise<void> = Promise.resolve()
@@ -70,28 +71,37 @@ export class Archiver {
     this.watch()
   }
 
-  /** With `drains`, it first stores what the cluster has now. It never resolves while the storage hangs. */
-  stop(drains = false): Promise<void> {
+  /**
+   * With `drains`, it continues until it has stored all that was acknowledged before the call, and resolves with whether it has.
+   * It never resolves while the storage hangs.
+   */
+  async stop(drains = false): Promise<boolean> {
     this.isStopped = true
     this.drains = drains
     this.cancelWatch()
     this.wake()
-    return this.ended
+    await this.ended
+    return this.isDrained
   }
 
-  /** Tells the cluster that a backup from within this run is complete. */
-  async covered(run: string): Promise<void> {
-    if (this.writer !== null && run === this.run)
-      await this.options.source.noteGap({ ...this.writer, throughMs: 0 })
+  /** Tells the cluster that a backup from within this run is complete. Returns false if that run is not being extended. */
+  async covered(run: string): Promise<boolean> {
+    if (this.writer === null || run !== this.run) return false
+    await this.options.source.noteGap({ ...this.writer, throughMs: 0 })
+    return true
+  }
+
+  private get hasEnded(): boolean {
+    return this.isStopped && !this.drains
   }
 
   private get isWanted(): boolean {
-    return !this.isStopped && this.options.isResponsible()
+    return !this.hasEnded && this.options.isResponsible()
   }
 
   private async keepArchiving(): Promise<void> {
     const { log, location, onTaken } = this.options
-    while (!this.isStopped) {
+    while (!this.hasEnded) {
       try {
         if (this.isWanted) await this.archive()
         this.writer = this.tail = null
@@ -99,6 +109,7 @@ export class Archiver {
         const why = (error as Error).message.slice(0, textMax)
         if (hasCode(error, 'ARCHIVE_TAKEN', 'WRONG_CLUSTER')) {
           this.writer = this.tail = null
+          this.drains = false
           onTaken?.(error as Error)
         } else {
           if (why !== this.error) log.error('the archive cannot be written', { location, why })
@@ -128,13 +139,16 @@ export class Archiver {
 
   /** Returns false if this process is no longer wanted. */
   private async startRun(tail: Tail, why: string): Promise<boolean> {
-    const { source, random } = this.options
+    const { source, random, log, location } = this.options
+    if (tail.run !== null) log.error('the archive has a gap', { location, why })
+    // A new run is of no use without the backup that would follow.
+    this.drains = false
     await this.noteGap(why)
     const positions = Array.from({ length: source.shardCount + 1 }, () => unknownPosition)
     while (positions.includes(unknownPosition)) {
       if (!this.isWanted) return false
-      for (const { log, last } of await this.read(positions, 0))
-        if (positions[log] === unknownPosition) positions[log] = last
+      for (const slice of await this.read(positions, 0))
+        if (positions[slice.log] === unknownPosition) positions[slice.log] = slice.last
       if (positions.includes(unknownPosition)) await this.rest(roundMs / 4)
     }
     const run = Buffer.from(random.bytes(8)).toString('hex')
@@ -149,7 +163,7 @@ export class Archiver {
     const throughMs = tail.positions.map(() => tail.throughMs)
     const missingSinceMs = new Map<number, number>()
     try {
-      while (this.isWanted || this.drains) {
+      while (this.isWanted) {
         const isLast = this.isStopped
         const slices = await this.read(tail.positions, tail.throughMs)
         const taken: ReadSlice[] = []
@@ -176,7 +190,11 @@ export class Archiver {
         }
         const hasMore =
           slices.some(({ state }) => state === 'more') || taken.some(({ state }) => state === 'image')
-        if (isLast && !hasMore) this.drains = false
+        const confirmed = slices.filter(slice => slice.state === 'current' && slice.throughMs > 0)
+        if (isLast && confirmed.length === throughMs.length) {
+          this.isDrained = true
+          this.drains = false
+        }
         if (!hasMore) await this.rest(taken.length > 0 ? roundMs : idleRoundMs)
         else if (taken.length === 0) await this.rest(loadingMs)
       }
@@ -193,10 +211,8 @@ export class Archiver {
 
   /** The cluster ignores a gap in an archive that has never had a backup, and one that it knows. */
   private async noteGap(why: string): Promise<void> {
-    const { source, log, location } = this.options
-    if (this.run !== null) log.error('the archive has a gap', { location, why })
     this.run = null
-    await source.noteGap({ ...this.writer!, why, throughMs: this.tail?.throughMs ?? 0 })
+    await this.options.source.noteGap({ ...this.writer!, why, throughMs: this.tail?.throughMs ?? 0 })
   }
 
   /** Returns nothing while the cluster does not respond. */
@@ -244,9 +260,9 @@ export class Archiver {
   }
 
   private rest(ms: number): Promise<void> {
-    if (this.isStopped && !this.drains) return Promise.resolve()
+    if (this.hasEnded) return Promise.resolve()
     return new Promise(resolve => {
-      const cancel = this.options.clock.after(this.isStopped ? loadingMs : ms, resolve)
+      const cancel = this.options.clock.after(this.isStopped ? Math.min(ms, roundMs / 4) : ms, resolve)
       this.wake = () => {
         cancel()
         resolve()

@@ -13,7 +13,13 @@ export interface BackupServiceOptions extends Omit<ScheduleOptions, 'archive' | 
     ArchiverOptions,
     'id' | 'location' | 'source' | 'isResponsible' | 'onTaken'
   > | null
+  /** Whether the cluster has any archive. Another process may write it into this directory. */
+  readonly hasArchives: () => boolean
 }
+
+const closeMsMax = 500
+/** A node's disk counts as nearly full below two reserves. */
+const reservesMin = 3
 
 /** The scheduled backups in a directory, and the archive between them. A node runs it, and so does `backup --follow`. */
 export class BackupService {
@@ -22,9 +28,9 @@ export class BackupService {
   private readonly archiver: Archiver | undefined
 
   constructor(options: BackupServiceOptions) {
-    const { directory, clusterId, continuous, clock, log } = options
-    const storage = new ArchiveDirectory(directory, clusterId)
-    const onRun = () => this.schedule.check()
+    const { directory, clusterId, continuous, clock, log, reserveBytes, hasArchives } = options
+    const storage = new ArchiveDirectory(directory, clusterId, reservesMin * reserveBytes)
+    const onRun = () => this.schedule.runResumed()
     const archive =
       continuous === null
         ? undefined
@@ -36,9 +42,15 @@ export class BackupService {
       archive,
       // The files of an archive that was turned off go with their backups too. A running one may be just between two runs.
       onPruned: async backups => {
-        if (archive?.run !== null) await prune(storage, clusterId, basesAmong(backups), archive?.run ?? null)
+        if (archive === undefined ? hasArchives() : archive.run === null) return
+        await prune(storage, clusterId, basesAmong(backups), archive?.run ?? null)
       },
     })
+  }
+
+  /** Whether a backup that starts now can be rolled forward. */
+  get isArchiving(): boolean {
+    return (this.archiver?.run ?? null) !== null
   }
 
   start(): void {
@@ -46,12 +58,14 @@ export class BackupService {
     this.schedule.start()
   }
 
-  /** With a `drainMs`, it first archives what the cluster has now. Returns false if the archiver had not ended by then. */
+  /** With a `drainMs`, it first archives all that was acknowledged before the call, and returns whether that has succeeded. */
   async close(drainMs = 0): Promise<boolean> {
-    const stopped = (this.archiver?.stop(drainMs > 0) ?? Promise.resolve()).then(() => true)
-    const late = sleep(this.options.clock, Math.max(drainMs, closeMsMax)).then(() => false)
-    return (await Promise.all([Promise.race([stopped, late]), this.schedule.close()]))[0]
+    const { archiver, options } = this
+    const closing = this.schedule.close()
+    const late = sleep(options.clock, drainMs || closeMsMax).then(() => false)
+    const isDrained = archiver !== undefined && (await Promise.race([archiver.stop(drainMs > 0), late]))
+    void archiver?.stop()
+    await closing
+    return isDrained
   }
 }
-
-const closeMsMax = 500

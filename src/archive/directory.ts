@@ -1,8 +1,9 @@
-import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { archiveDirectory } from '../backup/dump/backup-list.ts'
 import { syncDirectory } from '../backup/format/manifest.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import { bytesText } from '../lib/units.ts'
 import type { ArchiveStorage } from './ports.ts'
 
 const ifMissing =
@@ -21,9 +22,12 @@ const ifMissing =
 export class ArchiveDirectory implements ArchiveStorage {
   readonly path: string
   readonly compresses = true
+  private readonly freeBytesMin: number
   private last: Promise<unknown> = Promise.resolve()
 
-  constructor(backups: string, clusterId: string) {
+  /** A write fails if less than `freeBytesMin` is free, because the nodes may have their data on the same disk. */
+  constructor(backups: string, clusterId: string, freeBytesMin = 0) {
+    this.freeBytesMin = freeBytesMin
     this.path = archiveDirectory(backups, clusterId)
   }
 
@@ -47,6 +51,9 @@ export class ArchiveDirectory implements ArchiveStorage {
 
   async write(name: string, position: number, chunks: readonly Bytes[]): Promise<void> {
     if (position === 0) await this.inTurn(() => mkdir(this.path, { recursive: true, mode: 0o700 }))
+    const { bavail, bsize } = await this.inTurn(() => statfs(this.path))
+    if (bavail * bsize < this.freeBytesMin)
+      throw new Error(`${this.path} has less than ${bytesText(this.freeBytesMin)} free`)
     await this.withFile(name, position === 0 ? 'wx' : 'r+', async file => {
       const bytes = Buffer.concat(chunks)
       for (let at = 0; at < bytes.length; )

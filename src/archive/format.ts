@@ -24,7 +24,7 @@ import {
   type Slice,
   writeSlice,
 } from '../shard/archive/slices.ts'
-import { corruptFile, readItems } from './items.ts'
+import { corruptFile, type ReadableStorage, readItems } from './items.ts'
 import type { ArchiveStorage } from './ports.ts'
 
 export const archiveFormat = 1
@@ -83,6 +83,20 @@ export function filesAmong(names: readonly string[]): ListedFile[] {
   return files.filter(({ sequence }, i) => files[i - 1]?.sequence !== sequence)
 }
 
+/** A running writer can complete an open file at any time after it was listed. */
+function acrossRename(storage: ReadableStorage): ReadableStorage {
+  const completed = (name: string) => name.replace(/\.open$/, '.entries')
+  return {
+    path: storage.path,
+    size: async name => (await storage.size(name)) ?? (await storage.size(completed(name))),
+    read: (name, position, length) =>
+      storage.read(name, position, length).catch((error: NodeJS.ErrnoException) => {
+        if (error.code === 'ENOENT') return storage.read(completed(name), position, length)
+        throw error
+      }),
+  }
+}
+
 export const encodeHeader = (header: Header) => fromUtf8(JSON.stringify(header))
 
 const isCount = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
@@ -106,7 +120,7 @@ export async function readHeader(
   clusterId: string,
 ): Promise<Header | null> {
   const corrupt = (what: string) => corruptFile(storage, name, what)
-  for await (const { body } of readItems(storage, name, null, headerReadBytes)) {
+  for await (const { body } of readItems(acrossRename(storage), name, null, headerReadBytes)) {
     const header = parseJson(body) as Header | null
     if (isCount(header?.format) && header!.format > archiveFormat)
       throw new RoundhouseError('BACKUP', {
@@ -166,7 +180,7 @@ export async function* readBlocks(
   { name, header, bytes }: ArchiveFile,
   end = startOf(header),
 ): AsyncGenerator<Block> {
-  for await (const item of readItems(storage, name, bytes)) {
+  for await (const item of readItems(acrossRename(storage), name, bytes)) {
     if (end.bytes > 0) {
       const block = blockIn(storage, name, item.body, header)
       yield block

@@ -18,7 +18,9 @@ const windowBytes = 4 * 1024 * 1024
 /** A shorter item, such as the block of an idle cluster, is not worth a trip to another thread. */
 const compressedBytesMin = 256
 
-export const corruptFile = (storage: ArchiveStorage, name: string, what: string) =>
+export type ReadableStorage = Pick<ArchiveStorage, 'path' | 'size' | 'read'>
+
+export const corruptFile = (storage: ReadableStorage, name: string, what: string) =>
   new RoundhouseError('CORRUPT', { where: `${storage.path}/${name}`, what })
 
 /** Creates a file. After a failed `append`, it must not be used again. */
@@ -61,7 +63,7 @@ export interface Item {
  * last write is ignored. `readBytes` is the least to read at a time. Throws CORRUPT.
  */
 export async function* readItems(
-  storage: ArchiveStorage,
+  storage: ReadableStorage,
   name: string,
   bytes: number | null,
   readBytes = windowBytes,
@@ -115,7 +117,7 @@ function isBrotliStream(bytes: Buffer, length: number): boolean {
   }
 }
 
-function windowed(storage: ArchiveStorage, name: string, size: number, readBytes: number): ReadAt {
+function windowed(storage: ReadableStorage, name: string, size: number, readBytes: number): ReadAt {
   let start = 0
   let window: Buffer = Buffer.alloc(0)
   return async (position, length) => {

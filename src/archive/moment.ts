@@ -1,5 +1,5 @@
 /** Chooses the archive, the backup and the exact time for `--at`. It never substitutes an earlier time for the one requested. */
-import { dirname } from 'node:path'
+import type { Manifest } from '../backup/format/manifest.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { BackupBase } from './bases.ts'
 import type { ClusterArchive } from './catalog.ts'
@@ -20,6 +20,9 @@ export interface Moment {
 }
 
 export const timeText = (ms: number) => new Date(ms).toISOString()
+
+export const isEmpty = ({ streams, shards }: Manifest) =>
+  streams.length === 0 && shards.every(({ keys, places }) => keys + places === 0)
 
 /** Throws BACKUP. */
 export function chooseMoment(archives: readonly ClusterArchive[], request: MomentRequest): Moment {
@@ -59,8 +62,8 @@ function chooseArchive(archives: readonly ClusterArchive[], { directory, at, des
       why: 'it has no archive; --at needs the directory of --backup-continuous or of "backup --follow"',
     })
   // A cluster that replaces a lost one may already archive its empty self in the same directory.
-  const isPlaceholder = ({ clusterId, backups, storage }: ClusterArchive) =>
-    clusterId === destinationId && backups.every(({ path }) => dirname(path) === storage.path)
+  const isPlaceholder = ({ clusterId, backups }: ClusterArchive) =>
+    clusterId === destinationId && backups.every(({ manifest }) => isEmpty(manifest))
   const isAround = ({ ranges }: ClusterArchive) =>
     at !== 'latest' &&
     ranges.some(({ fromMs }) => fromMs <= at) &&

@@ -37,12 +37,17 @@ export interface RollForwardOptions {
   /** Called with the time through which the archive has been applied. */
   readonly onProgress?: (throughMs: number) => void
   readonly memtablesBytesMax?: number
+  /** The memory for entries that wait for other shards. */
+  readonly waitingBytesMax?: number
 }
 
 const memtablesBytesDefault = 64 * 1024 * 1024
+const waitingBytesDefault = 128 * 1024 * 1024
+const entryOverheadBytes = 200
 
 interface Waiting {
   readonly entries: readonly Entry[]
+  readonly bytes: number
   next: number
   readonly mayBeLate: boolean
   readonly mayDepend: boolean
@@ -54,8 +59,11 @@ class Shard {
   readonly machine: StateMachine
   /** The last entry that was applied, and the last that was read. */
   applied: LogPosition
-  read: number
+  read: LogPosition
   readonly waiting: Waiting[] = []
+  waitingBytes = 0
+  /** While too much waits, its slices are passed over, from this one of the files on. */
+  skipsFrom: number | null = null
   /** It has reached an entry after the moment. */
   isComplete = false
 
@@ -64,7 +72,7 @@ class Shard {
     this.state = state
     this.machine = new StateMachine(state, isMeta ? metaCommands : commands)
     this.applied = state.checkpointed!
-    this.read = this.applied.index
+    this.read = this.applied
   }
 
   /** The memory that a checkpoint frees. */
@@ -120,44 +128,67 @@ export class RollForward {
    */
   async apply(): Promise<void> {
     try {
-      await this.readFiles()
+      for (let first: number | null = 0; first !== null; ) first = await this.readFiles(first)
     } finally {
       await this.checkpointing
     }
     for (const { machine } of this.shards) machine.flush()
   }
 
-  private async readFiles(): Promise<void> {
+  /**
+   * Returns null at the moment, or the file from which to read again. One log can be hours behind the others in the archive, while
+   * its shard has no quorum or its image is copied. The entries that depend on it are then read twice instead of held in memory.
+   */
+  private async readFiles(first: number): Promise<number | null> {
     const { storage, files, atMs, signal, onProgress } = this.options
-    for (const file of files) {
-      if (file.header.through_ms >= atMs) return
+    for (const shard of this.shards) shard.skipsFrom = null
+    for (const [position, file] of files.entries()) {
+      if (position < first) continue
+      if (file.header.through_ms >= atMs) return null
       for await (const { throughMs, slices } of readBlocks(storage, file)) {
         signal?.throwIfAborted()
         try {
-          for (const slice of slices) this.enqueue(slice)
+          for (const slice of slices) this.enqueue(slice, position)
           while (await this.advanceAll(file.header.run));
         } catch (error) {
           throw error instanceof Malformed ? corruptFile(storage, file.name, error.message) : error
         }
+        const skipping = this.shards.filter(({ skipsFrom, isComplete }) => skipsFrom !== null && !isComplete)
+        if (skipping.some(({ waiting }) => waiting.length === 0))
+          return Math.min(...skipping.map(({ skipsFrom }) => skipsFrom!))
         onProgress?.(throughMs)
-        if (throughMs >= atMs) return
+        if (throughMs >= atMs) return null
       }
     }
     throw corruptFile(storage, files.at(-1)!.name, `it ends before ${new Date(atMs).toISOString()}`)
   }
 
   /** Throws Malformed. */
-  private enqueue(slice: Slice): void {
+  private enqueue(slice: Slice, file: number): void {
+    const { atMs, waitingBytesMax = waitingBytesDefault } = this.options
     const shard = this.shards[slice.log]!
-    if (shard.isComplete || slice.last.index < shard.read) return
-    const entries = entriesOf(slice)
-    const next = shard.read + 1 - (entries[0]?.index ?? Number.POSITIVE_INFINITY)
-    if (next < 0) throw new Malformed(`entry ${shard.read + 1} of log ${slice.log} is missing`)
-    if (next > 0 && entries[next - 1]!.term !== shard.applied.term)
-      throw new Malformed(`entry ${shard.read} of log ${slice.log} differs from that of the backup`)
-    shard.read = slice.last.index
-    const mayBeLate = slice.clockMs > this.options.atMs
-    shard.waiting.push({ entries, next, mayBeLate, mayDepend: mayDepend(slice.entries) })
+    const { index, term } = shard.read
+    if (shard.isComplete || slice.last.index < index) return
+    if (slice.last.index > index && shard.waitingBytes > waitingBytesMax / this.shards.length)
+      shard.skipsFrom ??= file
+    if (shard.skipsFrom !== null) return
+    // A view would keep the whole block in memory.
+    const entries = entriesOf({ ...slice, entries: new Uint8Array(slice.entries) })
+    const next = index + 1 - (entries[0]?.index ?? Number.POSITIVE_INFINITY)
+    if (next < 0) throw new Malformed(`entry ${index + 1} of log ${slice.log} is missing`)
+    if (next > 0 && entries[next - 1]!.term !== term)
+      throw new Malformed(`entry ${index} of log ${slice.log} differs from that of the backup`)
+    if (next === entries.length) return
+    const bytes = slice.entries.length + entryOverheadBytes * entries.length
+    shard.read = slice.last
+    shard.waitingBytes += bytes
+    shard.waiting.push({
+      entries,
+      bytes,
+      next,
+      mayBeLate: slice.clockMs > atMs,
+      mayDepend: mayDepend(slice.entries),
+    })
   }
 
   /** Returns whether another pass may get further. */
@@ -178,7 +209,7 @@ export class RollForward {
   /** Applies what it can. Returns the load that the next entry waits for, if any. */
   private advance(shard: Shard): AwaitedLoad | null {
     const { machine, waiting, log } = shard
-    for (let first = waiting[0]; first !== undefined; waiting.shift(), first = waiting[0])
+    for (let first = waiting[0]; first !== undefined; first = waiting[0]) {
       for (; first.next < first.entries.length; first.next++) {
         const entry = first.entries[first.next]!
         if (first.mayBeLate && timestampOf(entry) > this.options.atMs) {
@@ -192,8 +223,10 @@ export class RollForward {
             machine.applyEntry(entry.index, entry.data, entry.term)
             if (machine.awaitedLoad !== null) return machine.awaitedLoad
           } while (machine.isPartial)
-        shard.applied = entry
+        shard.applied = { index: entry.index, term: entry.term }
       }
+      shard.waitingBytes -= waiting.shift()!.bytes
+    }
     return null
   }
 

@@ -7,7 +7,7 @@ import { type TemporaryShards, withTemporaryShards } from '../backup/restore/tem
 import { isError, RoundhouseError } from '../errors.ts'
 import { pause } from '../lib/clock.ts'
 import { archivedClusters, readArchive } from './catalog.ts'
-import { chooseMoment, type Moment, type MomentRequest, timeText } from './moment.ts'
+import { chooseMoment, isEmpty, type Moment, type MomentRequest, timeText } from './moment.ts'
 import { RollForward } from './roll-forward.ts'
 
 export interface RolledRequest extends MomentRequest {
@@ -79,7 +79,7 @@ async function findMoment(request: RolledRequest, isThorough: boolean): Promise<
 async function roll(
   { atMs, archive, range }: Moment,
   { store, save }: TemporaryShards,
-  { directory, signal, onProgress }: RolledRequest,
+  { directory, signal, onProgress, clusterId }: RolledRequest,
 ): Promise<Manifest> {
   const { path, manifest } = range.base
   const copies = copiesOf(manifest)
@@ -109,5 +109,21 @@ async function roll(
   for (const { shard } of manifest.shards) shards.push(await save(shard, streams))
   const { archive: _, start_revisions: __, ...facts } = manifest
   const time = timeText(atMs)
-  return { ...facts, feature_level: level, started: time, finished: time, held_ms: null, streams, shards }
+  const rolled = {
+    ...facts,
+    feature_level: level,
+    started: time,
+    finished: time,
+    held_ms: null,
+    streams,
+    shards,
+  }
+  // The time may be from after the loss of the cluster that was meant.
+  const others = (await archivedClusters(directory)).filter(id => id !== archive.clusterId)
+  if (clusterId === undefined && others.length > 0 && isEmpty(rolled))
+    throw new RoundhouseError('BACKUP', {
+      directory,
+      why: `the cluster ${archive.clusterId} had no data at ${time}; --cluster ID selects the archive of ${others.join(' or ')}`,
+    })
+  return rolled
 }

@@ -29,7 +29,10 @@ export function scheduleBackups(settings: Settings, node: Node, log: Logger): Ba
     const isPremature = restore?.holdsClients === true && !archives.some(({ id }) => id === archiveId)
     return isLeader() && node.isHealthy() && level >= featureLevels.archives && !isPremature
   }
+  const hasArchives = () => (controller.metadata?.archives ?? []).length > 0
   return new BackupService({
+    hasArchives,
+    isOwn: ({ archive }) => archive === undefined || settings.backupContinuous || !hasArchives(),
     directory: settings.backupDir,
     clusterId: controller.metadata!.clusterId,
     intervalMs: settings.backupIntervalMs,

@@ -144,6 +144,24 @@ describe('the archiver', () => {
     assert.equal(logs.gaps.at(-1), undefined)
   })
 
+  it('reports a drain only once every shard is confirmed and stored', async () => {
+    const { logs, storage, archiver, clock, found } = await setUp()
+    logs.leaderless.add(1)
+    logs.last[0]!++
+    let isDrained: boolean | null = null
+    const stoppedMs = clock.wall()
+    void archiver.stop(true).then(result => (isDrained = result))
+    await clock.pass(2_000)
+    storage.before = () => Promise.reject(new Error('EIO'))
+    logs.leaderless.clear()
+    await clock.pass(2_000)
+    assert.equal(isDrained, null)
+    storage.before = () => {}
+    await clock.pass(2_000)
+    assert.equal(isDrained, true)
+    assert.ok((await found()).spans[0]!.throughMs >= stoppedMs)
+  })
+
   it('waits a minute for a silent node that may have the next entry', async () => {
     const { logs, archiver, write } = await setUp()
     const { run } = archiver
@@ -214,6 +232,22 @@ describe('the files of an archive', () => {
     assert.deepEqual([(await found()).problems, (await found()).hasEnd], [[], true])
     storage.files.delete('000000004.open')
     assert.equal((await found(false)).hasEnd, false)
+  })
+
+  it('can be read while the writer completes one', async () => {
+    const { storage, found } = await fourFiles()
+    const expected = (await found()).spans.map(({ throughMs }) => throughMs)
+    const bytes = storage.files.get('000000004.open')!
+    for (const renamedAt of ['size', 'read']) {
+      storage.files.delete('000000004.entries')
+      storage.files.set('000000004.open', bytes)
+      storage.before = (operation, name) => {
+        if (operation === renamedAt && name === '000000004.open' && storage.files.delete(name))
+          storage.files.set('000000004.entries', bytes)
+      }
+      const { spans, problems } = await found()
+      assert.deepEqual([spans.map(({ throughMs }) => throughMs), problems], [expected, []])
+    }
   })
 
   it('are deleted with the last backup that needs them', async () => {

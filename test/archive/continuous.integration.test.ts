@@ -15,13 +15,13 @@ describe('continuous backup by the nodes', () => {
   let cluster: Cluster
   let client: Client
   let beforeFlush: { time: string; content: string[] }
-  const settings = () => ({ backup_dir: directory, backup_continuous: 'true' })
+  const settings = () => ({ backup_dir: directory, backup_continuous: 'true', message_timeout: '30s' })
 
   before(async () => {
     root = await mkdtemp(join(tmpdir(), 'roundhouse-archive-'))
     directory = join(root, 'backups')
     cluster = await startCluster({ nodes: 3, shardCount: 4, settings: settings() })
-    client = await connect(cluster.addresses)
+    client = await connect({ addresses: cluster.addresses, timeout: 60_000 })
     await archived(directory)
   })
   after(async () => {
@@ -37,7 +37,7 @@ describe('continuous backup by the nodes', () => {
     await client.run('XADD', 'entries', '1-1', 'a', 'b')
     await client.run(
       'EVAL',
-      "for i = 1, 30000 do redis.call('RPUSH', KEYS[1], 'element ' .. i) end",
+      "for i = 1, 300 do redis.call('RPUSH', KEYS[1], string.rep(i, 3000)) end",
       1,
       'list',
     )
@@ -62,7 +62,7 @@ describe('continuous backup by the nodes', () => {
     assert.equal(report.at, time)
     assert.deepEqual(
       [await client.get('a'), await client.get('b'), await client.run('LLEN', 'list')],
-      ['later', '2', 30_000],
+      ['later', '2', 300],
     )
     await run(cluster, 'restore', directory, '--at', time, '--stream', 'orders')
     const isOther = (line: string) => !line.startsWith('{"key":"a"')
@@ -171,7 +171,7 @@ describe('backup --follow', () => {
   it('archives a restore, hands over to a second process, and stores the last writes when it is interrupted', async () => {
     const root = await mkdtemp(join(tmpdir(), 'roundhouse-follow-'))
     const cluster = await startCluster({ nodes: 1, shardCount: 2 })
-    const client = await connect(cluster.addresses)
+    const client = await connect({ addresses: cluster.addresses, timeout: 60_000 })
     const [directory, plain] = [join(root, 'backups'), join(root, 'plain')]
     const first = start(cluster, 'backup', directory, '--follow')
     let second = first

@@ -6,12 +6,10 @@ import { chooseMoment, type MomentRequest, timeText } from '../../src/archive/mo
 import type { Manifest } from '../../src/backup/format/manifest.ts'
 import { MemoryStorage } from './memory-storage.ts'
 
-function backupAt(ms: number, run: string | null, parent = 'backups'): BackupBase {
-  const manifest = {
-    shards: [{ time: timeText(ms) }],
-    ...(run && { archive: { run } }),
-  } as unknown as Manifest
-  return { path: `${parent}/${ms}`, manifest, run: run ?? '', positions: [], latestMs: ms }
+function backupAt(ms: number, run: string | null, keys = 1): BackupBase {
+  const shards = [{ time: timeText(ms), keys, places: 0 }]
+  const manifest = { streams: [], shards, ...(run && { archive: { run } }) } as unknown as Manifest
+  return { path: `backups/${ms}`, manifest, run: run ?? '', positions: [], latestMs: ms }
 }
 
 /** Each pair is the time of a backup and the end of its run. */
@@ -73,7 +71,7 @@ describe('the moment of a restore', () => {
 
   it('is in the archive of the only cluster that can be meant', () => {
     const replacing = archiveOf('b', [[80, 90]])
-    const empty = archiveOf('b', [[80, 90]], { backups: [backupAt(80, 'r90', 'archive')] })
+    const empty = archiveOf('b', [[80, 90]], { backups: [backupAt(80, 'r90', 0)] })
     assert.deepEqual(
       [choose([gapped, replacing], 25, 'b')[0], choose([gapped, replacing], 85)[0]],
       ['a', 'b'],

@@ -24,7 +24,7 @@ persistence:
 # Scheduled backups (docs/operations/backup.md).
 backup:
   # A volume source that all pods can write to, such as { persistentVolumeClaim: { claimName: backups } } with ReadWriteMany.
-  # It is mounted at /backups, which becomes BACKUP_DIR.
+  # It is mounted at /backups, which becomes BACKUP_DIR. The setting BACKUP_CONTINUOUS also archives every write there.
   volume: {}
 
 rollout:

@@ -38,7 +38,9 @@ export interface ScheduleOptions {
   /** Records a backup in the cluster metadata. */
   readonly note: (created: Omit<BackupRecord, 'nodeId'>) => Promise<void>
   /** With continuous backup, each run of the archive needs a backup (archive/archiver.ts). */
-  readonly archive?: { readonly run: string | null; covered(run: string): Promise<void> } | undefined
+  readonly archive?: { readonly run: string | null; covered(run: string): Promise<boolean> } | undefined
+  /** Whether this schedule counts and deletes a backup. A node and `backup --follow` may share the directory. */
+  readonly isOwn?: (manifest: Manifest) => boolean
   /** Called with the backups that remain after old ones were deleted. */
   readonly onPruned?: (backups: readonly ListedBackup[]) => Promise<void>
 }
@@ -69,6 +71,12 @@ export class BackupSchedule {
       this.check()
       this.start()
     })
+  }
+
+  /** The archive has started a run, or continues one after a failure. The cluster may not know of its backup then. */
+  runResumed(): void {
+    this.coveredRun = null
+    this.check()
   }
 
   /** Starts a backup if one is needed. */
@@ -136,8 +144,7 @@ export class BackupSchedule {
   }
 
   private async cover(run: string): Promise<void> {
-    await this.options.archive!.covered(run)
-    this.coveredRun = run
+    if (await this.options.archive!.covered(run)) this.coveredRun = run
   }
 
   /** Returns null if it was aborted. */
@@ -198,9 +205,10 @@ export class BackupSchedule {
   }
 
   private async removeOld(latest: string, clusterId: string): Promise<void> {
-    const { directory, keep, intervalMs, archive, clock, onPruned } = this.options
+    const { directory, keep, intervalMs, archive, clock, onPruned, isOwn } = this.options
     // A backup with a damaged manifest is left for the operator to inspect.
-    const complete = await listBackups(directory, clusterId)
+    const all = await listBackups(directory, clusterId)
+    const complete = all.filter(({ manifest }) => isOwn?.(manifest) ?? true)
     // The extra backups that close gaps must not shorten the time that can be restored, up to twice their number.
     const horizonMs = clock.wall() - (keep - 1) * intervalMs
     const reaching = complete.findLastIndex(({ manifest }) => Date.parse(manifest.started) <= horizonMs)
@@ -215,6 +223,6 @@ export class BackupSchedule {
       await rm(path, { recursive: true, force: true })
       removed.add(path)
     }
-    await onPruned?.(complete.filter(({ path }) => !removed.has(path)))
+    await onPruned?.(all.filter(({ path }) => !removed.has(path)))
   }
 }

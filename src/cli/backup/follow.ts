@@ -4,6 +4,7 @@ import { mkdir } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { resolve } from 'node:path'
 import { BackupService } from '../../archive/backup-service.ts'
+import { basesAmong } from '../../archive/bases.ts'
 import { ArchiveDirectory } from '../../archive/directory.ts'
 import type { ArchiveSource } from '../../archive/ports.ts'
 import { archiveIdIn } from '../../archive/tail.ts'
@@ -107,16 +108,18 @@ async function serviceOf(
     (await archiveIdIn(new ArchiveDirectory(directory, clusterId), clusterId)) ??
     randomBytes(4).toString('hex')
   const locationOf = (path: string) => `${hostname()}:${resolve(path)}`
-  const latest = (await listBackups(directory, clusterId)).slice(-1)
+  const latest = basesAmong(await listBackups(directory, clusterId)).slice(-1)
   let backups = latest.map(({ manifest }) => ({ startedMs: Date.parse(manifest.started), error: '' }))
-  const service = new BackupService({
+  const service: BackupService = new BackupService({
     ...schedule,
     directory,
     clusterId,
     reserveBytes: 0,
     clock: systemClock,
     log: loggerOn(output),
-    isResponsible: () => true,
+    isResponsible: () => service.isArchiving,
+    hasArchives: () => true,
+    isOwn: ({ archive }) => archive !== undefined,
     backups: () => backups,
     // The archive has whatever a restore writes, and whatever follows an empty backup.
     restoresEnded: () => 0,

@@ -97,6 +97,9 @@ export class Archives {
 
   /** Returns at most one slice per log, encoded. A log without a reachable leader has none. Throws ARCHIVE_TAKEN. */
   async read(request: ReadLogsRequest): Promise<Bytes> {
+    // Only a writer that has opened the archive may read, and the other nodes rely on this check.
+    if (requireJoined(this.context.metadata()).epoch < request.writer)
+      throw new RoundhouseError('NOT_READY', { why: 'its cluster metadata does not have this writer yet' })
     this.note(request)
     const byLog = new Map<number, ReadSlice>()
     const merge = (slices: readonly ReadSlice[]) => {

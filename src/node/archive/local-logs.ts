@@ -98,7 +98,9 @@ export class LocalLogs {
     const term = this.journal.term(replica.id, position.index)
     if (term === undefined) return replica.isInstalling ? null : sliceOf('missing')
     if (term !== position.term) return sliceOf('lost')
-    if (position.index === appliedIndex) return sliceOf('current', position, confirmedMs)
+    // A follower that has nothing further must not hide that the leader lacks the next entry.
+    if (position.index === appliedIndex)
+      return confirmedMs === 0 ? null : sliceOf('current', position, confirmedMs)
 
     const entries = this.entriesAfter(source, budget, shares)
     if (entries === null) return sliceOf('missing')

@@ -106,7 +106,7 @@ describe('scheduled backups', () => {
     const path = join(directory, 'continuous')
     const created: Parameters<ScheduleOptions['note']>[0][] = []
     const covered: string[] = []
-    const archive = { run: '', covered: async (run: string) => void covered.push(run) }
+    const archive = { run: '', covered: async (run: string) => covered.push(run) > 0 }
     let [aheadMs, isEmpty] = [0, true]
     let retained: string[] = []
     const scheduleOf = () =>
