@@ -117,4 +117,6 @@ export const featureLevels = {
   pauseEvents: 7,
   /** META.ARCHIVE.*, their events, and the calls that read the logs. */
   archives: 7,
+  /** An event has the time to restore to, and the outcome of a script reports its flush. */
+  restoreTimes: 7,
 } as const

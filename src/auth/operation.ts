@@ -43,6 +43,10 @@ export const adminChange = (message: string, ...nodes: string[]): Change => ({
   nodes,
 })
 
+/** `restore --at` includes the entries of its own millisecond. `stampMs` is that of `CallResult`. */
+export const justBefore = (stampMs = 0): Pick<Change, 'restoreMs'> =>
+  stampMs === 0 ? {} : { restoreMs: stampMs - 1 }
+
 /** Runs an operation whose `need` has been checked. */
 export async function perform<Request, Result>(
   { authorize, audit, event, run }: Operation<Request, Result>,
@@ -76,21 +80,33 @@ export async function audited<Result>(
 
 /** Records a change in the event log once `running` has made it, or may have. */
 export async function recorded<Result>(
-  { eventLog }: NodeService,
+  node: NodeService,
   actor: string,
   report: Report<Change, Result>,
   running: Promise<Result>,
 ): Promise<Result> {
-  const note = (change: Change | null, doubt = '') => {
-    if (change !== null) void eventLog.record({ ...change, cause: `requested by ${actor}${doubt}`, actor })
-  }
   try {
     const result = await running
-    note(typeof report === 'function' ? report(result) : report)
+    const change = typeof report === 'function' ? report(result) : report
+    if (change !== null) record(node, actor, change)
     return result
   } catch (error) {
-    if (typeof report !== 'function' && hasCode(error) && error.kind === 'outcome_unknown')
-      note(report, `, but the call failed with ${error.code} and may have had no effect`)
+    if (typeof report !== 'function' && report !== null && isInDoubt(error))
+      record(node, actor, report, error)
     throw error
   }
+}
+
+export const isInDoubt = (error: unknown): error is { readonly code: string } =>
+  hasCode(error) && error.kind === 'outcome_unknown'
+
+export function record(
+  { eventLog }: NodeService,
+  actor: string,
+  change: Change,
+  failure?: { readonly code: string },
+): void {
+  const doubt =
+    failure === undefined ? '' : `, but the call failed with ${failure.code} and may have had no effect`
+  void eventLog.record({ ...change, cause: `requested by ${actor}${doubt}`, actor })
 }

@@ -1,8 +1,8 @@
 /** The methods that administer a stream. The access checks, audit records and events of every protocol derive from this table. */
 import { snakeJson } from '../api/json/snake.ts'
 import type { StreamRecord } from '../metadata/metadata.ts'
-import type { StreamChanges, StreamService } from '../node/streams/ports.ts'
-import type { Change } from './operation.ts'
+import type { OnApplied, StreamChanges, StreamService } from '../node/streams/ports.ts'
+import { type Change, justBefore } from './operation.ts'
 
 interface StreamChange<Result> {
   /** The caller needs `admin` on this stream. */
@@ -16,23 +16,24 @@ type Wrap = <Result>(change: StreamChange<Result>, run: () => Promise<Result>) =
 
 /** Returns the methods, each of which passes its description to `wrap`. */
 export function streamChanges(streams: StreamService, wrap: Wrap) {
-  const changed = (stream: string, what: string): Change => ({
-    kind: 'stream',
-    stream,
-    message: `the stream ${stream} ${what}`,
-  })
-  const plain = (stream: string, audit: string, what: string) => ({
-    stream,
-    audit,
-    event: () => changed(stream, what),
-  })
+  const destroying = <Result>(
+    stream: string,
+    audit: string,
+    what: string,
+    run: (onApplied: OnApplied) => Promise<Result>,
+  ) => {
+    const change = streamEvent(stream, what)
+    return wrap({ stream, audit, event: () => change }, () =>
+      run(stampMs => Object.assign(change, justBefore(stampMs))),
+    )
+  }
   return {
     create(options) {
       const event = () => {
         const known = streams.known(options.name)
         // With `ifMissing`, several callers can get the same new stream.
         return ({ name, id, partitions, createdMs: atMs }: StreamRecord) => {
-          const change = changed(
+          const change = streamEvent(
             name,
             `was created with ${partitions} partition${partitions === 1 ? '' : 's'}`,
           )
@@ -42,19 +43,29 @@ export function streamChanges(streams: StreamService, wrap: Wrap) {
       const stream = options.name
       return wrap({ stream, audit: `create stream ${stream}`, event }, () => streams.create(options))
     },
-    change: (name, changes) =>
-      wrap(plain(name, `change stream ${name}`, `was changed: ${changesText(changes)}`), () =>
-        streams.change(name, changes),
-      ),
+    change(stream, changes) {
+      const event = () => streamEvent(stream, `was changed: ${changesText(changes)}`)
+      return wrap({ stream, audit: `change stream ${stream}`, event }, () => streams.change(stream, changes))
+    },
     delete: (name, id) =>
-      wrap(plain(name, `delete stream ${name}`, 'was deleted'), () => streams.delete(name, id)),
+      destroying(name, `delete stream ${name}`, 'was deleted', onApplied =>
+        streams.delete(name, id, onApplied),
+      ),
     truncate(name, partition, before) {
       const audit = `truncate stream ${name}/${partition} before ${before}`
-      const what = `was truncated before offset ${before} of partition ${partition}`
-      return wrap(plain(name, audit, what), () => streams.truncate(name, partition, before))
+      return destroying(name, audit, truncatedText(partition, before), onApplied =>
+        streams.truncate(name, partition, before, onApplied),
+      )
     },
   } satisfies Partial<StreamService>
 }
+
+export function streamEvent(stream: string, what: string): Change {
+  return { kind: 'stream', stream, message: `the stream ${stream} ${what}` }
+}
+
+export const truncatedText = (partition: number | string, before: number | string) =>
+  `was truncated before offset ${before} of partition ${partition}`
 
 function changesText({ ifId: _, ...changes }: StreamChanges): string {
   const given = Object.entries(snakeJson(changes)).filter(([, value]) => value !== undefined)

@@ -52,6 +52,8 @@ export interface Command {
   readonly sinceOf?: (args: readonly Bytes[]) => number
   /** True for writes that only remove rows. They are still accepted when disks are nearly full. */
   readonly frees?: boolean
+  /** True for a write that deletes data in bulk. Its result has `stampMs`, for the event log (auth/attributed-service.ts). */
+  readonly destroys?: true
   /**
    * True if the reply contains data that the command removed. The session stores such a reply in full, so that a retry
    * can return it.
@@ -126,6 +128,12 @@ export function isFreeing(command: Command | undefined, args: readonly Bytes[]):
   return command?.frees === true || command?.freesOf?.(args) === true
 }
 
+/** Whether one of the operations `destroys`. */
+export function destroys(operations: readonly { readonly command: string }[], table: CommandTable): boolean {
+  for (const { command } of operations) if (table.get(command)?.destroys === true) return true
+  return false
+}
+
 /** By default the first argument is the key, and the number of arguments follows from `usage`. */
 type Description = Omit<Command, 'access' | Defaulted> & Partial<Pick<Command, Defaulted>>
 type Defaulted = 'arity' | 'keys'
@@ -145,7 +153,7 @@ const blank: Record<keyof Command, undefined> = {
   frees: undefined, takes: undefined, freesOf: undefined, takesOf: undefined, isIdempotent: undefined,
   touchesAnyKey: undefined, isReplyLong: undefined, isPacked: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
-  gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
+  destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
   prepare: undefined, mayBeLarge: undefined, carriesElements: undefined,
 }
 

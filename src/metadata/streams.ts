@@ -266,7 +266,7 @@ const remove = define<DeleteStreamRequest>('META.STREAM.DELETE', { name: text, i
   rejectIfFenced(keyspace, request)
   catalog.remove(request.name)
   storeCluster(keyspace, cluster)
-  return json({})
+  return json({ stampMs: keyspace.nowMs })
 })
 
 const changeShape: Shape<ChangeStreamRequest> = {

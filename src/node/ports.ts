@@ -1,5 +1,6 @@
 /** Calls, which a node runs or forwards, and the interfaces between nodes. service.ts has the interface for clients. */
 import type { Reply } from '../commands/command.ts'
+import type { ScriptFlush } from '../commands/scripts/calls.ts'
 import type { MemberRecord } from '../gossip/member.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
@@ -37,6 +38,8 @@ export interface Call {
   readonly access?: ScriptAccess
   /** Absent: the call is not for the slow log. A node sets it when it receives a forwarded call. */
   trace?: Trace | undefined
+  /** Called for each of the call's scripts that has flushed a database, even if the script has then failed. */
+  onFlush?: (call: Call, flush: ScriptFlush) => void
 }
 
 /** A protocol may define `signal` as a getter, which spreading alone does not copy. */
@@ -79,6 +82,11 @@ export interface CallResult {
   readonly revision: number
   /** For a stale read, an upper bound on the age of the state. */
   readonly lagMs: number
+  /**
+   * If a command that `destroys` was applied: the lowest log time of its entries, or 0 if that is unknown because an earlier
+   * attempt may have been applied. No such command can be part of a transaction across shards (`maySpanShards`).
+   */
+  readonly stampMs?: number | undefined
 }
 
 /** A heartbeat request or response. The sender's own record comes first. */

@@ -197,6 +197,7 @@ export function writeResponse(result: CallResult, id: bigint): CommandResponse {
     cursor: reply.kind === 'list' && reply.cursor !== undefined ? asBuffer(reply.cursor) : undefined,
     revision: BigInt(result.revision),
     lagMs: Math.min(Math.ceil(result.lagMs), lagMsMax),
+    stampMs: result.stampMs === undefined ? undefined : BigInt(result.stampMs),
   }
 }
 
@@ -208,7 +209,7 @@ export function encodeResponse(result: CallResult, id: bigint): Buffer {
   const { reply, revision } = result
   const callId = Number(id)
   const scalar = scalarOf(reply)
-  if (scalar === null || !Number.isSafeInteger(callId))
+  if (scalar === null || result.stampMs !== undefined || !Number.isSafeInteger(callId))
     return encodeMessage(CommandResponse, writeResponse(result, id))
   const lagMs = Math.min(Math.ceil(result.lagMs), lagMsMax)
   const value = reply.kind === 'value' ? reply.value : null
@@ -301,11 +302,14 @@ export function writeChunk(bytes: Bytes, crc: number): CommandResponse {
 
 /** Reads a successful response. Throws INVALID_ARGUMENT if a number is too large for this release. */
 export function readResponse(response: CommandResponse): CallResult {
-  return {
+  const result = {
     reply: readReply(response),
     revision: toSafeInteger(response.revision, 'revision'),
     lagMs: response.lagMs,
   }
+  return response.stampMs === undefined
+    ? result
+    : { ...result, stampMs: toSafeInteger(response.stampMs, 'stamp_ms') }
 }
 
 function readReply({ response, affected, cursor }: CommandResponse): Reply {

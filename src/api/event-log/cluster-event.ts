@@ -63,6 +63,8 @@ export interface EventFacts {
   readonly stream?: string | undefined
   /** Who requested an administrative change. */
   readonly actor?: string | undefined
+  /** If data was deleted: the latest time at which `restore --at` finds all of it. Absent if that is unknown. */
+  readonly restoreMs?: number | undefined
 }
 
 export interface ClusterEvent extends EventFacts {

@@ -1,4 +1,4 @@
-/** Summarizes the many moves and snapshots of a rebalance for display, so that they do not hide the event that caused them. */
+/** Summarizes the many moves and snapshots of a rebalance, or flushes of a test suite, so that they do not hide other events. */
 import { secondsText } from '../../lib/units.ts'
 import type { ClusterEventJson } from '../json/cluster-events.ts'
 
@@ -13,8 +13,10 @@ const plurals: Readonly<Record<string, string>> = {
   move_canceled: 'canceled moves',
   snapshot: 'snapshots',
   snapshot_failed: 'failed snapshots',
+  flush: 'flushes',
 }
-const groupEventsMin = 3
+/** Each flush has a time to restore to, so only a flood of them is summarized. */
+const groupEventsMin = (kind: string) => (kind === 'flush' ? 20 : 3)
 /** A longer pause starts a new group. */
 const gapMsMax = 10 * 60_000
 
@@ -34,7 +36,7 @@ export function foldEvents(events: readonly ClusterEventJson[]): EventGroup[] {
     else open.clear()
   }
   return groups
-    .flatMap(group => (group.length < groupEventsMin ? group.map(single) : [summary(group)]))
+    .flatMap(group => (group.length < groupEventsMin(group[0]!.kind) ? group.map(single) : [summary(group)]))
     .sort((a, b) => Date.parse(a.events[0]!.time) - Date.parse(b.events[0]!.time))
 }
 
@@ -46,8 +48,7 @@ function summary(events: readonly ClusterEventJson[]): EventGroup {
   const [first, last] = [events[0]!, events.at(-1)!]
   const nodes = [...new Set(events.flatMap(each => each.nodes))].sort()
   const within = secondsText(Math.max(1, (Date.parse(last.time) - Date.parse(first.time)) / 1_000))
-  return {
-    events,
-    message: `${events.length} ${plurals[first.kind]} within ${within}, involving ${nodes.join(', ')}`,
-  }
+  const involving = nodes.length === 0 ? '' : `, involving ${nodes.join(', ')}`
+  const count = first.kind === 'flush' ? `at least ${events.length}` : events.length
+  return { events, message: `${count} ${plurals[first.kind]} within ${within}${involving}` }
 }

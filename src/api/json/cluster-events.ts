@@ -9,7 +9,7 @@ export function eventPageJson({ events, cursor, omitted, current }: ListEventsRe
 }
 
 function eventJson(event: ClusterEvent) {
-  const { id, timeMs, kind, severity, message, cause, nodeIds, shardId, actor } = event
+  const { id, timeMs, kind, severity, message, cause, nodeIds, shardId, actor, restoreAtMs } = event
   return {
     id: id === undefined ? null : Number(id),
     time: new Date(Number(timeMs)).toISOString(),
@@ -20,5 +20,6 @@ function eventJson(event: ClusterEvent) {
     nodes: nodeIds,
     shard: shardId ?? null,
     actor: actor || null,
+    restore_at: restoreAtMs === undefined ? null : new Date(Number(restoreAtMs)).toISOString(),
   }
 }

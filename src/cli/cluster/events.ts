@@ -39,7 +39,7 @@ export const eventsSubcommand: Subcommand = {
     },
     shard: { kind: 'text', describe: 'Show only the events of this shard, or of meta' },
     limit: { kind: 'text', describe: 'Show only this many of the latest events', elsewhere: ['max', 'tail'] },
-    all: { kind: 'boolean', describe: 'List each move and snapshot instead of summaries' },
+    all: { kind: 'boolean', describe: 'List each move, snapshot and flush instead of summaries' },
     follow: { kind: 'boolean', alias: 'f', describe: 'Keep printing new events', elsewhere: ['watch'] },
     ...outputOption,
     ...connectionOptions,
@@ -47,6 +47,7 @@ export const eventsSubcommand: Subcommand = {
   examples: [
     ['events --since 12h', 'oldest first, with times in UTC'],
     ['events --of node2 --kind node,disk', 'the outages and disk problems of one node'],
+    ['events --kind flush,stream', 'who deleted data, and the time for restore --at'],
     ['events --follow -o json', 'prints one JSON object per line'],
   ],
   notes: `Any node responds, even without a quorum. The kinds are ${eventKindNames.join(', ')}.`,
@@ -147,11 +148,12 @@ function print(events: readonly ClusterEventJson[], input: Input, shell: Shell):
 }
 
 function lineOf({ events, message }: EventGroup, { stdout, env }: Shell): string {
-  const { id, time, kind, severity, cause } = events[0]!
+  const { id, time, kind, severity, cause, restore_at } = events[0]!
   const colors = colorsFor(stdout, env)
   const color = severity === 'error' ? colors.red : severity === 'warning' ? colors.yellow : String
   const note = id === null ? ' [not replicated yet]' : ''
-  return `${colors.dim(time)}  ${color(escaped(kind).padEnd(kindWidth))}  ${escaped(`${message}; cause: ${cause}`)}${note}\n`
+  const undo = restore_at === null ? '' : `; just before: --at ${restore_at}`
+  return `${colors.dim(time)}  ${color(escaped(kind).padEnd(kindWidth))}  ${escaped(`${message}; cause: ${cause}`)}${undo}${note}\n`
 }
 
 /** Names and errors come from users. They must not control the terminal, reorder its text or forge a line. */

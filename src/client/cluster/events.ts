@@ -31,6 +31,8 @@ export interface ClusterEvent {
   readonly shard: number | null
   /** Who requested an administrative change. */
   readonly actor: string | null
+  /** If data was deleted: the latest time at which `restore --at` finds all of it, in ms since 1970. */
+  readonly restoreAtMs: number | null
 }
 
 export interface ClusterEventPage {
@@ -76,13 +78,14 @@ export async function readClusterEvents(
     after: bigintOf(after),
     limit,
   })
-  const events = page.events.map(({ id, timeMs, nodeIds, shardId, actor, ...texts }) => ({
+  const events = page.events.map(({ id, timeMs, nodeIds, shardId, actor, restoreAtMs, ...texts }) => ({
     id: id === undefined ? null : Number(id),
     timeMs: Number(timeMs),
     ...texts,
     nodes: nodeIds,
     shard: shardId ?? null,
     actor: actor || null,
+    restoreAtMs: restoreAtMs === undefined ? null : Number(restoreAtMs),
   }))
   return { events, cursor: Number(page.cursor), omitted: page.omitted, isCurrent: page.current }
 }

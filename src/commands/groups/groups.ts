@@ -150,6 +150,7 @@ const groupReset = write({
   summary: 'Moves the committed offsets of a consumer group forward or backward; NONE deletes an offset',
   usage: 'group [FORCE] stream partition offset|NONE [stream partition offset|NONE …]',
   rights: args => groupStreams(args, isWord(args[1], 'FORCE') ? 2 : 1, 3),
+  destroys: true,
   check: args => void parseGroupReset(args),
   run(keyspace, args) {
     const { offsets, isForced } = parseGroupReset(args)
@@ -174,6 +175,7 @@ const groupDelete = write({
   usage: 'group [FORCE]',
   arity: { min: 1, max: 2 },
   frees: true,
+  destroys: true,
   check([group, force]) {
     checkGroup(groupDelete, group!)
     if (force !== undefined && !isWord(force, 'FORCE')) rejectSyntax('the only option is FORCE')

@@ -9,6 +9,7 @@
  *  outcome   0 · varint revision · varint lag ms · reply (reply-codec.ts)
  *            1 · sized code · sized text · sized address of the leader
  *            2 · varint count · varints of the report · outcome, which needs feature level 6
+ *            3 · varint stamp ms · the rest of outcome 0, which needs feature level 7
  * ```
  */
 import { hasCode, isError, isErrorCode, RemoteError, RoundhouseError } from '../../errors.ts'
@@ -30,7 +31,14 @@ export interface PackedCall {
   readonly database?: number | undefined
 }
 
-export type Outcome = { readonly reply: Reply; readonly revision: number; readonly lagMs: number } | Error
+export type Outcome =
+  | {
+      readonly reply: Reply
+      readonly revision: number
+      readonly lagMs: number
+      readonly stampMs?: number | undefined
+    }
+  | Error
 
 /** The most numbers in a report. */
 const reportLengthMax = 1_024
@@ -115,7 +123,8 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
     writer.sized(fromUtf8(isError(outcome, 'NOT_LEADER') ? (outcome.facts.address ?? '') : ''))
     return
   }
-  writer.byte(0)
+  writer.byte(outcome.stampMs === undefined ? 0 : 3)
+  if (outcome.stampMs !== undefined) writer.varint(outcome.stampMs)
   writer.varint(outcome.revision)
   writer.varint(Math.ceil(outcome.lagMs))
   writeReply(writer, outcome.reply)
@@ -135,6 +144,7 @@ export function readOutcome(reader: ByteReader): Outcome {
 }
 
 function readPlainOutcome(reader: ByteReader, kind: number): Outcome {
+  if (kind === 3) return { stampMs: reader.varint(), ...readPlainOutcome(reader, 0) }
   if (kind > 1) throw new Malformed(`outcome of kind ${kind}`)
   if (kind === 0) {
     const revision = reader.varint()

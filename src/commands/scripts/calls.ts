@@ -42,6 +42,13 @@ export interface Message {
   readonly isSharded: boolean
 }
 
+/** The first FLUSHDB or FLUSHALL of a script. */
+export interface ScriptFlush {
+  readonly command: string
+  /** The log time of the script's entry. */
+  readonly stampMs: number
+}
+
 /** In steps (lua/budget.ts). */
 const callCosts = { command: 600, argument: 60, error: 4_000, message: 2_000, cursorDigit: 20 } as const
 
@@ -72,6 +79,8 @@ export class ScriptCalls implements ScriptHost {
   private messageBytes = 0
   /** The first need that the access rules denied, for the audit log. */
   denied: ScriptNeed | null = null
+  /** For the event log. */
+  flush: ScriptFlush | null = null
   /** The last command that exceeded a limit, and the error value that the script received for it. */
   private overLimit: { readonly error: RoundhouseError; readonly text: string } | null = null
 
@@ -114,8 +123,12 @@ export class ScriptCalls implements ScriptHost {
       isCurrent ? withoutLongKeys(name, args, this.backend.table) : args,
       meter,
     )
-    if (!(reply instanceof Error))
+    if (!(reply instanceof Error)) {
+      // A session stores the outcome.
+      if (command.destroys && this.backend.level >= featureLevels.restoreTimes)
+        this.flush ??= { command: name, stampMs: this.backend.nowMs() }
       return redisValue(command, args, cursorAt === undefined ? reply : withDecimalCursor(reply))
+    }
     meter.spend(callCosts.error)
     const text = redisError(reply)
     if (this.backend.level >= featureLevels.limitsRejectAll && isLimitError(reply))

@@ -4,7 +4,7 @@ import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import type { RedisValue } from '../redis/value.ts'
-import type { Message } from './calls.ts'
+import type { Message, ScriptFlush } from './calls.ts'
 import type { ScriptNeed } from './grants.ts'
 
 /** The script ran to its end or to an error, and its writes were applied. */
@@ -19,6 +19,7 @@ export interface Finished {
   readonly caller: number
   readonly messages: readonly Message[]
   readonly denied: ScriptNeed | null
+  readonly flush: ScriptFlush | null
 }
 
 /** The entry changed nothing and is not stored in the session, so the node can try again in another way. */
@@ -44,10 +45,10 @@ function needIn(bytes: Bytes): ScriptNeed {
   return { action: text.slice(0, space) as ScriptNeed['action'], name: text.slice(space + 1) }
 }
 
-/** An array: the value and, unless all are empty, `isNew`, `caller`, `denied` and three items for each message. */
-export function finishedReply({ value, isNew, caller, messages, denied }: Finished): Reply {
+/** An array: the value and, unless all are empty, `isNew`, `caller`, `denied`, three items for each message and two for a flush. */
+export function finishedReply({ value, isNew, caller, messages, denied, flush }: Finished): Reply {
   const items = [value]
-  if (isNew || messages.length > 0 || denied !== null)
+  if (isNew || messages.length > 0 || denied !== null || flush !== null)
     items.push(
       integer(Number(isNew)),
       integer(caller),
@@ -55,6 +56,7 @@ export function finishedReply({ value, isNew, caller, messages, denied }: Finish
     )
   for (const { channel, message, isSharded } of messages)
     items.push(bulk(channel), bulk(message), integer(Number(isSharded)))
+  if (flush !== null) items.push(bulk(fromLatin1(flush.command)), integer(flush.stampMs))
   return { kind: 'nested', value: { kind: 'array', items } }
 }
 
@@ -66,14 +68,24 @@ export function finishedIn(reply: Reply): Finished {
   assert(reply.kind === 'nested' && reply.value.kind === 'array', 'a script has an outcome')
   const { items } = reply.value
   const messages: Message[] = []
-  for (let at = 4; at < items.length; at += 3)
+  let at = 4
+  for (; at + 3 <= items.length; at += 3)
     messages.push({
       channel: bytesOf(items[at]),
       message: bytesOf(items[at + 1]),
       isSharded: numberOf(items[at + 2]) === 1,
     })
   const denied = bytesOf(items[3]).length === 0 ? null : needIn(bytesOf(items[3]))
-  return { value: items[0]!, isNew: numberOf(items[1]) === 1, caller: numberOf(items[2]), messages, denied }
+  const flush =
+    at < items.length ? { command: toLatin1(bytesOf(items[at])), stampMs: numberOf(items[at + 1]) } : null
+  return {
+    value: items[0]!,
+    isNew: numberOf(items[1]) === 1,
+    caller: numberOf(items[2]),
+    messages,
+    denied,
+    flush,
+  }
 }
 
 /** No scan produces this cursor. */

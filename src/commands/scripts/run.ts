@@ -98,7 +98,7 @@ function evaluate(
     inner!.hasAddedData = true
   }
   const backend = new ShardBackend(keyspace, inner!, commands, request)
-  const { value, messages, denied } = evaluateOn(
+  const { value, messages, denied, flush } = evaluateOn(
     backend,
     program,
     request,
@@ -106,7 +106,7 @@ function evaluate(
     budget,
   )
   if (value.kind === 'error' && request.isAllOrNothing) throw scriptError(value.text)
-  return finishedReply({ value, isNew, caller, messages, denied })
+  return finishedReply({ value, isNew, caller, messages, denied, flush })
 }
 
 const put = write({

@@ -135,6 +135,7 @@ const flushall = write({
   redis: { since: '1.0.0', group: 'server', reply: 'ok', arity: { min: 0, max: Number.POSITIVE_INFINITY } },
   since: 3,
   frees: true,
+  destroys: true,
   mayBeAtomic: false,
   check,
   plan(_args, shardCount) {

@@ -127,6 +127,7 @@ const streamTrim = write({
   usage: `${partitionUsage} start`,
   rights: administersStream,
   frees: true,
+  destroys: true,
   check(args) {
     partitionOf(args)
     amountOf(args[3]!, 'start')
@@ -142,6 +143,7 @@ export const streamDrop = write({
   keys: 'every-shard',
   mayBeAtomic: false,
   frees: true,
+  destroys: true,
   check: args => void idsOf(args),
   gather: parts =>
     count(parts.reduce((sum, { reply }) => sum + (reply.kind === 'count' ? Number(reply.count) : 0), 0)),

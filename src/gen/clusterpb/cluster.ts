@@ -146,6 +146,8 @@ export interface CommandResponse {
   revision: bigint;
   /** For stale reads, an upper bound on the age of the data, in milliseconds. */
   lagMs: number;
+  /** For the event log: the log time of a write that deletes data in bulk, in milliseconds since 1970, or 0 if it is unknown. */
+  stampMs?: bigint | undefined;
 }
 
 /** A reply that has several levels, such as that of XRANGE, in Redis's types. */
@@ -988,6 +990,7 @@ function createBaseCommandResponse(): CommandResponse {
     cursor: undefined,
     revision: 0n,
     lagMs: 0,
+    stampMs: undefined,
   };
 }
 
@@ -1048,6 +1051,12 @@ export const CommandResponse: MessageFns<CommandResponse> = {
     }
     if (message.lagMs !== 0) {
       writer.uint32(176).uint32(message.lagMs);
+    }
+    if (message.stampMs !== undefined) {
+      if (BigInt.asUintN(64, message.stampMs) !== message.stampMs) {
+        throw new globalThis.Error("value provided for field message.stampMs of type uint64 too large");
+      }
+      writer.uint32(192).uint64(message.stampMs);
     }
     return writer;
   },
@@ -1177,6 +1186,14 @@ export const CommandResponse: MessageFns<CommandResponse> = {
             message.lagMs = reader.uint32();
             continue;
           }
+          case 24: {
+            if (tag !== 192) {
+              break;
+            }
+
+            message.stampMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1242,6 +1259,7 @@ export const CommandResponse: MessageFns<CommandResponse> = {
     message.cursor = object.cursor ?? undefined;
     message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
     message.lagMs = object.lagMs ?? 0;
+    message.stampMs = (object.stampMs !== undefined && object.stampMs !== null) ? BigInt(object.stampMs) : undefined;
     return message;
   },
 };

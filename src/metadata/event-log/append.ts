@@ -96,6 +96,7 @@ export const isEventReport = fits<EventReport>({
   shard: optional(id),
   stream: optional(text),
   actor: optional(text),
+  restoreMs: optional(id),
   key: optional(text),
   isObserved: optional(flag),
 })

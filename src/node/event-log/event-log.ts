@@ -21,6 +21,8 @@ export const backlogMax = 1_000
 const pauseMs = 200
 const retryMs = 1_000
 const confirmationMsMax = 1_000
+/** The longest time between the first and the last flush of one event. */
+const mergedMsMax = 1_000
 
 export interface EventLogOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'timeMs'> {
   readonly startCount: number
@@ -41,6 +43,8 @@ export class EventLog {
   private droppedCount = 0
   /** The events that are timed by the wall clock, because the cluster time was not known yet. */
   private readonly byWallClock = new WeakSet<EventReport>()
+  /** The flushes that later ones can be merged into. */
+  private readonly unsent = new WeakMap<EventReport, { readonly message: string; readonly count: number }>()
   private emptied: Deferred<void> | null = null
   private ending: string | undefined
   private state: 'starting' | 'idle' | 'sending' | 'stopped' = 'starting'
@@ -76,8 +80,15 @@ export class EventLog {
     }
     const clusterMs = this.options.timeMs()
     const atMs = Math.max(0, Math.floor((clusterMs || this.options.clock.wall()) - agoMs))
-    const report = bounded({ atMs, ...event, key: event.key ?? `${this.keyPrefix} ${++this.keyCount}` })
-    if (this.backlog.some(({ key }) => key === report.key)) return
+    // A replica of an earlier release would store the event without this field.
+    const restoreMs = this.options.level() >= featureLevels.restoreTimes ? event.restoreMs : undefined
+    const report = bounded({
+      atMs,
+      ...event,
+      restoreMs,
+      key: event.key ?? `${this.keyPrefix} ${++this.keyCount}`,
+    })
+    if (this.backlog.some(({ key }) => key === report.key) || this.merge(report)) return
     if (clusterMs === 0) this.byWallClock.add(report)
     this.backlog.push(report)
     if (this.backlog.length > backlogMax) this.dropOne()
@@ -103,6 +114,31 @@ export class EventLog {
   /** When the latest successful backup of any kind finished, or null if the log has never had one. */
   backupMs(): number | null {
     return readIndex(this.options.rows)?.backupMs ?? null
+  }
+
+  /**
+   * Adds a flush to an equal one that has not been sent yet. A test suite or a runaway loop then causes a few events per second,
+   * and the first flush, whose time matters most, is not pushed out by its repetitions.
+   */
+  private merge(report: EventReport): boolean {
+    if (report.kind !== 'flush') return false
+    const at = this.backlog.findLastIndex(each => {
+      const isEqual = each.cause === report.cause && this.unsent.get(each)?.message === report.message
+      return isEqual && report.atMs - each.atMs < mergedMsMax
+    })
+    if (at === -1) {
+      this.unsent.set(report, { message: report.message, count: 1 })
+      return false
+    }
+    const first = this.backlog[at]!
+    const count = this.unsent.get(first)!.count + 1
+    // One unknown time makes the earliest unknown.
+    const restoreMs = Math.min(first.restoreMs ?? 0, report.restoreMs ?? 0) || undefined
+    const merged = { ...first, restoreMs, message: `${report.message} ${count} times` }
+    this.unsent.set(merged, { message: report.message, count })
+    this.backlog[at] = merged
+    this.save()
+    return true
   }
 
   /** Follows the rule of the log: the topic with the most events loses its oldest one. */
@@ -141,6 +177,7 @@ export class EventLog {
   private async sendBatch(): Promise<boolean> {
     this.correctTimes()
     const batch = this.backlog.slice(0, reportsPerEntryMax)
+    for (const report of batch) this.unsent.delete(report)
     try {
       await this.options.send(batch)
     } catch (error) {

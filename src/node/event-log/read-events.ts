@@ -61,8 +61,11 @@ export async function readEvents(
   return { events, cursor, omitted: all.length - events.length, isCurrent: isComplete }
 }
 
-function eventOf<Id>({ kind, atMs, message, cause, nodes, shard, stream, actor }: EventReport, id: Id) {
-  return { id, kind, atMs, message, cause, nodes, shard, stream, actor }
+function eventOf<Id>(
+  { kind, atMs, message, cause, nodes, shard, stream, actor, restoreMs }: EventReport,
+  id: Id,
+) {
+  return { id, kind, atMs, message, cause, nodes, shard, stream, actor, restoreMs }
 }
 
 function matches(

@@ -340,14 +340,17 @@ export class Router {
     const gathered: GatherPart[] = []
     let lagMs = 0
     let revision = 0
+    let stampMs = Number.POSITIVE_INFINITY
     for (const [i, result] of results.entries()) {
       // Some parts may have been applied, so the outcome of the whole call is unknown.
       if (result.status === 'rejected') throw this.partly(command, result.reason as Error, results.length)
       gathered.push({ positions: parts[i]!.positions, reply: result.value.reply })
       lagMs = Math.max(lagMs, result.value.lagMs)
       revision = Math.max(revision, result.value.revision)
+      if (command.destroys) stampMs = Math.min(stampMs, result.value.stampMs ?? 0)
     }
-    return { reply: command.gather!(gathered, args), revision, lagMs }
+    const reply = command.gather!(gathered, args)
+    return command.destroys ? { reply, revision, lagMs, stampMs } : { reply, revision, lagMs }
   }
 
   /** Runs a multi-step plan across shards, within the timeout of a single call. */
@@ -357,6 +360,7 @@ export class Router {
     let step: Plan | Reply = plan
     let lagMs = 0
     let revision = 0
+    let stampMs = Number.POSITIVE_INFINITY
     while ('request' in step) {
       // Repeated writes to one shard cannot share a sequence: the session would return the first reply each time.
       const session = command.keys === 'shard-by-shard' ? null : call.session
@@ -374,6 +378,7 @@ export class Router {
       for (const result of results) {
         lagMs = Math.max(lagMs, result.lagMs)
         revision = Math.max(revision, result.revision)
+        if (command.destroys) stampMs = Math.min(stampMs, result.stampMs ?? 0)
       }
       // The session of a retried write may hold the reply of an attempt that ran as a transaction.
       step = step.next(
@@ -382,7 +387,7 @@ export class Router {
         ),
       )
     }
-    return { reply: step, revision, lagMs }
+    return command.destroys ? { reply: step, revision, lagMs, stampMs } : { reply: step, revision, lagMs }
   }
 
   /** Runs the parts, except those outside of `call.shards`. All start now, so that an ordered call keeps its position. */

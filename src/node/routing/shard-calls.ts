@@ -1,4 +1,4 @@
-import type { Command, Reply } from '../../commands/command.ts'
+import { type Command, destroys, type Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { levelOf } from '../../commands/machine/release.ts'
 import { isOnlyCopy } from '../../commands/scripts/request.ts'
@@ -232,7 +232,12 @@ export class ShardCalls {
       const early = located.outcome
       located.outcome = null
       const last = early ?? (await this.attempt(located, ticket, search))
-      if (last.status === 'applied') return last
+      if (last.status === 'applied') {
+        // Without a session, nothing tells whether the earlier attempt was applied too.
+        const isUncertain =
+          last.result.stampMs !== undefined && located.unknown !== null && call.session === null
+        return isUncertain ? applied({ ...last.result, stampMs: 0 }) : last
+      }
       if (located.isAtFollower) {
         located.isAtFollower = false
         await ticket?.retry()
@@ -469,8 +474,13 @@ export class ShardCalls {
   ): void {
     const settle = (result: Settled) => {
       if (!result.ok) this.countProposal(command, result.error)
-      done(result.ok ? applied(resultOf(command, result)) : failureOf(result.error, result.isDefinite))
+      done(
+        result.ok
+          ? applied(resultOf(command, result, isStamped ? replica : null))
+          : failureOf(result.error, result.isDefinite),
+      )
     }
+    let isStamped = false
     const { database = 0 } = call
     if (command.access === 'read')
       replica.enqueueRead({ command, args, database, mayFollow: isAtFollower, deadline, trace, settle })
@@ -484,6 +494,7 @@ export class ShardCalls {
         return
       }
       const { level } = this
+      isStamped = level >= featureLevels.restoreTimes && (command.destroys ?? (command.operations !== undefined && destroys(operations, this.options.commands)))
       const isIndependent = command.isIndependent === true
       this.proposals.count++
       replica.enqueueWrite({
@@ -544,7 +555,13 @@ function neededBy(command: Command, operations: readonly Operation[]): readonly 
   return command.operations === undefined ? operations : [{ command: command.name, args: [] }, ...operations]
 }
 
-function resultOf(command: Command, { replies, index }: Settled & { readonly ok: true }): CallResult {
+/** A write is settled as soon as its entry is applied, so the log clock of `stamper` is the time of that entry. */
+function resultOf(
+  command: Command,
+  { replies, index, isDuplicate }: Settled & { readonly ok: true },
+  stamper: Replica | null,
+): CallResult {
   const reply = command.operations === undefined ? (replies[0] as Reply) : atomicReply(replies)
-  return { reply, revision: index, lagMs: 0 }
+  if (stamper === null) return { reply, revision: index, lagMs: 0 }
+  return { reply, revision: index, lagMs: 0, stampMs: isDuplicate === true ? 0 : stamper.logClockMs }
 }

@@ -360,6 +360,7 @@ export class Scripts {
       const reply = replies[i]!
       if (script === null || rejectionIn(reply) !== undefined) return reply
       const outcome = finishedIn(reply)
+      if (outcome.flush !== null) call.onFlush?.(call, outcome.flush)
       if (outcome.caller === state.caller) pending.push(...this.deliver(outcome, call))
       if (outcome.isNew) pending.push(this.spread(script, state, script.isReadOnly && transaction === null))
       else if (isInShard) this.bodies.noteAt(state.shard, script.sha)

@@ -186,6 +186,9 @@ export interface LogServer {
  * Methods validate the stream name and throw NO_SUCH_STREAM for an unknown one, except `default`, which is created on
  * first use.
  */
+/** Receives the log time of a deletion, as in `CallResult.stampMs`. */
+export type OnApplied = (stampMs: number | undefined) => void
+
 export interface StreamService {
   create(options: StreamOptions): Promise<StreamRecord>
   /** Absent fields are left unchanged. */
@@ -194,7 +197,7 @@ export interface StreamService {
    * Resolves once the stream accepts no more records. Existing records are deleted asynchronously. With `id`, a stream
    * that has another ID counts as missing.
    */
-  delete(name: string, id?: number): Promise<void>
+  delete(name: string, id?: number, onApplied?: OnApplied): Promise<void>
   /** Sorted by name. */
   list(): readonly StreamRecord[]
   /** Returns the stream with this name or ID if `list` has it. */
@@ -207,7 +210,7 @@ export interface StreamService {
   catchUp(): Promise<void>
   describe(name: string): Promise<StreamDescription>
   /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
-  truncate(name: string, partition: number, before: number): Promise<number>
+  truncate(name: string, partition: number, before: number, onApplied?: OnApplied): Promise<number>
   produce(batch: Batch): Promise<Produced>
   produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded>
   /** Whether `produceEncoded` accepts a compressed batch for this stream. */

@@ -52,6 +52,7 @@ import type {
   EncodedBatch,
   FoundTime,
   LogServer,
+  OnApplied,
   PartitionStatus,
   PartitionWatch,
   Produced,
@@ -152,13 +153,15 @@ export class Streams implements StreamService {
     return this.changes.change(name, changes)
   }
 
-  async delete(name: string, ifId?: number): Promise<void> {
+  async delete(name: string, ifId?: number, onApplied?: OnApplied): Promise<void> {
     // The local record may be that of an earlier stream of the same name, and the current one would survive.
     const stream = await this.current(name)
     if (stream.id !== (ifId ?? stream.id))
       throw new RoundhouseError('NO_SUCH_STREAM', { stream: stream.name })
     const { id, partitions } = stream
-    await this.options.meta('META.STREAM.DELETE', { name: named(name), id } satisfies DeleteStreamRequest)
+    const request: DeleteStreamRequest = { name: named(name), id }
+    const { stampMs } = await this.options.meta<{ stampMs?: number }>('META.STREAM.DELETE', request)
+    onApplied?.(stampMs)
     this.names.forget(named(name))
     const untilMs = this.options.clock.now() + shownMsMax
     while (this.options.metadata()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
@@ -219,12 +222,13 @@ export class Streams implements StreamService {
     }
   }
 
-  async truncate(name: string, partition: number, before: number): Promise<number> {
+  async truncate(name: string, partition: number, before: number, onApplied?: OnApplied): Promise<number> {
     const location = await this.find(name, partition)
     try {
-      const start = await this.count('STREAM.TRIM', location, [String(before)])
+      const result = await this.run('STREAM.TRIM', location, [String(before)])
+      onApplied?.(result.stampMs)
       this.maintenance.truncated(location)
-      return start
+      return countOf(result)
     } catch (error) {
       throw await this.withRange(error, location, before)
     }
@@ -516,7 +520,7 @@ export class Streams implements StreamService {
 
   async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
     this.checkStreamExists(location)
-    return this.count('STREAM.SEEK', location, [String(timestampMs)])
+    return this.run('STREAM.SEEK', location, [String(timestampMs)]).then(countOf)
   }
 
   async search(location: PartitionLocation, timestampMs: number): Promise<FoundTime | null> {
@@ -581,13 +585,9 @@ export class Streams implements StreamService {
     return { start, end, timestampMs, bytes, records }
   }
 
-  private async count(
-    command: string,
-    location: PartitionLocation,
-    more: readonly string[],
-  ): Promise<number> {
+  private run(command: string, location: PartitionLocation, more: readonly string[]): Promise<CallResult> {
     const call = plainCall(command, [...argsOf(location), ...more.map(text)], this.options.timeoutMsMax)
-    return countOf(await this.options.router.execute(call))
+    return this.options.router.execute(call)
   }
 
   /** Adds the stream's name and its valid range to the error, because an error from another node has lost its facts. */

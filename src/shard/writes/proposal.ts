@@ -53,12 +53,19 @@ export interface Read {
 
 export type Settled =
   /** One reply per operation. `index` is the write's entry, or the applied index that the read saw. */
-  | { readonly ok: true; readonly replies: readonly Reply[]; readonly index: number }
+  | {
+      readonly ok: true
+      readonly replies: readonly Reply[]
+      readonly index: number
+      readonly isDuplicate?: boolean
+    }
   /** `isDefinite` means that the request was not and will not be applied, so it may be retried elsewhere. */
   | { readonly ok: false; readonly error: Error; readonly isDefinite: boolean }
 
-export function settledOf(result: EntryResult): Settled {
+export function settledOf(result: EntryResult & { readonly isDuplicate?: boolean }): Settled {
   if (result.kind === 'rejected') return { ok: false, error: result.error, isDefinite: true }
+  if (result.isDuplicate === true)
+    return { ok: true, replies: result.replies, index: result.revision, isDuplicate: true }
   return { ok: true, replies: result.replies, index: result.revision }
 }
 

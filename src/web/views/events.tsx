@@ -135,7 +135,7 @@ function EventList({ query }: { readonly query: string }) {
 }
 
 function Row({ group: { events, message } }: { readonly group: EventGroup }) {
-  const { id, time, kind, severity, cause } = events[0]!
+  const { id, time, kind, severity, cause, restore_at } = events[0]!
   const [isOpen, setOpen] = useState(false)
   return (
     <li class={`event-${severity}`}>
@@ -151,16 +151,28 @@ function Row({ group: { events, message } }: { readonly group: EventGroup }) {
               events.map(each => (
                 <p key={each.id} class="caption">
                   <Time time={each.time} /> {each.message}
+                  <JustBefore time={each.restore_at} />
                 </p>
               ))}
           </details>
         )}
         <p class="caption">
           Cause: {cause}
+          <JustBefore time={restore_at} />
           {id === null && <b> · not replicated yet</b>}
         </p>
       </div>
     </li>
+  )
+}
+
+/** The option of `restore` that undoes the event. */
+function JustBefore({ time }: { readonly time: string | null }) {
+  return time === null ? null : (
+    <>
+      {' · Just before: '}
+      <code>--at {time}</code>
+    </>
   )
 }
 

@@ -88,7 +88,7 @@ async function listEvents(
     limit: limit || defaultEventLimit,
   })
   return {
-    events: events.map(({ id, atMs, kind, message, cause, nodes = [], shard, actor = '' }) => ({
+    events: events.map(({ id, atMs, kind, message, cause, nodes = [], shard, actor = '', restoreMs }) => ({
       id: id === null ? undefined : BigInt(id),
       timeMs: BigInt(atMs),
       kind,
@@ -98,6 +98,7 @@ async function listEvents(
       nodeIds: [...nodes],
       shardId: shard,
       actor,
+      restoreAtMs: restoreMs === undefined ? undefined : BigInt(restoreMs),
     })),
     cursor: BigInt(cursor),
     omitted,

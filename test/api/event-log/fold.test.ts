@@ -12,6 +12,7 @@ const event = (second: number, kind: string, cause = 'c') => ({
   nodes: [`n${second % 2}`],
   shard: null,
   actor: null,
+  restore_at: null,
 })
 const folded = (...events: ReturnType<typeof event>[]) => foldEvents(events).map(({ message }) => message)
 const moves = (...seconds: number[]) => seconds.map(second => event(second, 'move'))
@@ -23,6 +24,12 @@ describe('foldEvents', () => {
       'snapshot 2',
       'move 3',
     ])
+  })
+
+  it('summarizes only a flood of flushes', () => {
+    const flushes = (length: number) => Array.from({ length }, (_, i) => ({ ...event(i, 'flush'), nodes: [] }))
+    assert.equal(folded(...flushes(19)).length, 19)
+    assert.deepEqual(folded(...flushes(20)), ['at least 20 flushes within 19s'])
   })
 
   it('never summarizes across another event or a long pause', () => {

@@ -106,6 +106,18 @@ describe('the event log of a node', () => {
       ],
     )
     for (const { actor, cause } of events) assert.deepEqual([actor, cause], ['ops', 'requested by ops'])
+    const times = events.flatMap(({ restoreAtMs }) =>
+      restoreAtMs === null ? [] : new Date(restoreAtMs).toISOString(),
+    )
+    assert.equal(times.length, 2)
+    assert.ok(
+      (await cli('events', '--kind', 'flush')).out.includes(`by ops; just before: --at ${times[1]}`),
+    )
+    const page = (await (await http('ops', '/events?kind=stream,flush&limit=2')).json()) as EventPageJson
+    assert.deepEqual(
+      page.events.map(({ restore_at }) => restore_at),
+      times,
+    )
   })
 
   it('needs the right to read the cluster, and hides the streams that the caller cannot list', async () => {

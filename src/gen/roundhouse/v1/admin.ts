@@ -498,6 +498,8 @@ export interface ClusterEvent {
     | undefined;
   /** Who requested an administrative change. */
   actor: string;
+  /** If data was deleted: the latest time at which `restore --at` finds all of it. Absent if that is unknown. */
+  restoreAtMs?: bigint | undefined;
 }
 
 export interface RecordBackupRequest {
@@ -5145,6 +5147,7 @@ function createBaseClusterEvent(): ClusterEvent {
     nodeIds: [],
     shardId: undefined,
     actor: "",
+    restoreAtMs: undefined,
   };
 }
 
@@ -5182,6 +5185,12 @@ export const ClusterEvent: MessageFns<ClusterEvent> = {
     }
     if (message.actor !== "") {
       writer.uint32(74).string(message.actor);
+    }
+    if (message.restoreAtMs !== undefined) {
+      if (BigInt.asUintN(64, message.restoreAtMs) !== message.restoreAtMs) {
+        throw new globalThis.Error("value provided for field message.restoreAtMs of type uint64 too large");
+      }
+      writer.uint32(80).uint64(message.restoreAtMs);
     }
     return writer;
   },
@@ -5271,6 +5280,14 @@ export const ClusterEvent: MessageFns<ClusterEvent> = {
             message.actor = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.restoreAtMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5297,6 +5314,9 @@ export const ClusterEvent: MessageFns<ClusterEvent> = {
     message.nodeIds = object.nodeIds?.map((e) => e) || [];
     message.shardId = object.shardId ?? undefined;
     message.actor = object.actor ?? "";
+    message.restoreAtMs = (object.restoreAtMs !== undefined && object.restoreAtMs !== null)
+      ? BigInt(object.restoreAtMs)
+      : undefined;
     return message;
   },
 };
