@@ -177,6 +177,30 @@ groups:
           summary: 'The latest complete backup is {{ $value | humanizeDuration }} old'
           action: 'Run roundhouse status, and check that the nodes can write to their --backup-dir.'
 
+      # The meta shard's leader reports these, and a change of leader must not restart the wait.
+      - alert: RoundhouseArchiveBehind
+        expr: max without (instance, pod) (roundhouse_cluster_archive_lag_seconds) > 60
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The archive {{ $labels.archive }} is {{ $value | humanizeDuration }} behind'
+          action: 'Run roundhouse status. Later writes would be lost with the cluster.'
+
+      - alert: RoundhouseArchiveFailing
+        expr: max without (instance, pod) (roundhouse_cluster_archive_failing) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The archive {{ $labels.archive }} cannot be written'
+          action: 'roundhouse status shows the error. Fix it before the missing writes exceed --journal-budget.'
+
+      - alert: RoundhouseArchiveGap
+        expr: max without (instance, pod) (roundhouse_cluster_archive_gap) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: 'The archive {{ $labels.archive }} has a gap'
+          action: 'roundhouse events --kind archive shows the cause. A backup closes it once the archive can be written.'
+
       - alert: RoundhouseDamagedData
         expr: increase(roundhouse_scrub_damage_total[1d]) > 0
         labels: { severity: critical }

@@ -226,7 +226,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
   }
 
   status(): ClusterStatus {
-    return { ...this.view.status(), timeMs: this.clusterClock.timeMs }
+    return { ...this.view.status(), timeMs: this.clusterClock.timeMs, archives: this.archives.status() }
   }
 
   checkStop(node: string): Promise<readonly StopBlocker[]> {

@@ -204,6 +204,8 @@ describe('backup --follow', () => {
       assert.deepEqual(await contentOf(null, '--from', directory, '--at', 'latest'), await contentOf(cluster))
       const [{ ranges, backups }] = (await verified(directory)) as [Awaited<ReturnType<typeof archived>>]
       assert.deepEqual([ranges.length, backups], [1, 1])
+      const unknown = await start(cluster, 'backup', 'unfollow', 'other').ended
+      assert.match(unknown.stderr, /archive "other": expected one that the cluster has: \w+/)
       await run(cluster, 'backup', 'unfollow', /backup unfollow (\w+)/.exec(stderr)![1]!)
     } finally {
       for (const each of [first, second]) each.shell.controller.abort()

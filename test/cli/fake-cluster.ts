@@ -159,6 +159,7 @@ export function statusOf(
     pins: [],
     lagging: [],
     backups: [],
+    archives: [],
     nodes: Object.entries(nodes).map(([nodeId, address], index) => ({
       nodeId,
       address,

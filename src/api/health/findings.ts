@@ -8,6 +8,7 @@ import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhou
 import { amount, listText } from '../../lib/plural.ts'
 import { missingVoters } from '../cluster-readiness.ts'
 import { shardCountMax } from '../slot.ts'
+import { archiveLagMsMax } from './archives.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, seesMajority, shardState } from './availability.ts'
 import { lagByNode } from './lag.ts'
 
@@ -54,6 +55,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   clocks,
   featureLevel,
   backup,
+  archives,
   shardsPerNode,
 ]
 
@@ -428,6 +430,33 @@ function backup({ backups: [latest] }: StatusResponse): Finding[] {
       actions: [{ text: 'Fix the cause. The backup is retried within ten minutes.' }],
     },
   ]
+}
+
+function archives(status: StatusResponse): Finding[] {
+  const findings: Finding[] = []
+  for (const { archiveId, location, state, lagMs, error } of status.archives) {
+    const add = (code: string, problem: string, ...actions: Action[]) =>
+      findings.push({ code, severity: 'warning', message: `the archive in ${location} ${problem}`, actions })
+    if (state === 'gap')
+      add('archive_gap', 'has a gap, so the latest writes cannot be restored', {
+        text: 'A backup closes it as soon as the archive can be written. For its start and cause, run:',
+        command: ['events', '--kind', 'archive'],
+      })
+    if (error !== '')
+      add('archive_failing', `cannot be written: ${error}`, {
+        text: 'Fix its storage. The nodes retain the missing writes until they exceed --journal-budget.',
+      })
+    else if (lagMs > archiveLagMsMax)
+      add(
+        'archive_behind',
+        `is over ${archiveLagMsMax / 1_000} s behind`,
+        {
+          text: 'Check that every shard has a leader, and that "backup --follow" runs or all nodes have --backup-continuous.',
+        },
+        { text: 'Only if it is no longer wanted, run:', command: ['backup', 'unfollow', archiveId] },
+      )
+  }
+  return findings
 }
 
 function shardsPerNode({ nodes, shards }: StatusResponse): Finding[] {

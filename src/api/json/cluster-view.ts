@@ -50,6 +50,8 @@ export interface ClusterPart {
   readonly lags: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
   /** When the latest complete backup finished, or null if there has been none. */
   readonly backupMs: number | null
+  /** The continuous backups. */
+  readonly archives: readonly { readonly id: string; readonly location: string; readonly text: string }[]
   /** The backups and restores in progress. */
   readonly jobs: readonly Job[]
 }

@@ -1,5 +1,6 @@
 /** The JSON form of the cluster status, shared by the CLI (`-o json`) and the HTTP API. */
 import type {
+  Archive,
   Backup,
   NodeStatus,
   Pin,
@@ -27,7 +28,13 @@ export function statusJson(status: StatusResponse): Record<string, unknown> {
     restoring: status.restoring,
     ...(status.awaitsRestore ? { awaits_restore: true } : {}),
     backups: status.backups.map(backupJson),
+    archives: status.archives.map(archiveJson),
   }
+}
+
+function archiveJson({ archiveId, location, state, throughMs, lagMs, error }: Archive) {
+  const through = throughMs === undefined ? null : new Date(Number(throughMs)).toISOString()
+  return { archive_id: archiveId, location, state, through, lag_ms: Number(lagMs), error: error || null }
 }
 
 function backupJson(backup: Backup): Record<string, unknown> {

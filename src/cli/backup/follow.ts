@@ -12,7 +12,7 @@ import type { BackupSource } from '../../backup/dump/backup.ts'
 import { listBackups } from '../../backup/dump/backup-list.ts'
 import type { ScheduleOptions } from '../../backup/dump/schedule.ts'
 import { manifestName, readManifest } from '../../backup/format/manifest.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { deferred } from '../../lib/deferred.ts'
@@ -189,7 +189,12 @@ function loggerOn(output: Output): Logger {
 
 export function unfollow(archiveId: string, input: Input, shell: Shell): Promise<number> {
   return withNodes(input, shell, async nodes => {
-    await fetchStatus(nodes)
+    const known = (await fetchStatus(nodes)).archives.map(each => each.archiveId)
+    if (!known.includes(archiveId))
+      throw invalid(
+        `archive ${JSON.stringify(archiveId)}`,
+        `one that the cluster has: ${known.join(', ') || 'there is none'}`,
+      )
     await nodes.admin('removeArchive', { archiveId })
     shell.stdout.write(`the cluster no longer retains entries for the archive ${archiveId}; its files stay\n`)
   })

@@ -1,4 +1,5 @@
 /** Formats the cluster status as text. */
+import { archiveText } from '../../api/health/archives.ts'
 import { downNodes, isAvailable, isDown, shardState, stateWord } from '../../api/health/availability.ts'
 import { lagByNode, lagText, progressText } from '../../api/health/lag.ts'
 import { type Verdict, verdictOf } from '../../api/health/verdict.ts'
@@ -37,6 +38,8 @@ export function statusText(colors: Colors, status: StatusResponse, showShards: b
   if (latest !== undefined) lines.push(`backup     ${backupText(colors, latest)}`)
   if (complete !== undefined && complete !== latest)
     lines.push(`           latest complete backup: ${backupText(colors, complete)}`)
+  for (const archive of status.archives)
+    lines.push(`archive    ${archive.archiveId} in ${archive.location}: ${archiveText(archive)}`)
   const expiry = certificateText(status)
   if (expiry !== null) lines.push(`tls        ${expiry}`)
   if (showShards) lines.push('', shardsTable(colors, status.shards, status.lagging))

@@ -16,6 +16,7 @@ import {
 import type { Journal } from '../../shard/ports.ts'
 import type { Member } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import type { ArchiveStatus } from '../cluster/ports.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -39,19 +40,6 @@ interface NodeRequest extends ReadLogsRequest {
   readonly bytesMax: number
   /** The logs whose leaders lack the next entry. */
   readonly wanted?: readonly number[]
-}
-
-export interface ArchiveStatus {
-  readonly id: string
-  readonly location: string
-  /** The time through which the archive is complete. Null if its writer has not reported one to this process. */
-  readonly throughMs: number | null
-  /** The age of that time. Without one, how long this process has waited for it. */
-  readonly lagMs: number
-  /** `starting`: there is no backup to roll forward from yet. `gap`: entries were lost, and there is no later backup yet. */
-  readonly state: 'starting' | 'covered' | 'gap'
-  /** Empty unless the writer reports a failure. */
-  readonly error: string
 }
 
 interface Report extends Omit<ReadLogsRequest, 'id'> {

@@ -62,6 +62,7 @@ export interface ClusterStatus {
   readonly awaitsRestore?: boolean
   /** Scheduled backups, latest first. */
   readonly backups: readonly BackupRecord[]
+  readonly archives: readonly ArchiveStatus[]
 }
 
 export interface NodeStatus {
@@ -221,4 +222,17 @@ export interface PasswordUse {
   readonly connections: number
   /** When a caller last presented it, in ms since 1970; 0 if none has since the node started. */
   readonly usedMs: number
+}
+
+export interface ArchiveStatus {
+  readonly id: string
+  readonly location: string
+  /** The time through which the archive is complete. Null if its writer has not reported one to this process. */
+  readonly throughMs: number | null
+  /** The age of that time. Without one, how long this process has waited for it. */
+  readonly lagMs: number
+  /** `starting`: there is no backup to roll forward from yet. `gap`: entries were lost, and there is no later backup yet. */
+  readonly state: 'starting' | 'covered' | 'gap'
+  /** Empty unless the writer reports a failure. */
+  readonly error: string
 }

@@ -132,7 +132,7 @@ export class ClusterView {
     return this.hasQuorum(metaGroup) || [...groups].some(group => this.hasQuorum(group))
   }
 
-  status(): Omit<ClusterStatus, 'timeMs'> {
+  status(): Omit<ClusterStatus, 'timeMs' | 'archives'> {
     const { metadata } = this.controller
     const shardCount = metadata?.settings.shardCount ?? 0
     const shards = Array.from({ length: shardCount }, (_, shard) => this.shardStatus(shard, metadata))

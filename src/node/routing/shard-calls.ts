@@ -494,7 +494,10 @@ export class ShardCalls {
         return
       }
       const { level } = this
-      isStamped = level >= featureLevels.restoreTimes && (command.destroys ?? (command.operations !== undefined && destroys(operations, this.options.commands)))
+      isStamped =
+        level >= featureLevels.restoreTimes &&
+        (command.destroys ??
+          (command.operations !== undefined && destroys(operations, this.options.commands)))
       const isIndependent = command.isIndependent === true
       this.proposals.count++
       replica.enqueueWrite({

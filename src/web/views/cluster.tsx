@@ -187,6 +187,12 @@ function Gauges({ overview: { cluster } }: { readonly overview: Overview }) {
           <dd>{durationText(Math.max(0, cluster.timeMs - cluster.backupMs))} ago</dd>
         </div>
       )}
+      {cluster.archives.map(({ id, location, text }) => (
+        <div key={id}>
+          <dt>Archive in {location}</dt>
+          <dd>{text}</dd>
+        </div>
+      ))}
     </dl>
   )
 }

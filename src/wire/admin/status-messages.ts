@@ -57,6 +57,12 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
       records: BigInt(records),
       bytes: BigInt(bytes),
     })),
+    archives: status.archives.map(({ id, throughMs, lagMs, ...archive }) => ({
+      ...archive,
+      archiveId: id,
+      throughMs: throughMs === null ? undefined : BigInt(throughMs),
+      lagMs: BigInt(lagMs),
+    })),
   }
 }
 

@@ -27,7 +27,8 @@ describe('foldEvents', () => {
   })
 
   it('summarizes only a flood of flushes', () => {
-    const flushes = (length: number) => Array.from({ length }, (_, i) => ({ ...event(i, 'flush'), nodes: [] }))
+    const flushes = (length: number) =>
+      Array.from({ length }, (_, i) => ({ ...event(i, 'flush'), nodes: [] }))
     assert.equal(folded(...flushes(19)).length, 19)
     assert.deepEqual(folded(...flushes(20)), ['at least 20 flushes within 19s'])
   })

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { archiveText } from '../../../src/api/health/archives.ts'
 import { electionMsMax } from '../../../src/api/health/availability.ts'
 import { verdictOf } from '../../../src/api/health/verdict.ts'
 import {
+  type Archive,
   Backup,
   type NodeStatus,
   type ShardStatus,
@@ -174,6 +176,35 @@ describe('the verdict', () => {
     assert.deepEqual(expiring(15), ['healthy'])
     assert.deepEqual(expiring(13), ['healthy', 'a TLS certificate of n1 expires on 2030-01-14'])
     assert.deepEqual(expiring(-1), ['degraded', 'a TLS certificate of n1 expired on 2029-12-31'])
+  })
+
+  it('warns of an archive that is behind, fails or has a gap', () => {
+    const working = {
+      archiveId: 'nodes',
+      location: '/b',
+      state: 'covered',
+      throughMs: 1n,
+      lagMs: 1_200n,
+      error: '',
+    }
+    const shown = (changes: Partial<Archive>) => {
+      const archive = { ...working, ...changes }
+      return [
+        archiveText(archive),
+        ...verdict([], [], { archives: [archive] }).findings.map(({ code }) => code),
+      ]
+    }
+    assert.deepEqual(shown({}), ['2s behind'])
+    assert.deepEqual(shown({ state: 'starting' }), ['2s behind, waiting for its first backup'])
+    assert.deepEqual(shown({ throughMs: undefined, lagMs: 61_000n }), [
+      'no report for 1m01s',
+      'archive_behind',
+    ])
+    assert.deepEqual(shown({ state: 'gap', lagMs: 61_000n, error: 'no space' }), [
+      '1m01s behind, has a gap until the next backup, failing: no space',
+      'archive_gap',
+      'archive_failing',
+    ])
   })
 
   it('stays healthy with warnings', () => {

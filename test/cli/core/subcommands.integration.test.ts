@@ -476,6 +476,7 @@ describe('status', () => {
       },
       restoring: false,
       backups: [],
+      archives: [],
     })
   })
 

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
+import { Kafka, logLevel } from 'kafkajs'
 import type { EventPageJson } from '../../../src/api/json/cluster-events.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { eventsSubcommand } from '../../../src/cli/cluster/events.ts'
@@ -23,6 +24,8 @@ p, ops, stream:*, admin
 p, ops, stream:*, consume
 p, ops, key:*, read
 p, ops, key:*, write
+p, ops, key@*:*, read
+p, ops, key@*:*, write
 p, ops, geo:*, read
 p, viewer, cluster, read
 p, viewer, stream:public, consume
@@ -110,9 +113,7 @@ describe('the event log of a node', () => {
       restoreAtMs === null ? [] : new Date(restoreAtMs).toISOString(),
     )
     assert.equal(times.length, 2)
-    assert.ok(
-      (await cli('events', '--kind', 'flush')).out.includes(`by ops; just before: --at ${times[1]}`),
-    )
+    assert.ok((await cli('events', '--kind', 'flush')).out.includes(`by ops; just before: --at ${times[1]}`))
     const page = (await (await http('ops', '/events?kind=stream,flush&limit=2')).json()) as EventPageJson
     assert.deepEqual(
       page.events.map(({ restore_at }) => restore_at),
@@ -129,6 +130,44 @@ describe('the event log of a node', () => {
     const app = await connect({ addresses: cluster.addresses, user: 'app', password })
     await assert.rejects(app.events(), { code: 'DENIED' })
     await app.close()
+  })
+
+  it('has the time before the deletions of Kafka clients, MULTI and scripts', async () => {
+    const { id } = await ops.streams.create('topic')
+    const { cursor, events: earlier } = await ops.events({ limit: 10_000 })
+    const [host, port] = cluster.addresses[0]!.split(':')
+    const redis = new Redis({ host: host!, port: Number(port), username: 'ops', password })
+    const sasl = { mechanism: 'plain', username: 'ops', password } as const
+    const admin = new Kafka({ brokers: [...cluster.addresses], sasl, logLevel: logLevel.NOTHING }).admin()
+    try {
+      await ops.execute('GROUP.RESET', 'billing', `${id}`, '0', '0')
+      await admin.connect()
+      await admin.deleteGroups(['billing'])
+      await admin.fetchTopicOffsets('topic')
+      await admin.deleteTopicRecords({ topic: 'topic', partitions: [{ partition: 0, offset: '-1' }] })
+      await admin.deleteTopics({ topics: ['topic'] })
+      await redis.multi().flushall().del('k').exec()
+      await redis.select(1)
+      await redis.eval('redis.call("flushdb")', 0)
+    } finally {
+      redis.disconnect()
+      await admin.disconnect()
+    }
+    const since = earlier.at(-1)!.timeMs
+    const { events } = await ops.events({ after: cursor, since, kind: 'stream,flush' })
+    assert.deepEqual(
+      events
+        .filter(({ actor, restoreAtMs }) => actor === 'ops' && restoreAtMs !== null)
+        .map(({ message }) => message),
+      [
+        'the offsets of the consumer group billing were reset',
+        'the consumer group billing was deleted',
+        'the stream topic was truncated before offset 0 of partition 0',
+        'the stream topic was deleted',
+        'all databases were flushed',
+        'database 1 was flushed by a script',
+      ],
+    )
   })
 
   it('rejects invalid filters', async () => {

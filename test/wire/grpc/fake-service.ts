@@ -78,6 +78,7 @@ export const someStatus: ClusterStatus = {
   },
   isRestoring: false,
   backups: [],
+  archives: [],
 }
 
 export const value = (text: string): CallResult => ({

@@ -114,6 +114,46 @@ describe('GET /metrics', () => {
     h.service.status = status
   })
 
+  it('reports each archive, as /status does', async () => {
+    const { status } = h.service
+    const plain = h.service.status()
+    const archive = {
+      id: 'nodes',
+      location: '/b',
+      state: 'gap',
+      throughMs: 2e12,
+      lagMs: 1_500,
+      error: 'full',
+    } as const
+    h.service.status = () => ({
+      ...plain,
+      meta: { ...plain.meta, leader: h.service.nodeId },
+      archives: [archive],
+    })
+    assert.deepEqual((await scrape()).match(/^roundhouse_cluster_archive.*/gm), [
+      'roundhouse_cluster_archive_lag_seconds{archive="nodes"} 1.5',
+      'roundhouse_cluster_archive_failing{archive="nodes"} 1',
+      'roundhouse_cluster_archive_gap{archive="nodes"} 1',
+    ])
+    assert.deepEqual(JSON.parse((await h.call('GET', '/status')).text).archives, [
+      {
+        archive_id: 'nodes',
+        location: '/b',
+        state: 'gap',
+        through: '2033-05-18T03:33:20.000Z',
+        lag_ms: 1_500,
+        error: 'full',
+      },
+    ])
+    h.service.status = status
+  })
+
+  it('has alerts that fire for an archive that fails, is behind or has a gap', { skip }, () => {
+    const file = new URL('../test/wire/http/alerts.test.yml', deploy).pathname
+    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file])
+    assert.equal(status, 0, `${stdout}${stderr}`)
+  })
+
   it('includes every metric that the alerts and the dashboard use', async () => {
     const known = new Set(families.map(({ name }) => name))
     for (const file of ['prometheus/alerts.yml', 'grafana/roundhouse.json']) {

@@ -50,6 +50,24 @@ export interface StatusResponse {
   pins: Pin[];
   /** The cluster was created with await_restore, and no restore has started. `restoring` is true as well. */
   awaitsRestore?: boolean | undefined;
+  archives: Archive[];
+}
+
+/** A continuous backup, as its writer last reported it. */
+export interface Archive {
+  archiveId: string;
+  /** The directory, preceded by the host for `backup --follow`. */
+  location: string;
+  /** starting (no backup to roll forward from yet) | covered | gap (entries were lost, and there is no later backup yet) */
+  state: string;
+  /** The time through which it is complete. Absent if its writer has not reported since the responding node started. */
+  throughMs?:
+    | bigint
+    | undefined;
+  /** The age of that time, or else how long the node has waited for it. */
+  lagMs: bigint;
+  /** Empty unless the writer cannot store entries. */
+  error: string;
 }
 
 /** A replica that does not respond, or takes over 3 s to apply what its leader has applied. */
@@ -859,6 +877,7 @@ function createBaseStatusResponse(): StatusResponse {
     lagging: [],
     pins: [],
     awaitsRestore: undefined,
+    archives: [],
   };
 }
 
@@ -911,6 +930,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.awaitsRestore !== undefined) {
       writer.uint32(248).bool(message.awaitsRestore);
+    }
+    for (const v of message.archives) {
+      Archive.encode(v!, writer.uint32(258).fork()).join();
     }
     return writer;
   },
@@ -1040,6 +1062,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.awaitsRestore = reader.bool();
             continue;
           }
+          case 32: {
+            if (tag !== 258) {
+              break;
+            }
+
+            message.archives.push(Archive.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1075,6 +1105,130 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
     message.pins = object.pins?.map((e) => Pin.fromPartial(e)) || [];
     message.awaitsRestore = object.awaitsRestore ?? undefined;
+    message.archives = object.archives?.map((e) => Archive.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseArchive(): Archive {
+  return { archiveId: "", location: "", state: "", throughMs: undefined, lagMs: 0n, error: "" };
+}
+
+export const Archive: MessageFns<Archive> = {
+  encode(message: Archive, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.archiveId !== "") {
+      writer.uint32(10).string(message.archiveId);
+    }
+    if (message.location !== "") {
+      writer.uint32(18).string(message.location);
+    }
+    if (message.state !== "") {
+      writer.uint32(26).string(message.state);
+    }
+    if (message.throughMs !== undefined) {
+      if (BigInt.asUintN(64, message.throughMs) !== message.throughMs) {
+        throw new globalThis.Error("value provided for field message.throughMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.throughMs);
+    }
+    if (message.lagMs !== 0n) {
+      if (BigInt.asUintN(64, message.lagMs) !== message.lagMs) {
+        throw new globalThis.Error("value provided for field message.lagMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.lagMs);
+    }
+    if (message.error !== "") {
+      writer.uint32(50).string(message.error);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Archive {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseArchive();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.archiveId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.location = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.state = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.throughMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.lagMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Archive>): Archive {
+    return Archive.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Archive>): Archive {
+    const message = createBaseArchive();
+    message.archiveId = object.archiveId ?? "";
+    message.location = object.location ?? "";
+    message.state = object.state ?? "";
+    message.throughMs = (object.throughMs !== undefined && object.throughMs !== null)
+      ? BigInt(object.throughMs)
+      : undefined;
+    message.lagMs = (object.lagMs !== undefined && object.lagMs !== null) ? BigInt(object.lagMs) : 0n;
+    message.error = object.error ?? "";
     return message;
   },
 };

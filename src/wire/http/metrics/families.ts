@@ -6,7 +6,7 @@
  */
 import { lagByNode, type NodeLag } from '../../../api/health/lag.ts'
 import type { DurationCounts, Durations } from '../../../lib/durations.ts'
-import type { ClusterStatus, NodeStatus } from '../../../node/cluster/ports.ts'
+import type { ArchiveStatus, ClusterStatus, NodeStatus } from '../../../node/cluster/ports.ts'
 import { lagMessage } from '../../admin/status-messages.ts'
 import type { Measured } from '../../shared/options.ts'
 import { type GroupLag, lagLimits } from './group-lag.ts'
@@ -75,6 +75,12 @@ const failures =
 const ofCluster = (name: string, help: string, read: Family['read']): Family =>
   gauge(`cluster_${name}`, `${help} Reported only by the leader of the meta shard.`, scrape =>
     scrape.status.meta.leader === scrape.nodeId ? read(scrape) : null,
+  )
+
+/** A cluster-wide gauge with one series per continuous backup. */
+const ofArchive = (name: string, help: string, read: (archive: ArchiveStatus) => number | boolean): Family =>
+  ofCluster(`archive_${name}`, help, ({ status }) =>
+    status.archives.map(archive => ({ value: Number(read(archive)), labels: { archive: archive.id } })),
   )
 
 /** A cluster-wide gauge with one series per node, about its lagging replicas or only its lagging voters. */
@@ -257,6 +263,17 @@ export const families: readonly Family[] = [
   ),
   ofCluster('backup_failed', 'Whether the latest scheduled backup failed.', ({ status }) =>
     status.backups.length === 0 ? null : Number(status.backups[0]!.error !== ''),
+  ),
+  ofArchive(
+    'lag_seconds',
+    'Age of the latest moment that an archive has completely.',
+    ({ lagMs }) => lagMs / 1_000,
+  ),
+  ofArchive('failing', 'Whether the writer of an archive cannot store entries.', ({ error }) => error !== ''),
+  ofArchive(
+    'gap',
+    'Whether an archive has lost entries, and no backup has followed yet.',
+    ({ state }) => state === 'gap',
   ),
   counter('scrubs_total', 'Completed scrubs. A scrub reads all data on disk.', 'scrub_rounds'),
   counter('scrub_damage_total', 'Corrupt replica states and log entries found by scrubs.', 'scrub_broken'),

@@ -3,6 +3,7 @@
  * readers, and only while there are any. It never waits for the metrics of other nodes, so a dead node cannot delay it.
  */
 
+import { archiveText } from '../../../api/health/archives.ts'
 import { downNodes, shardState } from '../../../api/health/availability.ts'
 import { lagByNode } from '../../../api/health/lag.ts'
 import { verdictOf } from '../../../api/health/verdict.ts'
@@ -234,6 +235,11 @@ export class Feed {
       lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),
       backupMs: this.service.eventLog.backupMs() ?? scheduledMs,
+      archives: message.archives.map(each => ({
+        id: each.archiveId,
+        location: each.location,
+        text: archiveText(each),
+      })),
       jobs: this.jobs(nowMs),
     }
   }

@@ -1,0 +1,17 @@
+/** How `status` and the web UI describe a continuous backup. */
+import type { Archive } from '../../gen/roundhouse/v1/admin.ts'
+import { secondsText } from '../../lib/units.ts'
+
+/** A working archive is a few seconds behind. The shipped alert rule has the same threshold. */
+export const archiveLagMsMax = 60_000
+
+/** `2s behind`, followed by whatever keeps the present from being restored. */
+export function archiveText({ state, throughMs, lagMs, error }: Archive): string {
+  const lag = secondsText(Number(lagMs) / 1_000)
+  return [
+    throughMs === undefined ? `no report for ${lag}` : `${lag} behind`,
+    ...(state === 'starting' ? ['waiting for its first backup'] : []),
+    ...(state === 'gap' ? ['has a gap until the next backup'] : []),
+    ...(error === '' ? [] : [`failing: ${error}`]),
+  ].join(', ')
+}
