@@ -11,4 +11,5 @@ it('keeps every key, record, setting and offset through random operations', asyn
   const failed = runs.find(run => run.fault !== null)
   if (failed !== undefined) assert.fail(failureText(await shortestRun(failed, shrinkMs)))
   for (const { counts } of runs) assert.ok(counts['acknowledged writes']! > 0)
+  assert.ok(runs.some(({ counts }) => counts['roll-forwards']! > 0))
 })

@@ -7,6 +7,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Streams } from '../../src/node/streams/streams.ts'
+import { archived, checkNoGap, recordMoment } from './archive.ts'
 import { Dice } from './dice.ts'
 import { Fault } from './fault.ts'
 import { settled } from './operations/cluster.ts'
@@ -49,6 +50,7 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
   let fault: Fault | null = null
   try {
     world.site = await world.startSite(plan.shape)
+    await archived(world.site, 0)
     for (const { index, operation, seed, hasClients } of plan.steps) {
       started++
       print(`step ${index}: ${operation}${hasClients ? ', with clients' : ''}`)
@@ -59,11 +61,14 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
       await operations[operation]!.run(world, dice)
       await world.clients.stop()
       await world.check()
+      const moment = await recordMoment(world.site)
+      if (moment !== null) world.moments.push(moment)
       if (lines.length > lineCount) counts[operation] = (counts[operation] ?? 0) + 1
     }
     await settled(world.site)
     if (world.site.members.length > 1) await world.run('verify')
     await world.check()
+    await checkNoGap(world.site)
   } catch (error) {
     fault =
       error instanceof Fault
@@ -78,6 +83,7 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
   const { acknowledged, rejected, unknown } = world.clients.counts
   Object.assign(counts, {
     interruptions: world.interruptions,
+    'roll-forwards': world.rollForwards,
     'acknowledged writes': acknowledged,
     'rejected writes': rejected,
     'unknown outcomes': unknown,

@@ -28,6 +28,8 @@ export class Site {
   readonly model = new Model()
   readonly cluster: Cluster
   readonly shardCount: number
+  /** The directory of its continuous backup. */
+  readonly archive: string | undefined
   replicationFactor = 3
   /** The node that each pinned shard is pinned to. */
   readonly pins = new Map<number, string>()
@@ -37,12 +39,13 @@ export class Site {
 
   static async start(shape: Shape, onLog: (line: string) => void): Promise<Site> {
     const options = { ...shape, settings: { ...settings, ...shape.settings }, timeout: patienceMs, onLog }
-    return new Site(await startCluster({ ...options, logLevel: 'info' }), shape.shardCount)
+    return new Site(await startCluster({ ...options, logLevel: 'info' }), shape)
   }
 
-  private constructor(cluster: Cluster, shardCount: number) {
+  private constructor(cluster: Cluster, { shardCount, settings }: Shape) {
     this.cluster = cluster
     this.shardCount = shardCount
+    this.archive = settings?.backup_dir
     this.members = [...cluster.nodes]
   }
 

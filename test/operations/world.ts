@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Admin } from 'kafkajs'
 import { exitCodes } from '../../src/cli/core/shell.ts'
+import { archiveSettings, type Moment } from './archive.ts'
 import { Clients } from './clients.ts'
 import type { Dice } from './dice.ts'
 import { Fault, patienceMs } from './fault.ts'
@@ -31,6 +32,7 @@ export interface CommandOptions {
 }
 
 export interface Backup {
+  /** The words that name it after `restore`. */
   readonly path: string
   readonly format: string
   readonly site: Site
@@ -50,6 +52,9 @@ export class World {
     fault => this.faults.push(fault),
   )
   readonly backups: Backup[] = []
+  readonly moments: Moment[] = []
+  /** The commands with `--at` that have succeeded. */
+  rollForwards = 0
   /** Faults that were found beside the operation. */
   readonly faults: unknown[] = []
   interruptions = 0
@@ -73,7 +78,9 @@ export class World {
     return this.site.model
   }
 
-  async startSite(shape: Shape): Promise<Site> {
+  async startSite(given: Shape, hasArchive = true): Promise<Site> {
+    const settings = { ...given.settings, ...(hasArchive ? archiveSettings(this.newPath('archive')) : {}) }
+    const shape = { ...given, settings }
     this.note(`start a cluster: ${JSON.stringify(shape)}`)
     const site = await Site.start(shape, line => {
       this.onLog(line)
@@ -116,6 +123,7 @@ export class World {
       const { status, text, wasInterrupted } = result
       const ending = `${wasInterrupted ? ' ^C' : ''}${status === 0 ? '' : ` (exit status ${status}: ${text.trim().split('\n').at(-1)})`}`
       this.note(`roundhouse ${args.join(' ')}${ending}`)
+      if (status === exitCodes.done && args.includes('--at')) this.rollForwards++
       if (stackTrace.test(text)) throw new Fault('a subcommand printed a stack trace', text)
       if (wasInterrupted && !isCutShort) throw new Fault('a subcommand does not end', text)
       if (status === exitCodes.done && !(wasInterrupted && endsWithoutError.includes(args[0]!))) return result

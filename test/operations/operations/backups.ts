@@ -1,8 +1,10 @@
 /** Operations that copy data out of a cluster and back into one. Each of them is sometimes interrupted and repeated. */
 
+import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { archived, checkNoGap, isCovered, type Moment, momentAt, recordMoment } from '../archive.ts'
 import type { Dice } from '../dice.ts'
-import { Fault } from '../fault.ts'
+import { eventually, Fault } from '../fault.ts'
 import type { Model } from '../model.ts'
 import {
   allKeys,
@@ -132,6 +134,14 @@ function checkConflict(
 
 const someRule = (dice: Dice) => dice.pick(['', '--overwrite', '--overwrite', '--keep-existing'])
 
+/** Sometimes picks a moment between earlier steps, which may be one of a lost cluster, and waits until it is archived. */
+async function someMoment(world: World, dice: Dice): Promise<Moment | undefined> {
+  const [isWanted, position] = [dice.chance(0.5), Math.sqrt(dice.next())]
+  const moment = isWanted ? world.moments[Math.floor(position * world.moments.length)] : undefined
+  if (moment?.site === world.site) await archived(world.site, moment.atMs)
+  return moment
+}
+
 export const backupOperations: Readonly<Record<string, Operation>> = {
   backup: {
     weight: 3,
@@ -147,7 +157,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
   restore: {
     weight: 9,
     async run(world, dice) {
-      const backup = world.backups.at(dice.pick([-1, -1, -1, 0]))
+      const backup = (await someMoment(world, dice)) ?? world.backups.at(dice.pick([-1, -1, -1, 0]))
       if (backup === undefined) return
       const selection = dice.chance(0.15) ? allKeys : someSelection(dice, backup.copy.streams, true)
       const flag = someRule(dice)
@@ -157,15 +167,45 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
     },
   },
 
+  /** As the README shows it, with the time from the event log. */
+  'undo-flush': {
+    weight: 1.5,
+    async run(world) {
+      const { site } = world
+      if (!(await isCovered(site))) return
+      const client = await site.native()
+      let moment!: Moment
+      // The flush is a step of its own, so that the model knows the state before it.
+      await world.withoutClients(async () => {
+        await world.check()
+        const { copy, atMs: sinceMs } = (await recordMoment(site))!
+        await world.run('run FLUSHALL')
+        world.model.remove(item => item.kind === 'key')
+        await world.check()
+        const { restoreAtMs, cause } = await eventually('a flush has no event', async () => {
+          const { events } = await client.events({ kind: 'flush', since: sinceMs })
+          return events[0] ?? assert.fail('not yet')
+        })
+        if (restoreAtMs === null && !/may have had no effect/.test(cause))
+          throw new Fault('a flush has no time', cause)
+        moment = momentAt(site, restoreAtMs ?? sinceMs, copy)
+      })
+      await restore(world, moment, allKeys, '--keep-existing')
+    },
+  },
+
   /** The cluster is lost, and its applications reconnect to a new one, which may have another shape. */
   disaster: {
     weight: 1.5,
     async run(world, dice) {
-      const backup = world.backups.at(-1)
+      const backup = (await someMoment(world, dice)) ?? world.backups.at(-1)
       if (backup === undefined) return
       const [shape, flag] = [someShape(dice), someRule(dice)]
       const awaits = dice.chance(0.4)
       await world.withoutClients(async () => {
+        const last = world.moments.at(-1)
+        if (last?.site === world.site) await archived(world.site, last.atMs)
+        await checkNoGap(world.site)
         await world.site.stop()
         world.site = await world.startSite(awaits ? { ...shape, settings: { await_restore: 'true' } } : shape)
       })
@@ -186,11 +226,11 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
   'export-import': {
     weight: 2,
     async run(world, dice) {
-      const [path, selection] = [
-        world.newPath('export'),
-        someSelection(dice, world.model.state.streams, false),
-      ]
-      const copy = await copyWith(world, `export --file ${path} ${selection.flags}`)
+      const [path, moment] = [world.newPath('export'), await someMoment(world, dice)]
+      const selection = someSelection(dice, (moment?.copy ?? world.model.state).streams, false)
+      const from = moment === undefined ? '' : `--from ${moment.path}`
+      const current = await copyWith(world, `export ${from} --file ${path} ${selection.flags}`)
+      const copy = moment?.copy ?? current
       await world.check()
       await world.withoutClients(() => world.clients.write(dice, 3))
       await world.check()
@@ -225,7 +265,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       const stream = world.someStream(dice)
       // Retention could delete records before they are copied, which stops a mirror.
       if (stream === undefined || stream.settings.retentionMs !== null) return
-      const site = await world.startSite({ nodes: 1, shardCount: dice.pick([1, 2]) })
+      const site = await world.startSite({ nodes: 1, shardCount: dice.pick([1, 2]) }, false)
       const line = `mirror --from ${world.site.addresses.join(',')} --streams ${stream.name} --once`
       for (let round = 0; round < 2; round++) {
         const copy = await copyWith(world, line, { site })
