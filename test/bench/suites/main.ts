@@ -12,6 +12,7 @@ import { endAll, removeDirectory } from '../../../src/bench/own-process.ts'
 import { parseDuration, parseSize } from '../../../src/lib/units.ts'
 import { programPath } from '../../lib/cluster-program.ts'
 import { buildCommit, hasCommit } from '../../lib/other-commit.ts'
+import { archive, archiveParts } from './archive.ts'
 import { areas } from './areas.ts'
 import { backup } from './backups.ts'
 import { cold, coldParts } from './cold.ts'
@@ -71,6 +72,7 @@ const suites: readonly Suite[] = [
     areas,
     backup,
     follow,
+    archive,
     large,
     cold,
   ],
@@ -110,6 +112,8 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --large-from DIR,DIR          copies these data directories of a stopped single node instead of loading keys
   --large-rows ${largeRows.join(',')}
                                 its measurements; latency uses --move-rate and --move-quiet, and peer adds Redis or cp
+  --archive-keys 5000000        keys that the archive suite rolls forward; --archive-shards 64, --archive-idle 30s,
+                                --archive-parts ${archiveParts.join(',')}. It also uses --rounds and --duration
   --cold-keys 500000,5000000    keys in the cold suite, or --cold-from DIR,DIR as above; --cold-parts writes,reads,elections.
                                 Reads and elections use the last, with --cold-memory 256MiB and --cold-iops 3000.
                                 --baseline PATH runs that build instead
@@ -185,6 +189,10 @@ const { values: flags, positionals } = parseArgs({
     'large-records': { type: 'string', default: '5GiB' },
     'large-rows': { type: 'string', default: largeRows.join(',') },
     'large-memory': { type: 'string', default: '512MiB' },
+    'archive-keys': { type: 'string', default: '5000000' },
+    'archive-shards': { type: 'string', default: '64' },
+    'archive-idle': { type: 'string', default: '30s' },
+    'archive-parts': { type: 'string', default: archiveParts.join(',') },
     'cold-keys': { type: 'string', default: '500000,5000000' },
     'cold-from': { type: 'string', default: '' },
     'cold-parts': { type: 'string', default: coldParts.join(',') },
@@ -270,6 +278,10 @@ function optionsOf(): SuiteOptions {
     largeRecordBytes: one('large-records', size, 0),
     largeRows: flags['large-rows'].split(','),
     largeMemory: flags['large-memory'],
+    archiveKeys: one('archive-keys'),
+    archiveShards: one('archive-shards'),
+    archiveIdleMs: one('archive-idle', parseDuration),
+    archiveParts: flags['archive-parts'].split(','),
     coldKeys: flags['cold-from'] === '' ? list('cold-keys') : [],
     coldFrom: flags['cold-from'] === '' ? [] : flags['cold-from'].split(',').map(path => resolve(path)),
     coldParts: flags['cold-parts'].split(','),
@@ -308,6 +320,8 @@ async function main(): Promise<number> {
     violations.push(`--large-rows: expected ${largeRows.join(', ')}, got ${JSON.stringify(row)}`)
   for (const path of options.largeFrom.filter(path => !existsSync(join(path, 'node.json'))))
     violations.push(`--large-from: ${path} is not a data directory`)
+  for (const part of options.archiveParts.filter(part => !archiveParts.includes(part)))
+    violations.push(`--archive-parts: expected ${archiveParts.join(', ')}, got ${JSON.stringify(part)}`)
   for (const part of options.coldParts.filter(part => !coldParts.includes(part)))
     violations.push(`--cold-parts: expected ${coldParts.join(', ')}, got ${JSON.stringify(part)}`)
   for (const path of options.coldFrom.filter(path => !existsSync(join(path, 'node.json'))))

@@ -157,6 +157,7 @@ export const sections: readonly Section[] = [
     columns: { Value: 'value', Operation: 'workload', 'Ops/s': 'ops/s', 'MB/s': 'MB/s' },
     keeps: row => row.value !== '128 B',
   },
+  { suite: 'archive', page, columns: { Measure: 'measure', Result: 'result', Target: 'target' } },
   {
     suite: 'large',
     page,

@@ -71,6 +71,11 @@ export interface SuiteOptions {
   readonly largeRows: readonly string[]
   /** The nodes' `--memory`, or "none". */
   readonly largeMemory: string
+  /** The number of keys that the archive suite rolls forward. */
+  readonly archiveKeys: number
+  readonly archiveShards: number
+  readonly archiveIdleMs: number
+  readonly archiveParts: readonly string[]
   /** Like `largeKeys` and `largeFrom`, for the cold suite. It measures reads on the last. */
   readonly coldKeys: readonly number[]
   readonly coldFrom: readonly string[]
