@@ -100,7 +100,8 @@ export class Images {
     }
     const end = replica.appliedIndex + 1
     for (let next = end; next <= log.lastIndex(); ) {
-      const entries = log.entriesFrom(next, scanBytes)
+      // Unlike `entriesFrom`, this waits for the disk instead of returning nothing.
+      const entries = log.slice(next, log.lastIndex() + 1, scanBytes)
       // The log is corrupt, and the replica has halted.
       if (entries === null) return
       next += note(entries)
