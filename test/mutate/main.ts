@@ -5,9 +5,9 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
+import { compile, root } from '../sim/compile.ts'
 import { nextTransactionSeed, seedsPerTransactionRun } from '../sim/swarm.ts'
 import { applyMutation } from './apply.ts'
-import { compileSimulator, root } from './compile.ts'
 import { type Mutation, mutations } from './mutations.ts'
 import { type Failure, firstFailure } from './search.ts'
 import { readSeeds, recordSeed, sample } from './seeds.ts'
@@ -99,6 +99,15 @@ else {
 process.exit(
   caught === Math.min(sampleSize ?? Infinity, selected.length) && failedControls.length === 0 ? 0 : 1,
 )
+
+function compileSimulator(mutation: Mutation | null): Promise<string> {
+  const entry = join(import.meta.dirname, 'search-child.ts')
+  if (mutation === null) return compile(entry, 'clean')
+  const mutated = join(root, mutation.file)
+  return compile(entry, 'with-bug', (path, source) =>
+    path === mutated ? applyMutation(mutation, source) : source,
+  )
+}
 
 function positiveInteger(name: 'seeds' | 'from' | 'sample'): number {
   const value = Number(values[name])

@@ -1,6 +1,7 @@
-/** Runs a compiled simulator (compile.ts) in a child process, seed after seed, until one fails. */
+/** Runs a compiled simulator (sim/compile.ts) in a child process, seed after seed, until one fails. */
 import { spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
+import { engineFlags } from '../sim/engine-flags.ts'
 
 const stderrCharsMax = 10_000
 
@@ -11,7 +12,7 @@ export interface Failure {
 
 /** Returns the first of the seeds that fails, or null if all pass. One process runs them, because warming up is slow. */
 export function firstFailure(program: string, seeds: readonly number[]): Promise<Failure | null> {
-  const flags = ['--max-old-space-size=2048', '--max-semi-space-size=64', '--enable-source-maps']
+  const flags = ['--max-old-space-size=2048', ...engineFlags, '--enable-source-maps']
   const args = [...flags, program, ...seeds.map(String)]
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
   const kill = () => child.kill('SIGKILL')

@@ -9,6 +9,7 @@ import { availableParallelism } from 'node:os'
 import type { Logger } from '../../src/lib/logger.ts'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { type RunOptions, type RunResult, runSeed } from './campaign.ts'
+import { engineFlags } from './engine-flags.ts'
 import { shrink } from './shrink.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import { sometimes } from './sometimes.ts'
@@ -198,8 +199,7 @@ function runJob(from: number, step: number): Promise<void> {
     )
     const shrinks = values.shrink ? [] : ['--no-shrink']
     const own = ['--jobs', '1', '--from', String(from), '--step', String(step)]
-    // Most objects of a simulation live for one event.
-    const execArgv = [...process.execArgv, '--max-semi-space-size=64', '--min-semi-space-size=16']
+    const execArgv = [...process.execArgv, ...engineFlags]
     const job = fork(process.argv[1]!, [...own, ...range, ...flags, ...given, ...shrinks], { execArgv })
     let reported = false
     job.on('message', ({ total, faults, workload, seen }: Summary) => {
@@ -224,7 +224,9 @@ function runJob(from: number, step: number): Promise<void> {
 if (values.seed === undefined) Error.stackTraceLimit = 0
 const started = Date.now()
 const jobs = values.seed !== undefined ? 1 : Math.min(Number(values.jobs ?? availableParallelism()), count)
-if (jobs > 1) await Promise.all(Array.from({ length: jobs }, (_, i) => runJob(first + i * stride, jobs)))
+// A single job also gets a process, because V8 takes its flags only at the start.
+if (values.seed === undefined && values.step === undefined)
+  await Promise.all(Array.from({ length: jobs }, (_, i) => runJob(first + i * stride, jobs)))
 else await runSeeds(Number(values.step ?? 1))
 // The parent process evaluates a job's results.
 if (process.send !== undefined) process.send(summary, () => process.disconnect())

@@ -1,0 +1,12 @@
+const hasMaglev = Number.parseInt(process.versions.node, 10) >= 24
+
+/** The flags of a process that runs many seeds. They do not change a run. */
+export const engineFlags = [
+  // Most objects of a simulation live for one event.
+  '--max-semi-space-size=64',
+  '--min-semi-space-size=16',
+  // No function takes more than 2% of the time, and each seed takes new paths, so V8 optimizes thousands of functions again
+  // and again. Its best compiler then costs more than it saves.
+  hasMaglev ? '--no-turbofan' : '--no-turbo-inlining',
+  '--no-flush-bytecode',
+]
