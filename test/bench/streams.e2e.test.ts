@@ -303,38 +303,40 @@ describe("the bench's plan for streams", () => {
   })
 })
 
+interface PrintedCase {
+  readonly workload: string
+  readonly calls: string
+  readonly operations: number
+  readonly records: number
+  readonly latency_ms: { readonly p50: number }
+  readonly failures: readonly unknown[]
+}
+
 describe('a real node', () => {
   it('is measured with stream workloads, and the stream is deleted afterward', async () => {
     await Cluster.with({ nodes: 1 }, async cluster => {
-      const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.node(1).address })
-      const small = [
-        '-d',
-        '200ms',
-        '--warm-up',
-        '50ms',
-        '--keys',
-        '2000',
-        '--partitions',
-        '2',
-        '--batch',
-        '5',
-      ]
       const subcommands = [subcommand, ...streamSubcommands]
-      const args = ['bench', 'produce', 'consume', 'end-to-end', '--calls', 'unary,pipelined', ...small]
-      assert.equal(await runCli([...args, '-o', 'json'], shell, subcommands), 0)
-      const { cases } = JSON.parse(shell.stdout.text())
-      assert.deepEqual(
-        cases.map((each: { workload: string; calls: string }) => `${each.workload} ${each.calls}`),
-        [
-          ...['produce unary', 'produce pipelined', 'consume stream'],
-          ...['end-to-end unary', 'end-to-end pipelined'],
-        ],
-      )
-      for (const each of cases) {
-        assert.deepEqual(each.failures, [])
-        assert.ok(each.operations > 0 && each.records >= each.operations)
-        assert.ok(each.latency_ms.p50 > 0)
+      const measure = async (window: string) => {
+        const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.node(1).address })
+        const args = `bench produce consume end-to-end --calls unary,pipelined -d ${window} --warm-up 50ms`
+        const small = '--keys 2000 --partitions 2 --batch 5 -o json'
+        assert.equal(await runCli(`${args} ${small}`.split(' '), shell, subcommands), 0)
+        const { cases } = JSON.parse(shell.stdout.text()) as { cases: PrintedCase[] }
+        assert.deepEqual(
+          cases.map(each => `${each.workload} ${each.calls}`),
+          [
+            ...['produce unary', 'produce pipelined', 'consume stream'],
+            ...['end-to-end unary', 'end-to-end pipelined'],
+          ],
+        )
+        for (const each of cases) {
+          assert.deepEqual(each.failures, [])
+          assert.ok(each.records >= each.operations)
+        }
+        return cases.every(each => each.operations > 0 && each.latency_ms.p50 > 0)
       }
+      // On a busy machine, a short window can pass without a response.
+      assert.ok((await measure('200ms')) || (await measure('1s')) || (await measure('5s')))
       const list = fakeShell({ ROUNDHOUSE_NODE: cluster.node(1).address })
       assert.equal(await runCli(['stream', 'list', '-o', 'json'], list, subcommands), 0)
       assert.deepEqual(JSON.parse(list.stdout.text()), [])

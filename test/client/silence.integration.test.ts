@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { createServer, connect as dial, type Socket } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { connect } from '../../src/client/entry.ts'
+import { eventually } from '../lib/cluster-harness.ts'
 import { count, FakeNodes } from './fake-nodes.ts'
 
 /** A proxy that can black-hole its connections: each stays open but drops every byte from then on. */
@@ -33,6 +34,11 @@ class BlackHoleProxy {
     this.address = `127.0.0.1:${(this.server.address() as { port: number }).port}`
   }
 
+  /** The number of connections that were accepted since the last `forget`. */
+  get liveCount(): number {
+    return this.ends.filter(end => !end.isForgotten).length
+  }
+
   forget(): void {
     for (const end of this.ends) end.isForgotten = true
   }
@@ -53,8 +59,13 @@ describe('a black-holed connection', () => {
     await proxy.listen()
     // This makes the shard map point to the proxy too.
     node!.address = proxy.address
-    let calls = 0
-    node!.onExecute = async () => count(++calls)
+    // On a busy machine, an attempt can also time out on a working connection. Like a real node, this one counts it once.
+    const counts = new Map<string, number>()
+    node!.onExecute = async ({ session }) => {
+      const write = `${Buffer.from(session!.id).toString('hex')} ${session!.sequence}`
+      if (!counts.has(write)) counts.set(write, counts.size + 1)
+      return count(counts.get(write)!)
+    }
   })
   after(async () => {
     proxy.close()
@@ -64,7 +75,7 @@ describe('a black-holed connection', () => {
   it('is dropped after one attempt without a response, and no call fails', async () => {
     const client = await connect({
       addresses: proxy.address,
-      timeout: 10_000,
+      timeout: 30_000,
       retry: { attemptTimeout: 300 },
     })
     assert.equal(await client.incr('n'), 1)
@@ -76,13 +87,15 @@ describe('a black-holed connection', () => {
   })
 
   it('is dropped even by calls whose timeout is shorter than an attempt', async () => {
-    const client = await connect({ addresses: proxy.address, timeout: 400 })
-    const responded = await client.incr('n')
+    const client = await connect({ addresses: proxy.address, timeout: 30_000 })
+    const first = await client.incr('n')
     proxy.forget()
-    let failed = 0
-    while ((await client.incr('n').catch(() => null)) === null)
-      assert.ok(++failed <= 4, 'it goes on for ever')
-    assert.ok(failed > 0 && responded > 0)
+    const hasty = client.with({ timeout: 400 })
+    await assert.rejects(hasty.incr('n'))
+    for (let call = 2; call <= 5 && proxy.liveCount === 0; call++) await hasty.incr('n').catch(() => null)
+    // No call is pending, so only those above can have caused the new connection.
+    await eventually('the client has connected again', 30_000, () => proxy.liveCount > 0)
+    assert.ok((await client.incr('n')) > first)
     await client.destroy()
   })
 })

@@ -20,11 +20,17 @@ async def consume(sent):
     assert_same([((m.partition, m.offset), (m.key, m.value, list(m.headers), m.timestamp)) for m in found], sent)
 
 
+async def listed(admin):
+    """A node that is slow to catch up with the cluster metadata lists the topics that it knows."""
+    while NAME not in await admin.list_topics():
+        await asyncio.sleep(0.05)
+
+
 async def main():
     admin = AIOKafkaAdminClient(**base)
     await admin.start()
     await admin.create_topics([NewTopic(NAME, PARTITIONS, 3)])
-    assert NAME in await admin.list_topics()
+    await asyncio.wait_for(listed(admin), 90)
     sent = {}
     for codec in CODECS:
         sent.update(await produce(codec, compression_type=codec))

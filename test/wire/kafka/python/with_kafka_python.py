@@ -7,7 +7,7 @@ from scenario import *
 base = {'bootstrap_servers': BOOTSTRAP}
 admin = KafkaAdminClient(**base)
 admin.create_topics([NewTopic(NAME, PARTITIONS, 3, topic_configs={'retention.ms': '86400000'})])
-assert NAME in admin.list_topics()
+until('the topic is listed', lambda: NAME in admin.list_topics())
 assert '86400000' in str(admin.describe_configs([ConfigResource('topic', NAME)]))
 
 
