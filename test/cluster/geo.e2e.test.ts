@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { connect as connectSocket } from 'node:net'
 import { after, before, describe, it } from 'node:test'
+import { setTimeout as pause } from 'node:timers/promises'
 import { type Client, connect } from '../../src/client/entry.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { type Member, Members } from '../chaos/members.ts'
@@ -17,6 +18,8 @@ const connections = 1_000
 const settledMsMax = 40_000
 
 const objects = 8
+/** The pause between two calls of a client that runs beside a fault. Without it, the calls take all idle CPU time. */
+const thinkMs = scale(15, 0)
 const box = { south: -1, north: 1, west: 0, east: 1 }
 /** Points on a line through the box, whose edges count as inside. */
 const longitudes = [-1, 0, 0.5, 1, 2]
@@ -326,6 +329,7 @@ async function moving(
       points.push(point)
       await client.geo.save('cars', id, { latitude: point[0], longitude: point[1] })
       moved++
+      if (thinkMs > 0) await pause(thinkMs)
     }
   })
   // An area query returns each object once, wherever it is.
@@ -336,6 +340,7 @@ async function moving(
       const isStarted = [...moves.values()].every(points => points.length > 1)
       for await (const { id } of client.geo.within('cars', { box: world })) ids.push(id)
       if (isStarted) assert.deepEqual(ids.sort(), [...moves.keys()])
+      if (thinkMs > 0) await pause(thinkMs)
     }
   })()
   await Promise.race([injectFault(() => moved), Promise.all(all), requesting])
