@@ -7,7 +7,7 @@
  *       dist/program/main.js    the program with its dependencies, next to its worker threads and child processes
  *       dist/tests/*.js         one file per test file and helper program, plus shared chunks
  *
- * Edits made during a run do not affect it. Stack traces and `import.meta` paths refer to the source files.
+ * Edits made during a run do not affect it. Printed stack traces and `import.meta` paths refer to the source files.
  */
 import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -40,6 +40,7 @@ const programs = [
   'test/storage/data-directory-child.ts',
   'test/storage/journal/journal-child.ts',
   'test/storage/state/state-child.ts',
+  'test/storage/state/upkeep/reclaim-child.ts',
 ]
 
 /**
@@ -75,7 +76,8 @@ const sourcePaths = {
         : /\b__(dirname|filename)\b/g
       return text.replace(names, (_, name) => JSON.stringify(own[name]))
     }
-    build.onLoad({ filter: /\.ts$/ }, ({ path }) =>
+    // Each match costs a round trip from esbuild to this process, so the filter leaves out src.
+    build.onLoad({ filter: /[\\/]test[\\/].*\.ts$/ }, ({ path }) =>
       path.startsWith(join(root, 'test') + sep) ? { contents: withSourcePaths(path), loader: 'ts' } : null,
     )
     const ofPackages = /[\\/]node_modules[\\/].*\.[cm]?js$/
@@ -134,8 +136,10 @@ export async function bundle(files) {
       external: [...installed, ...ofTests],
       banner: { js: banner },
     }),
-    compile('tests', beside, { external: installed, banner: { js: banner }, splitting: false }),
   ])
+  // Nodes in a test process start their threads from the tests' directory.
+  for (const name of beside.flatMap(({ out }) => [`${out}.js`, `${out}.js.map`]))
+    copyFileSync(join(directory, 'dist', 'program', name), join(directory, 'dist', 'tests', name))
   await esbuild.stop()
   return {
     directory: join(directory, 'dist'),

@@ -11,6 +11,7 @@ import { bundle } from './bundle.mjs'
 import { needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
 import { Report } from './runner/report.mjs'
 import { filesOf, tiers } from './runner/tiers.mjs'
+import { shortRunFlags } from './runner/v8-flags.mjs'
 
 const help = `Usage: node test/run.mjs [options] [FILE…]
 
@@ -67,9 +68,11 @@ if (tier.isFullSize) process.env.ROUNDHOUSE_FULL = '1'
 for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.once(name, () => process.exit(1))
 const compiled = await bundle(files).catch(() => process.exit(1))
 process.env.TEST_BUILD = compiled.directory
+const v8Flags = process.env.ROUNDHOUSE_FULL === '1' ? [] : shortRunFlags
+process.env.TEST_V8_FLAGS = v8Flags.join(' ')
 // Test processes inherit the flags of this process.
 const preload = pathToFileURL(resolve(import.meta.dirname, 'runner/cheap-promises.mjs')).href
-process.execArgv.push('--enable-source-maps', '--import', preload)
+process.execArgv.push(...v8Flags, '--import', preload)
 
 const batches = writeBatches(compiled)
 const report = new Report({

@@ -9,7 +9,7 @@ import { unsettledReason } from '../../src/api/cluster-readiness.ts'
 import type { StatusResponse } from '../../src/gen/roundhouse/v1/admin.ts'
 import { Client } from './cluster-client.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from './cluster-node.ts'
-import { isFull } from './scale.ts'
+import { shortRunFlags } from './program.ts'
 
 export interface ClusterOptions {
   readonly nodes?: number
@@ -30,15 +30,6 @@ type SharedTest = (cluster: Cluster, t: TestContext) => Promise<void>
 
 /** Short gossip and Raft intervals, so that what takes seconds by default takes tenths of a second. */
 export const fastFlags = ['--heartbeat-interval', '200ms', '--raft-tick', '25ms'] as const
-
-/**
- * The young generation has the size that the program's shebang line sets. The optimizing compilers start later than
- * usual: in the few seconds that a node runs here, they cost a sixth of all CPU time and gain little.
- */
-const compileLater = process.version.startsWith('v20.')
-  ? '--interrupt-budget=400000'
-  : '--invocation-count-for-turbofan=9000'
-const shortRunFlags = isFull ? [] : ['--max-semi-space-size=64', '--min-semi-space-size=16', compileLater]
 
 /** The number of lines of each node's log in a failure report. */
 const reportLines = 25

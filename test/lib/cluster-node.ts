@@ -6,6 +6,7 @@
 import { OwnProcess, temporaryDirectory as ownDirectory } from '../../src/bench/own-process.ts'
 import type { Exit } from '../../src/lib/managed-process.ts'
 import { programPath } from './cluster-program.ts'
+import { shortRunFlags } from './program.ts'
 
 export { ownPort as freePort, removeDirectory } from '../../src/bench/own-process.ts'
 export type { Exit }
@@ -30,7 +31,7 @@ export class NodeProcess {
   /** Environment variables besides PATH, for every start. */
   env: Readonly<Record<string, string>> = {}
   /** Node.js options for every start. */
-  runtime: readonly string[] = []
+  runtime: readonly string[] = shortRunFlags
   /** The `main.js` to start. Defaults to the program under test. */
   program: string | undefined
   /** The process of the last start. */

@@ -47,9 +47,10 @@ function build(): string {
   const dist = join(draft, 'dist')
   // This build needs its own build info file. With that of `npm run build`, tsc would find nothing to emit.
   const outputFlags = ['--outDir', dist, '--tsBuildInfoFile', join(dist, '.tsbuildinfo')]
-  const args = [compiler, '-p', join(root, 'tsconfig.build.json'), ...outputFlags, '--sourceMap', 'false']
-  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   // Type errors are left to `npm run types`.
+  const quickFlags = ['--noCheck', '--sourceMap', 'false']
+  const args = [compiler, '-p', join(root, 'tsconfig.build.json'), ...outputFlags, ...quickFlags]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   if (!existsSync(join(dist, 'main.js'))) throw new Error(`tsc wrote no program:\n${stdout}${stderr}`)
   copyFileSync(join(root, 'package.json'), join(draft, 'package.json'))
   try {

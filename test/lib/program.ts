@@ -9,10 +9,13 @@ const root = resolve(import.meta.dirname, '../..')
 /** The directory of the test runner's compiled output. */
 const compiled = process.env.TEST_BUILD
 
+/** The flags for a process that runs for a few seconds (runner/v8-flags.mjs). Tests at full size have none. */
+export const shortRunFlags: readonly string[] = process.env.TEST_V8_FLAGS?.match(/\S+/g) ?? []
+
 /** The Node.js arguments that run the program whose source is at `path`. */
 export function programArguments(path: string): string[] {
   const created = modulePath(path)
-  return created === path ? ['--import', 'tsx', path] : ['--enable-source-maps', created]
+  return created === path ? ['--import', 'tsx', path] : [created]
 }
 
 /** The path from which a program loads this source module: the compiled one if this run has it. */

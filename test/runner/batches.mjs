@@ -3,17 +3,24 @@
  * several of them share a batch. A marker test before each file tells stopwatch.mjs where one file ends and the next starts.
  */
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { tierOf } from './tiers.mjs'
 
-const filesPerBatchMax = 16
+const filesPerBatchMax = { unit: 16, integration: 4 }
 const stopwatch = pathToFileURL(join(import.meta.dirname, 'stopwatch.mjs')).href
 const timesPath = compiled => join(compiled.directory, 'times.jsonl')
 
+/** The integration tests of the protocols run much the same code, which a shared process loads and optimizes once. */
+const sharingFolder = join(import.meta.dirname, '..', 'wire', sep)
+/** These files are small but take long. */
+const slowFiles = /\b(fuzz|operations|lmdb-state)\.integration\.test\.ts$/
+
 /** Top-level hooks and changes to the process would affect the other files of a batch. */
 function needsOwnProcess(source) {
-  if (tierOf(source) !== 'unit') return true
+  const tier = tierOf(source)
+  const mayShare = tier === 'unit' || (tier === 'integration' && source.startsWith(sharingFolder))
+  if (!mayShare) return true
   return /^(before|after)(Each)?\(|process\.(env\.\w+ =|exitCode|on\()/m.test(readFileSync(source, 'utf8'))
 }
 
@@ -24,12 +31,15 @@ export const needsQuietMachine = source => source.endsWith(join('cluster', 'size
 export function writeBatches(compiled) {
   const files = [...compiled.sources].map(([module, source]) => ({ module, source }))
   // Large files tend to take longest. Starting them first keeps a core from idling at the end.
+  const weightOf = ({ source }) => (slowFiles.test(source) ? Number.MAX_SAFE_INTEGER : statSync(source).size)
   const alone = files
     .filter(({ source }) => needsOwnProcess(source))
-    .sort((a, b) => statSync(b.source).size - statSync(a.source).size)
-  const shared = files.filter(file => !alone.includes(file))
+    .sort((a, b) => weightOf(b) - weightOf(a))
   const groups = []
-  for (let i = 0; i < shared.length; i += filesPerBatchMax) groups.push(shared.slice(i, i + filesPerBatchMax))
+  for (const [tier, countMax] of Object.entries(filesPerBatchMax)) {
+    const shared = files.filter(file => !alone.includes(file) && tierOf(file.source) === tier)
+    for (let i = 0; i < shared.length; i += countMax) groups.push(shared.slice(i, i + countMax))
+  }
 
   const batches = new Map()
   for (const group of [...groups, ...alone.map(file => [file])]) {

@@ -1,6 +1,7 @@
 /** Turns the events of `node:test` into terminal output: failures, skipped tests, the time per file and one line of totals. */
 import { relative } from 'node:path'
 import { inspect } from 'node:util'
+import { withSourcePositions } from './source-positions.mjs'
 
 const slowestFilesShown = 5
 /** How much of a test process's output is retained to explain its failure. */
@@ -122,7 +123,7 @@ export class Report {
   }
 
   #print(line) {
-    process.stdout.write(`${process.stdout.isTTY ? '\x1b[K' : ''}${line}\n`)
+    process.stdout.write(`${process.stdout.isTTY ? '\x1b[K' : ''}${withSourcePositions(line)}\n`)
   }
 }
 

@@ -10,6 +10,7 @@ import { after, before, describe, it } from 'node:test'
 import { OwnCluster } from '../../../../src/bench/own-cluster.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { programPath } from '../../../lib/cluster-program.ts'
+import { shortRunFlags } from '../../../lib/program.ts'
 import { until } from '../../grpc/harness.ts'
 import { debianPython, missing, run } from '../programs.ts'
 import { RawKafkaClient } from '../raw-client.ts'
@@ -37,11 +38,9 @@ describe('Kafka records', () => {
   const directory = mkdtempSync(join(tmpdir(), 'kafka-records-'))
   let cluster: OwnCluster
   let other: Cluster
-  let program: readonly string[]
   before(async () => {
-    program = [process.execPath, programPath()]
     cluster = await OwnCluster.start({
-      program,
+      program: [process.execPath, ...shortRunFlags, programPath()],
       nodes: 3,
       shardCount: 4,
       signal: new AbortController().signal,
@@ -53,7 +52,7 @@ describe('Kafka records', () => {
   })
 
   const cli = (address: string, line: string, input?: string) =>
-    run(program[0]!, [program[1]!, ...line.split(' '), '--node', address], input)
+    run(process.execPath, [programPath(), ...line.split(' '), '--node', address], input)
   async function through<Result>(
     address: string,
     work: (client: RawKafkaClient) => Promise<Result>,
