@@ -153,7 +153,9 @@ describe('scripts on three nodes', () => {
       await until('the script leaves the main thread', async () => (await longRuns()) === 1, 30_000)
       const waiting = open(2).incr(key)
       assert.equal(await redis.incr(elsewhere), i + 1)
-      assert.equal(Number(await redis.get(key)), i)
+      // A read-only script delays no write.
+      if (i === 1) await waiting
+      assert.equal(Number(await redis.get(key)), i === 1 ? i + 1 : i)
       assert.equal(await kill(redis), 'OK')
       await killed
       assert.equal(await waiting, i + 1)
