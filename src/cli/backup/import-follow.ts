@@ -1,4 +1,5 @@
 /** `import URL --follow` and `import URL --compare`, for any source. */
+import { setMaxListeners } from 'node:events'
 import { jsonOf } from '../../api/json/bytes.ts'
 import { slotCount } from '../../api/slot.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
@@ -44,6 +45,8 @@ export async function followOrCompare(
       `--${flag} does not apply to ${isComparing ? '--compare' : 'this import, which resumes by itself'}`,
     ])
   const signal = isComparing ? shell.signal : new AbortController().signal
+  // The connection to each database listens.
+  setMaxListeners(0, signal)
   const log = (line: string) => shell.stderr.write(`${shell.stderr.isTerminal ? '\r\x1b[K' : ''}${line}\n`)
   const work = async (nodes: Nodes) => {
     const client = await (await nodes.inDatabase(ledgerDatabase)).connected()

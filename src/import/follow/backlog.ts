@@ -87,6 +87,10 @@ export class Backlog {
     }
   }
 
+  sizeOf(lane: Lane): number {
+    return this.lanes[lane].size
+  }
+
   isWaiting(id: string): boolean {
     return this.lanes.small.has(id) || this.lanes.large.has(id)
   }

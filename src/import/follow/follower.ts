@@ -29,9 +29,9 @@ export interface Progress {
 
 const workers: readonly Lane[] = ['small', 'small', 'small', 'large', 'large']
 const batchKeys = { small: 4_000, large: 1 }
-/** The pause between syncs, and between batches that are not full, which lets changes accumulate. */
-const paceMs = 100
-const pollMs = 10
+/** The pause between syncs, and between batches that are not full, each of which costs an entry in every shard. */
+const paceMs = 200
+const pollMs = 20
 const retryPauseMs = 500
 /** A large key that has changed during its copy makes its worker rest for twice the time of the copy, up to this. */
 const restMsMax = 10_000
@@ -52,6 +52,7 @@ export class Follower {
   private readonly counts = { written: 0, deleted: 0 }
   private position: string | null = null
   private hasSubscribed = false
+  private lastBatchMs = 0
 
   constructor(source: Source, destination: Destination, options: FollowOptions, backlog = new Backlog()) {
     this.source = source
@@ -209,9 +210,16 @@ export class Follower {
   private async work(lane: Lane, from: Subscription, signal: AbortSignal): Promise<void> {
     const { backlog } = this
     const { stop } = this.options
+    let dueMs = 0
     while (!signal.aborted) {
       const startedMs = performance.now()
-      const entries = backlog.take(lane, batchKeys[lane])
+      if (lane === 'small') dueMs = backlog.sizeOf(lane) < batchKeys[lane] ? this.lastBatchMs + paceMs : 0
+      const entries = startedMs >= dueMs || stop.aborted ? backlog.take(lane, batchKeys[lane]) : []
+      if (entries.length === 0) {
+        await pause(pollMs, signal)
+        continue
+      }
+      if (lane === 'small') this.lastBatchMs = startedMs
       try {
         for (const database of new Set(entries.map(({ id }) => databaseOf(id))))
           await this.copy(lane, from, database, entries)
@@ -221,12 +229,8 @@ export class Follower {
       } finally {
         backlog.release(entries)
       }
-      const tookMs = performance.now() - startedMs
-      const isBusyLarge = lane === 'large' && entries.some(({ id }) => backlog.isWaiting(id))
-      const restMs = isBusyLarge ? Math.min(2 * tookMs, restMsMax) : paceMs - tookMs
-      if (!isBusyLarge && entries.length === batchKeys[lane]) continue
-      do await pause(pollMs, signal)
-      while (performance.now() < startedMs + tookMs + restMs && !stop.aborted && !signal.aborted)
+      const isBusyLarge = lane === 'large' && backlog.isWaiting(entries[0]!.id)
+      if (isBusyLarge) dueMs = performance.now() + Math.min(2 * (performance.now() - startedMs), restMsMax)
     }
   }
 

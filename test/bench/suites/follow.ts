@@ -1,5 +1,6 @@
 /** `import redis://… --follow`: the rate of the first copy, the lag under load, the drain and the process's memory. */
 import { Queue, Worker } from 'bullmq'
+import { amount } from '../../../src/lib/plural.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { RealRedis, RedisConnection } from '../../commands/redis/real-redis.ts'
 import { Importer } from '../../import/follow/importer.ts'
@@ -13,6 +14,7 @@ const targets = { keysPerSecond: 5_000, behindS: 2, drainS: 5, memoryMib: 256 }
 const writesPerSecond = 2_000
 const jobsPerSecond = 200
 const tickMs = 50
+const reportEveryMs = 10_000
 const hourMs = 3_600_000
 const value = 'v'.repeat(64)
 /** The command that creates a small key of each type. */
@@ -29,34 +31,26 @@ interface Pair {
   readonly source: RedisConnection
   readonly port: number
   readonly target: RedisConnection
-  run(flag: string): Importer
+  run(...flags: string[]): Importer
+  nodesCpuS(): number
 }
 
 export const follow: Suite = {
   name: 'follow',
   summary: 'Importing from a Redis that is in use',
   limitMs: 3 * hourMs,
-  spaceNeeded: ({ followKeys }) => spaceNeeded(3, Math.max(...followKeys), 150),
+  spaceNeeded: ({ followKeys, followNodes }) => spaceNeeded(followNodes, Math.max(...followKeys), 150),
   async run(context) {
     const { followKeys, followTypeKeys, followJobs } = context.options
-    const [rates, loads]: [Cell[][], Cell[][]] = [[], []]
-    const missing = [
-      ...(followTypeKeys === 0
-        ? []
-        : await eachOf(context, Object.keys(creators), String, async type => {
-            const { perSecond } = await withPair(context, pair =>
-              firstCopy(context, pair, type, followTypeKeys),
-            )
-            rates.push([type, perSecond, verdict(perSecond >= targets.keysPerSecond)])
-          })),
-      ...(await eachOf(context, followKeys, String, async keys => {
-        loads.push(await withPair(context, pair => underLoad(context, pair, keys)))
-      })),
-    ]
+    const rates = followTypeKeys === 0 ? [] : await withPair(context, pair => ratesOf(context, pair))
+    const loads: Cell[][] = []
+    const missing = await eachOf(context, followKeys, String, async keys => {
+      loads.push(await withPair(context, pair => underLoad(context, pair, keys)))
+    })
     const tables = [
       {
         caption: `The first copy of ${followTypeKeys.toLocaleString('en')} small keys`,
-        head: ['type', 'keys/s', `at least ${targets.keysPerSecond}`],
+        head: ['type', 'keys/s', 'importer’s CPU µs/key', 'nodes’', `at least ${targets.keysPerSecond}`],
         rows: rates,
       },
       {
@@ -66,6 +60,8 @@ export const follow: Suite = {
           'first copy, keys/s',
           'behind p50, s',
           'behind p99, s',
+          'importer’s cores',
+          'nodes’',
           'drain, s',
           'peak MiB',
           'targets',
@@ -74,7 +70,7 @@ export const follow: Suite = {
       },
     ]
     const notes = [
-      `The destination has three nodes. A rate includes the start of the process. The queue gains and completes ${jobsPerSecond} jobs per second. The lag is the time until a new small key can be read from the destination, sampled every ${tickMs} ms after the first copy. The memory is the importer's peak resident size, and --compare finds no difference after the drain.`,
+      `The destination has ${amount(context.options.followNodes, 'node')}. A rate includes the start of the process. The queue gains and completes ${jobsPerSecond} jobs per second. The lag is the time until a new small key can be read from the destination, sampled every ${tickMs} ms after the first copy. The memory is the importer's peak resident size, and --compare finds no difference after the drain.`,
       `The targets are under ${targets.behindS} s behind (p99), a drain under ${targets.drainS} s, and at most ${targets.memoryMib} MiB.`,
     ]
     return { tables, charts: [], notes, missing, data: { rates, loads } }
@@ -87,21 +83,30 @@ async function withPair<T>(context: Context, work: (pair: Pair) => Promise<T>): 
   const redis = await RealRedis.start()
   if (redis === null) throw new Error('redis-server is not in PATH')
   const { port } = redis
-  return await withCluster(context, {}, async cluster => {
+  return await withCluster(context, { nodes: context.options.followNodes }, async cluster => {
     const { address } = cluster.nodes[0]!
     const [source, target] = [
       await RedisConnection.open(port),
       await RedisConnection.open(portOfAddress(address)),
     ]
     const importers: Importer[] = []
-    const run = (flag: string) => {
-      importers.push(new Importer(context.program, address, `redis://127.0.0.1:${port}`, flag))
+    const run = (...flags: string[]) => {
+      importers.push(new Importer(context.program, address, `redis://127.0.0.1:${port}`, ...flags))
       return importers.at(-1)!
     }
+    const nodesCpuS = () => cluster.nodes.reduce((sum, { process }) => sum + (process.cpuS() ?? 0), 0)
+    const timer = setInterval(
+      () => context.print(importers.at(-1)?.output.trimEnd().split('\n').at(-1) ?? 'filling'),
+      reportEveryMs,
+    )
+    const abort = () => importers.map(importer => importer.kill())
+    context.signal.addEventListener('abort', abort)
     try {
-      return await work({ source, port, target, run })
+      return await work({ source, port, target, run, nodesCpuS })
     } finally {
-      await Promise.all(importers.map(importer => importer.kill()))
+      clearInterval(timer)
+      context.signal.removeEventListener('abort', abort)
+      await Promise.all(abort())
       source.close()
       target.close()
     }
@@ -117,7 +122,7 @@ async function firstCopy(
   onFilled = () => {},
 ) {
   const [command, ...args] = creators[type]!
-  const script = `for i = ARGV[1], ARGV[2] do redis.call('${command}', 'key:' .. i, unpack(ARGV, 3)) end`
+  const script = `for i = ARGV[1], ARGV[2] do redis.call('${command}', '${type}:' .. i, unpack(ARGV, 3)) end`
   for (let first = 0; first < keys; first += 100_000) {
     signal.throwIfAborted()
     const last = Math.min(keys, first + 100_000) - 1
@@ -126,11 +131,32 @@ async function firstCopy(
   }
   onFilled()
   const startedMs = performance.now()
-  const importer = pair.run('--follow')
+  const nodesCpuS = pair.nodesCpuS()
+  const importer = pair.run('--follow', '--overwrite')
   await importer.prints(/^following/m, hourMs)
   const perSecond = (keys * 1_000) / (performance.now() - startedMs)
-  print(`${keys} keys of type ${type}: ${Math.round(perSecond)} per second`)
-  return { importer, perSecond }
+  const cpuUs = [importer.cpuS() ?? 0, pair.nodesCpuS() - nodesCpuS].map(seconds => (seconds * 1e6) / keys)
+  const cost = `${cpuUs.map(Math.round).join(' + ')} µs of CPU per key`
+  print(`${keys} keys of type ${type}: ${Math.round(perSecond)} per second, ${cost}`)
+  return { importer, perSecond, cpuUs }
+}
+
+async function ratesOf(context: Context, pair: Pair): Promise<Cell[][]> {
+  const rows: Cell[][] = []
+  for (const type of Object.keys(creators)) {
+    const { importer, perSecond, cpuUs } = await firstCopy(
+      context,
+      pair,
+      type,
+      context.options.followTypeKeys,
+    )
+    rows.push([type, perSecond, ...cpuUs, verdict(perSecond >= targets.keysPerSecond)])
+    await importer.drain()
+    // Without its records, the next import leaves these keys in the destination.
+    await pair.source.call(['FLUSHALL'])
+    for (const line of ['SELECT 15', 'FLUSHDB', 'SELECT 0']) await pair.target.call(line.split(' '))
+  }
+  return rows
 }
 
 async function underLoad(context: Context, pair: Pair, keys: number): Promise<Cell[]> {
@@ -149,7 +175,7 @@ async function underLoad(context: Context, pair: Pair, keys: number): Promise<Ce
     for (let dueMs = performance.now(); isLoaded; dueMs += tickMs) {
       await pause(Math.max(0, dueMs - performance.now()), signal)
       const writes = Array.from({ length: (writesPerSecond * tickMs) / 1_000 }, () =>
-        source.call(['SET', `key:${random.below(keys)}`, `${dueMs}`.padEnd(value.length)]),
+        source.call(['SET', `string:${random.below(keys)}`, `${dueMs}`.padEnd(value.length)]),
       )
       await Promise.all([...writes, add((jobsPerSecond * tickMs) / 1_000)])
     }
@@ -165,7 +191,12 @@ async function underLoad(context: Context, pair: Pair, keys: number): Promise<Ce
       loading = load()
       loading.catch(() => {})
     })
+    const cpuS = () => [importer.cpuS() ?? 0, pair.nodesCpuS()] as const
+    const [before, startedMs] = [cpuS(), performance.now()]
     const lagS = await lagsOf(context, source, target)
+    const cores = cpuS().map(
+      (seconds, i) => ((seconds - before[i]!) * 1_000) / (performance.now() - startedMs),
+    )
     await stopLoad()
     let peakMib = 0
     const timer = setInterval(() => {
@@ -174,12 +205,14 @@ async function underLoad(context: Context, pair: Pair, keys: number): Promise<Ce
     const stoppedMs = performance.now()
     await importer.drain().finally(() => clearInterval(timer))
     const drainS = (performance.now() - stoppedMs) / 1_000
-    print(`drained in ${drainS.toFixed(1)} s with a peak of ${Math.round(peakMib)} MiB; comparing`)
+    print(
+      `behind at most ${lagS.at(-1)!.toFixed(1)} s, drained in ${drainS.toFixed(1)} s with a peak of ${Math.round(peakMib)} MiB; comparing`,
+    )
     const comparison = pair.run('--compare')
     if ((await comparison.ended).code !== 0) throw new Error(comparison.lastLines())
     const [p50, p99] = [0.5, 0.99].map(share => lagS[Math.floor(share * lagS.length)]!) as [number, number]
     const isMet = p99 < targets.behindS && drainS < targets.drainS && peakMib <= targets.memoryMib
-    return [keys, perSecond, p50, p99, drainS, peakMib, verdict(isMet)]
+    return [keys, perSecond, p50, p99, ...cores, drainS, peakMib, verdict(isMet)]
   } finally {
     await stopLoad()
   }

@@ -123,7 +123,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --queue-duration 4s           duration of each of the --rounds runs for a rate; --queue-jobs 10000 in the failover parts
   --follow-keys 1000000,10000000
                                 keys under load in the follow suite, with --follow-jobs 50000 for --follow-duration 30s;
-                                --follow-type-keys 100000 in the first copy of each type, or 0 to skip these
+                                --follow-type-keys 100000 in the first copy of each type, or 0 to skip these; --follow-nodes 3
   --kafka-parts compressed,records,partitions
                                 parts of the kafka-cost suite
   --cpu-parts ${cpuParts.join(',')}
@@ -176,6 +176,7 @@ const { values: flags, positionals } = parseArgs({
     'queue-duration': { type: 'string', default: '4s' },
     'queue-jobs': { type: 'string', default: '10000' },
     'follow-keys': { type: 'string', default: '1000000,10000000' },
+    'follow-nodes': { type: 'string', default: '3' },
     'follow-jobs': { type: 'string', default: '50000' },
     'follow-duration': { type: 'string', default: '30s' },
     'follow-type-keys': { type: 'string', default: '100000' },
@@ -291,6 +292,7 @@ function optionsOf(): SuiteOptions {
     queueParts: flags['queue-parts'].split(','),
     queueMs: one('queue-duration', parseDuration),
     followKeys: list('follow-keys'),
+    followNodes: one('follow-nodes'),
     followJobs: one('follow-jobs'),
     followMs: one('follow-duration', parseDuration),
     followTypeKeys: one('follow-type-keys', integer, 0),

@@ -92,6 +92,7 @@ export interface SuiteOptions {
   readonly queueJobs: number
   /** Numbers of keys in the follow suite's runs under load, each with `followJobs` waiting jobs and for `followMs`. */
   readonly followKeys: readonly number[]
+  readonly followNodes: number
   readonly followJobs: number
   readonly followMs: number
   /** Number of keys in its first copy of each type. */

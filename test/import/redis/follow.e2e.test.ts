@@ -156,6 +156,7 @@ describe('an import that follows Redis', () => {
     await writes.more()
     await writes.stop()
     await importer.drain('SIGTERM')
+    assert.doesNotMatch(importer.output, /Warning/)
     await assertSame(t)
   })
 
