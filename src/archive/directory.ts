@@ -1,7 +1,7 @@
 import { mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { archiveDirectory } from '../backup/dump/backup-list.ts'
-import { syncDirectory } from '../backup/format/manifest.ts'
+import { syncPath } from '../backup/format/manifest.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { bytesText } from '../lib/units.ts'
 import type { ArchiveStorage } from './ports.ts'
@@ -60,7 +60,7 @@ export class ArchiveDirectory implements ArchiveStorage {
         at += (await file.write(bytes, at, bytes.length - at, position + at)).bytesWritten
       await file.datasync()
       // The directory and its parent may be new too.
-      if (position === 0) for (const up of ['.', '..', '../..']) await syncDirectory(join(this.path, up))
+      if (position === 0) for (const up of ['.', '..', '../..']) await syncPath(join(this.path, up))
     })
   }
 

@@ -2,6 +2,7 @@ import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { hasCode, isError, RemoteError, RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
 import { programVersion } from '../../lib/version.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { StateStore } from '../../shard/ports.ts'
@@ -162,34 +163,32 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
     const failed = new AbortController()
     const either = AbortSignal.any([signal, failed.signal])
     const ofAll = { ...run, signal: either }
-    const take = async () => {
-      for (let shard = waiting.shift(); shard !== undefined; shard = waiting.shift()) {
-        either.throwIfAborted()
-        const moment = {
-          barrier: barrier?.shards[shard] ?? null,
-          startRevision: start_revisions?.[shard] ?? null,
-        }
-        // An equal revision does not mean an equal position in the log, which an archive needs.
-        const mayReuse = barrier === null && run.archiveRun === undefined
-        const old = mayReuse ? await unchanged(source, earlier, shard, ofAll) : null
-        if (old !== null) tally.skip(old)
-        const entry = old ?? (await backUpShard(source, { ...ofAll, puller, earlier, tally }, shard, moment))
-        done.set(shard, entry)
-        noting = noting.then(async () => {
-          const shards = inOrder()
-          await writeManifest(directory, unfinishedName, { ...facts, finished: null, streams: [], shards })
-          for (const { file } of filesOf(entry)) await run.onFile?.(file)
-        })
-        await noting
+    const take = async (shard: number) => {
+      either.throwIfAborted()
+      const moment = {
+        barrier: barrier?.shards[shard] ?? null,
+        startRevision: start_revisions?.[shard] ?? null,
       }
+      // An equal revision does not mean an equal position in the log, which an archive needs.
+      const mayReuse = barrier === null && run.archiveRun === undefined
+      const old = mayReuse ? await unchanged(source, earlier, shard, ofAll) : null
+      if (old !== null) tally.skip(old)
+      const entry = old ?? (await backUpShard(source, { ...ofAll, puller, earlier, tally }, shard, moment))
+      done.set(shard, entry)
+      noting = noting.then(async () => {
+        const shards = inOrder()
+        await writeManifest(directory, unfinishedName, { ...facts, finished: null, streams: [], shards })
+        for (const { file } of filesOf(entry)) await run.onFile?.(file)
+      })
+      await noting
     }
-    const takers = Array.from({ length: run.shardsAtOnce ?? shardsAtOnce }, () =>
-      take().catch(error => {
-        if (!failed.signal.aborted) failed.abort(error)
+    await inParallel(waiting, run.shardsAtOnce ?? shardsAtOnce, shard =>
+      take(shard).catch((error: unknown) => {
+        // The other shards stop too.
+        failed.abort(error)
+        throw failed.signal.reason
       }),
     )
-    await Promise.all(takers)
-    if (failed.signal.aborted) throw failed.signal.reason
   } finally {
     await puller?.close()
   }
@@ -359,7 +358,7 @@ async function backUpShard(
       const file = `shard-${shardName(shard)}.jsonl.gz`
       const lines = dump(rows, streams, counts, everything, ranges)
       const written = await writeLines(directory, file, lines, signal, pace)
-      return { ...entryOf(rows), ...counts, file, ...written, ranges }
+      return { ...entryOf(rows), ...counts, ...written, ranges }
     })
   } finally {
     await drop()

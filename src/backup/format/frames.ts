@@ -7,7 +7,7 @@
  * original bytes of the part from its start through this frame. It therefore also detects a frame that is missing or out of
  * place, and that of the last frame is the CRC that the node computed for the whole part.
  */
-import { closeSync, existsSync, openSync, read } from 'node:fs'
+import { closeSync, openSync, read } from 'node:fs'
 import { promisify } from 'node:util'
 import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import { crc32 } from '@node-rs/crc32'
@@ -110,8 +110,13 @@ export async function decodeFrame(
  * would cost more than reading the frame. Throws CORRUPT.
  */
 export async function readFrame(path: string, position: number, crcBefore: number): Promise<Frame> {
-  if (!existsSync(path)) throw new RoundhouseError('CORRUPT', { where: path, what: 'it is missing' })
-  const file = openSync(path, 'r')
+  let file: number
+  try {
+    file = openSync(path, 'r')
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+    throw new RoundhouseError('CORRUPT', { where: path, what: 'it is missing' })
+  }
   const readAt: ReadAt = async (at, length) => {
     const { buffer, bytesRead } = await readInto(file, Buffer.allocUnsafeSlow(length), 0, length, at)
     return buffer.subarray(0, bytesRead)

@@ -170,7 +170,7 @@ export async function writeManifest(directory: string, name: string, given: Mani
     await file.close()
   }
   await rename(`${path}.new`, path)
-  if (manifest.finished !== null) await syncDirectory(directory)
+  if (manifest.finished !== null) await syncPath(directory)
 }
 
 function formatOf({ format, streams, shards }: Manifest): number {
@@ -180,13 +180,10 @@ function formatOf({ format, streams, shards }: Manifest): number {
   return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)
 }
 
-export async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, 'r')
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
-  }
+/** Syncs a file or a directory. */
+export async function syncPath(path: string): Promise<void> {
+  const handle = await open(path, 'r')
+  await handle.sync().finally(() => handle.close())
 }
 
 /** Returns null if the file does not exist. Throws CORRUPT. */

@@ -75,7 +75,7 @@ async function writeRange(
   }
   const file = `records-${streamId}-${partition}-${from}.jsonl.gz`
   const written = await writeLines(directory, file, some(), signal, pace)
-  return { file, ...written, stream_id: streamId, partition, from, to, last: digestOf(last) }
+  return { ...written, stream_id: streamId, partition, from, to, last: digestOf(last) }
 }
 
 const digestOf = (line: string) => createHash('sha256').update(line).digest('hex').slice(0, 16)

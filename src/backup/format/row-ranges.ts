@@ -1,5 +1,7 @@
 /** Finds rows in a shard of a physical backup. Rows are sorted, so the first row of a part or block bounds the one before. */
 import { join } from 'node:path'
+import { endOf } from '../../keyspace/rows/rows.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import type { PartEntry, ShardEntry } from './manifest.ts'
 import { RowCursor } from './row-cursor.ts'
@@ -8,6 +10,28 @@ import { readRowBlocks } from './snapshot-file.ts'
 export type RowRange = readonly [from: string, to: string]
 
 const afterAll = '\uffff'
+
+export const rangeOf = (prefix: string): RowRange => [prefix, endOf(prefix)]
+
+/** Yields the rows in the ranges, which must be ascending and disjoint, a block at a time. Throws CORRUPT. */
+export async function* readRowsIn(
+  directory: string,
+  shard: ShardEntry,
+  ranges: readonly RowRange[],
+  signal: AbortSignal,
+) {
+  let next = 0
+  for await (const block of readRowBlocksIn(directory, shard, ranges)) {
+    signal.throwIfAborted()
+    const rows: (readonly [row: string, value: Bytes])[] = []
+    for (const cursor = new RowCursor(block, join(directory, shard.file)); cursor.next(); ) {
+      const { row } = cursor
+      while (next < ranges.length && ranges[next]![1] <= row) next++
+      if (next < ranges.length && ranges[next]![0] <= row) rows.push([row, cursor.value])
+    }
+    yield rows
+  }
+}
 
 /** Yields the blocks that can have rows in the ranges, which must be ascending and disjoint. Throws CORRUPT. */
 export async function* readRowBlocksIn(

@@ -1,3 +1,4 @@
+import { constants } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { copyFile, type FileHandle, link, open, rm } from 'node:fs/promises'
@@ -7,8 +8,9 @@ import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { RoundhouseError } from '../../errors.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
+import { textLinesOf } from '../../lib/saved-text.ts'
 import type { Pace } from '../dump/pace.ts'
-import { type FileEntry, filesOf, type ShardEntry } from './manifest.ts'
+import { type FileEntry, filesOf, type ShardEntry, syncPath } from './manifest.ts'
 import { writeNewFile } from './new-file.ts'
 
 /** A shard's lines in a compressed file. The checksum covers the bytes on disk. */
@@ -22,27 +24,14 @@ export async function writeLines(
   lines: Iterable<string>,
   signal: AbortSignal,
   pace: Pace,
-): Promise<Pick<FileEntry, 'bytes' | 'sha256'>> {
-  const { bytes, sha256 } = await writeNewFile(directory, file, out =>
-    pipeline(
-      Readable.from(blocks(lines, pace)),
-      createGzip({ level: 1, chunkSize: blockChars }),
-      async (chunks: AsyncIterable<Buffer>) => {
-        for await (const chunk of chunks) await out.write(chunk)
-      },
-      { signal },
-    ),
-  )
-  return { bytes, sha256 }
-}
-
-async function syncFile(path: string): Promise<void> {
-  const file = await open(path, 'r+')
-  try {
-    await file.sync()
-  } finally {
-    await file.close()
-  }
+): Promise<FileEntry> {
+  const gzip = createGzip({ level: 1, chunkSize: blockChars })
+  return await writeNewFile(directory, file, out => {
+    const write = async (chunks: AsyncIterable<Buffer>) => {
+      for await (const chunk of chunks) await out.write(chunk)
+    }
+    return pipeline(Readable.from(blocks(lines, pace)), gzip, write, { signal })
+  })
 }
 
 /** Groups lines into blocks, because a stream chunk per line would cost more than the line itself. */
@@ -73,7 +62,7 @@ export async function takeOver(
     await checkFile(from, entry, signal)
     await rm(path, { force: true })
     // Hard links cannot cross file systems.
-    await link(old, path).catch(() => copyFile(old, path).then(() => syncFile(path)))
+    await link(old, path).catch(() => copyFile(old, path).then(() => syncPath(path)))
     return true
   } catch {
     signal.throwIfAborted()
@@ -142,25 +131,9 @@ async function* linesOfFile(directory: string, file: string): AsyncGenerator<str
   const unpacked = createGunzip({ chunkSize: 256 * 1024 })
   packed.on('error', error => unpacked.destroy(error))
   try {
-    yield* linesIn(packed.pipe(unpacked))
+    yield* textLinesOf(packed.pipe(unpacked), constants.MAX_STRING_LENGTH)
   } finally {
     packed.destroy()
     unpacked.destroy()
   }
-}
-
-/** Node.js's readline is unsuitable, because it also splits at U+2028, which JSON does not escape. */
-async function* linesIn(chunks: AsyncIterable<Uint8Array | string>): AsyncGenerator<string> {
-  const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
-  let parts: string[] = []
-  for await (const chunk of chunks) {
-    const found = (typeof chunk === 'string' ? chunk : text.decode(chunk, { stream: true })).split('\n')
-    parts.push(found[0]!)
-    if (found.length === 1) continue
-    yield parts.join('')
-    yield* found.slice(1, -1)
-    parts = [found.at(-1)!]
-  }
-  const last = parts.join('')
-  if (last !== '') yield last
 }

@@ -43,13 +43,13 @@ export async function restoreByCommands(run: Run, target: CommandTarget): Promis
   const existing = await target.streams()
   const ids = new Map<string, number>()
   for (const { entry, name } of streams) {
-    const { partitions, partitioner, compression, kafka_configs, compact_after_ms } = entry
+    const { partitions, partitioner, compression, kafka_configs: kafkaConfigs } = entry
     const settings = {
       partitions,
       partitioner,
       compression,
-      kafkaConfigs: kafka_configs,
-      compactAfterMs: compact_after_ms,
+      kafkaConfigs,
+      compactAfterMs: entry.compact_after_ms,
     }
     const own = note.hasStreams ? existing.get(name) : undefined
     if (own === undefined && existing.has(name)) await target.deleteStream(name)

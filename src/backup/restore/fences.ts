@@ -4,19 +4,20 @@ import { prefixes, readCount, systemRows } from '../../keyspace/rows/rows.ts'
 import { dump } from '../dump/dump.ts'
 import type { FenceLine } from '../format/lines.ts'
 import type { ShardEntry } from '../format/manifest.ts'
-import { RowCursor } from '../format/row-cursor.ts'
-import { readRowBlocksIn } from '../format/row-ranges.ts'
+import { readRowsIn } from '../format/row-ranges.ts'
 import type { Skipped } from './report.ts'
 import type { StreamsSource } from './streams/ports.ts'
 import type { WriteTarget } from './write-back.ts'
 
 /** Every shard has all fences, as of the moment at which it was copied. This returns the latest of those lists. */
-export async function fencesIn({ directory, manifest }: StreamsSource): Promise<FenceLine[]> {
+export async function fencesIn(
+  { directory, manifest }: StreamsSource,
+  signal: AbortSignal,
+): Promise<FenceLine[]> {
   const rows = new MemoryRows()
   const copy = async (shard: ShardEntry, row: string) => {
-    for await (const block of readRowBlocksIn(directory, shard, [[row, `${row}\0`]]))
-      for (const cursor = new RowCursor(block, shard.file); cursor.next(); )
-        if (cursor.row === row) rows.put(row, Uint8Array.from(cursor.value))
+    for await (const found of readRowsIn(directory, shard, [[row, `${row}\0`]], signal))
+      for (const [, value] of found) rows.put(row, Uint8Array.from(value))
   }
   let latest = 0
   for (const shard of manifest.streams.length === 0 ? [] : manifest.shards) {

@@ -150,6 +150,7 @@ export async function restore(
     save,
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
     leastId,
+    restoreId: note.nonce,
     keepsRetention: (stream: StreamEntry) => filter.isAll && regainsRetention(stream, manifest),
   }
   const run: Run = { ...given, streams: await chooseStreams({ ...given, rule: streamRule }, target) }
@@ -174,7 +175,7 @@ async function restoreImages(
   givenFences?: readonly FenceLine[],
 ): Promise<void> {
   const { directory, manifest } = source
-  const { filter, note, report, rule, isDryRun, signal, streams } = run
+  const { filter, note, report, rule, isDryRun, signal } = run
   // A backup in JSON lines has made its progress while it was converted.
   const onProgress = run.directory === directory ? run.onProgress : () => {}
   if (note.images?.rule !== rule)
@@ -209,35 +210,15 @@ async function restoreImages(
     Object.assign(progress, { shards: bitmapOf(done.add(shard)), counts: stored })
     return run.save()
   }
-  const sourceCount = manifest.shard_count
   const overwrite = rule === 'overwrite'
-  if (filter.hasKeys)
-    await restoreKeys(target, {
-      sources,
-      sourceCount,
-      filter,
-      overwrite,
-      isDryRun,
-      skipsDamaged: run.skipsDamaged,
-      done,
-      onDone,
-      onProgress,
-    }).finally(() => target.images.close())
-  const fences = filter.isAll && !isDryRun ? (givenFences ?? (await fencesIn(source))) : []
+  const ofKeys = { ...run, sources, sourceCount: manifest.shard_count, overwrite, done, onDone, onProgress }
+  if (filter.hasKeys) await restoreKeys(target, ofKeys).finally(() => target.images.close())
+  const fences = filter.isAll && !isDryRun ? (givenFences ?? (await fencesIn(source, signal))) : []
   // A client may have created its fence again, which would keep the fence's stream from being replaced.
   for (const { namespace, fence, events } of fences)
     if (report.replacedStreams.includes(events))
       await target.run('GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
-  const restored = await restoreStreams(source, target.staged, {
-    streams,
-    restoreId: note.nonce,
-    leastId: run.leastId,
-    keepsRetention: run.keepsRetention,
-    isDryRun,
-    signal,
-    onProgress,
-  })
-  addToReport(report, restored)
+  addToReport(report, await restoreStreams(source, target.staged, { ...run, onProgress }))
   if (!filter.isAll || isDryRun) return
   progress.areStreamsPublished = true
   await run.save()
@@ -276,7 +257,7 @@ async function chooseStreams(run: Omit<Run, 'streams'>, target: RestoreTarget): 
       note.images !== undefined &&
       rule !== 'overwrite' &&
       !run.isDryRun &&
-      (await isOwnStream(manifest, target.staged, { ...run, restoreId: note.nonce }, { entry, name }))
+      (await isOwnStream(manifest, target.staged, run, { entry, name }))
     const exists = existing.has(name) && !isOwn
     const isWhole = note.hasStreams || shardsOf(entry, manifest).every(shard => intact.has(shard))
     const mayOverwrite = rule === 'overwrite' && isWhole

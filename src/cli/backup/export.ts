@@ -7,7 +7,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
 import { Puller } from '../../backup/dump/pull.ts'
-import { ExportFile } from '../../backup/format/export-file.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
 import { kafkaConfigsField, physicalFormat, type StreamEntry } from '../../backup/format/manifest.ts'
 import { BackupReader } from '../../backup/restore/backup-reader.ts'
@@ -17,6 +16,7 @@ import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core
 import { exitCodes, type Input, type Output, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import type { OpenCopies } from './backup.ts'
 import { sourceOf } from './backup-source.ts'
+import { ExportFile } from './export-file.ts'
 import { atOf, atOptions, withSource } from './source.ts'
 
 const blockChars = 256 * 1024

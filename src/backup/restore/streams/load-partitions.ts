@@ -19,7 +19,7 @@ import type { ShardEntry } from '../../format/manifest.ts'
 import { freeing, readPart } from '../../format/snapshot-file.ts'
 import { ImageUpload, withRestarts } from '../image-upload.ts'
 import type { StreamsOptions, StreamsSource, StreamsTarget } from './ports.ts'
-import { type SavedPartition, StreamsReader } from './read-streams.ts'
+import { compactedOf, type SavedPartition } from './read-streams.ts'
 
 export interface Transfer extends SavedPartition {
   readonly to: PartitionLocation
@@ -38,128 +38,123 @@ const loadBytesMax = 1024 * 1024
 /** An image is closed at this size, so that an interruption loses little. A partition is never split. */
 const imageBytes = 1024 * 1024 * 1024
 
-export class PartitionLoader {
-  private readonly source: StreamsSource
-  private readonly target: StreamsTarget
-  private readonly options: StreamsOptions
+export interface Loading extends StreamsSource, StreamsOptions {
+  readonly target: StreamsTarget
+}
 
-  constructor(source: StreamsSource, target: StreamsTarget, options: StreamsOptions) {
-    this.source = source
-    this.target = target
-    this.options = options
+/** The start, end, number of records and checksum, as the partition's shard has them. */
+export async function held({ target }: Loading, { to }: Transfer): Promise<number[]> {
+  return ((await target.run('STREAM.LOADED', argsOf(to))) as unknown[]).map(each => Number(String(each)))
+}
+
+/** Sends the rows of the partitions that come from one shard, and sums up those of all. */
+export async function loadRows(
+  run: Loading,
+  shard: ShardEntry,
+  transfers: readonly Transfer[],
+): Promise<void> {
+  const send = async (transfer: Transfer, records: readonly Bytes[], times: readonly Bytes[]) => {
+    for (const item of [...records, ...times]) transfer.checksum = withItem(transfer.checksum, item)
+    transfer.compactedRecords += records.length
+    if (transfer.isWanted)
+      await run.target.run('STREAM.LOAD', [...argsOf(transfer.to), pack(records).bytes, pack(times).bytes])
   }
-
-  /** The start, end, number of records and checksum, as the partition's shard has them. */
-  async held({ to }: Transfer): Promise<number[]> {
-    return ((await this.target.run('STREAM.LOADED', argsOf(to))) as unknown[]).map(each =>
-      Number(String(each)),
-    )
-  }
-
-  /** Sends the rows of the partitions that come from one shard, and sums up those of all. */
-  async loadRows(shard: ShardEntry, transfers: readonly Transfer[]): Promise<void> {
-    const send = async (transfer: Transfer, records: readonly Bytes[], times: readonly Bytes[]) => {
-      for (const item of [...records, ...times]) transfer.checksum = withItem(transfer.checksum, item)
-      transfer.compactedRecords += records.length
-      if (transfer.isWanted)
-        await this.target.run('STREAM.LOAD', [...argsOf(transfer.to), pack(records).bytes, pack(times).bytes])
-    }
-    await inParallel(transfers, callsAtOnce / shardsAtOnce, async transfer => {
-      for (let at = 0; at < transfer.times.length; at += loadedItemsMax)
-        await send(transfer, [], transfer.times.slice(at, at + loadedItemsMax))
-    })
-    let open = null as { readonly transfer: Transfer; readonly items: Bytes[]; bytes: number } | null
-    const reader = new StreamsReader(this.source, this.options.signal)
-    for await (const found of reader.compactedOf(shard, transfers))
-      for (const [transfer, item] of found) {
-        const isFull =
-          open !== null && (open.items.length === loadedItemsMax || open.bytes + item.length > loadBytesMax)
-        if (open === null || open.transfer !== transfer || isFull) {
-          if (open !== null) await send(open.transfer, open.items, [])
-          open = { transfer, items: [], bytes: 0 }
-        }
-        open.items.push(item)
-        open.bytes += item.length
+  await inParallel(transfers, callsAtOnce / shardsAtOnce, async transfer => {
+    for (let at = 0; at < transfer.times.length; at += loadedItemsMax)
+      await send(transfer, [], transfer.times.slice(at, at + loadedItemsMax))
+  })
+  let open = null as { readonly transfer: Transfer; readonly items: Bytes[]; bytes: number } | null
+  for await (const found of compactedOf(run, shard, transfers))
+    for (const [transfer, item] of found) {
+      const isFull =
+        open !== null && (open.items.length === loadedItemsMax || open.bytes + item.length > loadBytesMax)
+      if (open === null || open.transfer !== transfer || isFull) {
+        if (open !== null) await send(open.transfer, open.items, [])
+        open = { transfer, items: [], bytes: 0 }
       }
-    if (open !== null) await send(open.transfer, open.items, [])
-  }
-
-  /** Completes the partitions that go to one shard. Their rows must be loaded. */
-  async loadFiles(shard: number, transfers: readonly Transfer[]): Promise<void> {
-    let image: Transfer[] = []
-    let bytes = 0
-    let files = 0
-    for (const [i, transfer] of transfers.entries()) {
-      image.push(transfer)
-      files += transfer.files.length
-      for (const file of transfer.files) bytes += file.bytes
-      const next = transfers[i + 1]
-      const hasSpace = image.length < imageParts.partitionsMax && bytes < imageBytes
-      if (next !== undefined && hasSpace && files + next.files.length < imageParts.countMax) continue
-      await this.install(shard, image)
-      image = []
-      bytes = files = 0
+      open.items.push(item)
+      open.bytes += item.length
     }
-  }
+  if (open !== null) await send(open.transfer, open.items, [])
+}
 
-  private async install(shard: number, transfers: readonly Transfer[]): Promise<void> {
-    let reportedBytes = 0
-    await withRestarts(() => {
-      let readBytes = 0
-      return this.upload(shard, transfers, bytes => {
-        readBytes += bytes
-        if (readBytes > reportedBytes) this.options.onProgress(readBytes - reportedBytes)
-        reportedBytes = Math.max(reportedBytes, readBytes)
-      })
-    }).catch((error: unknown) => {
-      if (!hasCode(error, 'NO_SPACE')) throw error
-      throw this.failure(`shard ${shard}: ${error.message}: free some and repeat the command`)
-    })
-  }
-
-  private async upload(shard: number, transfers: readonly Transfer[], onRead: (bytes: number) => void) {
-    const { signal } = this.options
-    const upload = new ImageUpload(await this.target.nodeFor(shard))
-    for (const transfer of transfers) {
-      const { to, compacted, compactedRecords: records } = transfer
-      const id = { stream: to.id, partition: to.partition }
-      const row = partitionRow(id)
-      const value = encodePartition({
-        ...transfer,
-        key: to.key,
-        compacted: compacted && { ...compacted, records },
-      })
-      const packed = Buffer.allocUnsafe(packedBytes(row, value))
-      packRow(packed, 0, row, value)
-      await upload.add(imageParts.patch, packed)
-      for (const file of transfer.files) {
-        const name = recordPartName({ log: partitionLog(id, transfer.birth), baseOffset: file.baseOffset })
-        for await (const chunk of freeing(readPart(this.source.directory, transfer.shard, file), signal)) {
-          await upload.add(name, chunk)
-          onRead(chunk.length)
-        }
-        await upload.send(name)
-      }
-    }
-    // If the shard does not accept a partition, `check` names it.
-    await upload.install(shard, 0, 'partitions')
-  }
-
-  /** Throws BACKUP unless the shard has what the backup has. */
-  async check(transfer: Transfer): Promise<void> {
-    const { start, end, files, to } = transfer
-    const checksum = files.reduce((sum, file) => withFile(sum, file.baseOffset, file), transfer.checksum)
-    const [saved, held] = [[start, end, recordsOf(transfer), checksum], await this.held(transfer)].map(
-      ([from, until, records, sum]) =>
-        `${records} records at offsets ${from} to ${until} with checksum ${sum}`,
-    )
-    if (saved === held) return
-    throw this.failure(
-      `${to.stream}/${to.partition} has ${held} in the cluster, but ${saved} in the backup; the stream was not published: run restore with --give-up, and then again`,
-    )
-  }
-
-  private failure(why: string): RoundhouseError {
-    return new RoundhouseError('BACKUP', { directory: this.source.directory, why })
+/** Completes the partitions that go to one shard. Their rows must be loaded. */
+export async function loadFiles(run: Loading, shard: number, transfers: readonly Transfer[]): Promise<void> {
+  let image: Transfer[] = []
+  let bytes = 0
+  let files = 0
+  for (const [i, transfer] of transfers.entries()) {
+    image.push(transfer)
+    files += transfer.files.length
+    for (const file of transfer.files) bytes += file.bytes
+    const next = transfers[i + 1]
+    const hasSpace = image.length < imageParts.partitionsMax && bytes < imageBytes
+    if (next !== undefined && hasSpace && files + next.files.length < imageParts.countMax) continue
+    await install(run, shard, image)
+    image = []
+    bytes = files = 0
   }
 }
+
+async function install(run: Loading, shard: number, transfers: readonly Transfer[]): Promise<void> {
+  let reportedBytes = 0
+  await withRestarts(() => {
+    let readBytes = 0
+    return sendImage(run, shard, transfers, bytes => {
+      readBytes += bytes
+      if (readBytes > reportedBytes) run.onProgress(readBytes - reportedBytes)
+      reportedBytes = Math.max(reportedBytes, readBytes)
+    })
+  }).catch((error: unknown) => {
+    if (!hasCode(error, 'NO_SPACE')) throw error
+    throw failure(run, `shard ${shard}: ${error.message}: free some and repeat the command`)
+  })
+}
+
+async function sendImage(
+  run: Loading,
+  shard: number,
+  transfers: readonly Transfer[],
+  onRead: (bytes: number) => void,
+) {
+  const upload = new ImageUpload(await run.target.nodeFor(shard))
+  for (const transfer of transfers) {
+    const { to, compacted, compactedRecords: records } = transfer
+    const id = { stream: to.id, partition: to.partition }
+    const row = partitionRow(id)
+    const value = encodePartition({
+      ...transfer,
+      key: to.key,
+      compacted: compacted && { ...compacted, records },
+    })
+    const packed = Buffer.allocUnsafe(packedBytes(row, value))
+    packRow(packed, 0, row, value)
+    await upload.add(imageParts.patch, packed)
+    for (const file of transfer.files) {
+      const name = recordPartName({ log: partitionLog(id, transfer.birth), baseOffset: file.baseOffset })
+      for await (const chunk of freeing(readPart(run.directory, transfer.shard, file), run.signal)) {
+        await upload.add(name, chunk)
+        onRead(chunk.length)
+      }
+      await upload.send(name)
+    }
+  }
+  // If the shard does not accept a partition, `check` names it.
+  await upload.install(shard, 0, 'partitions')
+}
+
+/** Throws BACKUP unless the shard has what the backup has. */
+export async function check(run: Loading, transfer: Transfer): Promise<void> {
+  const { start, end, files, to } = transfer
+  const checksum = files.reduce((sum, file) => withFile(sum, file.baseOffset, file), transfer.checksum)
+  const [saved, found] = [[start, end, recordsOf(transfer), checksum], await held(run, transfer)].map(
+    ([from, until, records, sum]) => `${records} records at offsets ${from} to ${until} with checksum ${sum}`,
+  )
+  if (saved === found) return
+  throw failure(
+    run,
+    `${to.stream}/${to.partition} has ${found} in the cluster, but ${saved} in the backup; the stream was not published: run restore with --give-up, and then again`,
+  )
+}
+
+const failure = ({ directory }: Loading, why: string) => new RoundhouseError('BACKUP', { directory, why })

@@ -1,5 +1,4 @@
 /** Reads the partitions and consumer groups of a physical backup, and passes over the other rows without decoding them. */
-import { join } from 'node:path'
 import { decodeGroup, decodeOffset, groupKeys, readPartitionKey } from '../../../keyspace/groups/rows.ts'
 import { endOf, numberKey, prefixes } from '../../../keyspace/rows/rows.ts'
 import { itemHeadBytes } from '../../../keyspace/streams/partition-loads.ts'
@@ -15,9 +14,9 @@ import { allTimesRows, timesPrefixOf } from '../../../keyspace/streams/producer-
 import { type Bytes, fromLatin1 } from '../../../lib/bytes.ts'
 import { filesByLog } from '../../../storage/images/image-partitions.ts'
 import type { PartEntry, ShardEntry } from '../../format/manifest.ts'
-import { RowCursor } from '../../format/row-cursor.ts'
-import { type RowRange, readRowBlocksIn } from '../../format/row-ranges.ts'
-import type { StreamsSource } from './ports.ts'
+import { type RowRange, rangeOf, readRowsIn } from '../../format/row-ranges.ts'
+
+type Reading = { readonly directory: string; readonly signal: AbortSignal }
 
 export interface SavedPartition extends PartitionId, Partition {
   readonly shard: ShardEntry
@@ -34,90 +33,69 @@ export interface SavedOffset extends PartitionId {
   readonly leaderEpoch?: number | undefined
 }
 
-export class StreamsReader {
-  private readonly directory: string
-  private readonly signal: AbortSignal
-
-  constructor({ directory }: StreamsSource, signal: AbortSignal) {
-    this.directory = directory
-    this.signal = signal
-  }
-
-  /** Returns the shard's partitions that ever had a record, and its committed offsets, for the streams with these IDs. */
-  async catalogOf(shard: ShardEntry, streams: { has(id: number): boolean }) {
-    const partitions: SavedPartition[] = []
-    const groups = new Map<string, string>()
-    const times = new Map<string, Bytes[]>()
-    const files = filesByLog(shard.snapshot!.parts)
-    const ranges = [allTimesRows, rangeOf(groupKeys.groups), rangeOf(prefixes.partition)]
-    for await (const rows of this.rowsIn(shard, ranges))
-      for (const [row, value] of rows)
-        if (row.startsWith(groupKeys.groups))
-          groups.set(groupKeys.offsets(decodeGroup(value).incarnation), row.slice(groupKeys.groups.length))
-        else if (row.startsWith(prefixes.node)) {
-          const prefix = row.slice(0, -itemHeadBytes)
-          if (!times.has(prefix)) times.set(prefix, [])
-          times.get(prefix)!.push(itemOf(row, value))
-        } else {
-          const found = { ...partitionIdOf(row), ...decodePartition(Uint8Array.from(value)) }
-          if (!streams.has(found.stream) || found.end === 0) continue
-          const all = (files.get(partitionLog(found, found.birth)) ?? []).sort(
-            (a, b) => a.baseOffset - b.baseOffset,
-          )
-          // A snapshot can have files with records that were truncated before its checkpoint, or appended after it.
-          const needed = all.filter(({ baseOffset }, i) => {
-            const to = Math.min(found.end, all[i + 1]?.baseOffset ?? found.end)
-            return Math.max(baseOffset, logStart(found)) < to
-          })
-          partitions.push({ ...found, shard, files: needed, times: times.get(timesPrefixOf(found)) ?? [] })
-        }
-    const offsets: SavedOffset[] = []
-    for await (const rows of this.rowsIn(shard, [...groups.keys()].sort().map(rangeOf)))
-      for (const [row, value] of rows) {
-        const at = row.length - 2 * itemHeadBytes
-        const saved = {
-          group: groups.get(row.slice(0, at))!,
-          ...readPartitionKey(row, at),
-          ...decodeOffset(value),
-        }
-        // A negative offset means the same as none.
-        if (streams.has(saved.stream) && saved.offset >= 0) offsets.push(saved)
+/** Returns the shard's partitions that ever had a record, and its committed offsets, for the streams with these IDs. */
+export async function catalogOf(
+  { directory, signal }: Reading,
+  shard: ShardEntry,
+  streams: { has(id: number): boolean },
+) {
+  const partitions: SavedPartition[] = []
+  const groups = new Map<string, string>()
+  const times = new Map<string, Bytes[]>()
+  const files = filesByLog(shard.snapshot!.parts)
+  const ranges = [allTimesRows, rangeOf(groupKeys.groups), rangeOf(prefixes.partition)]
+  for await (const rows of readRowsIn(directory, shard, ranges, signal))
+    for (const [row, value] of rows)
+      if (row.startsWith(groupKeys.groups))
+        groups.set(groupKeys.offsets(decodeGroup(value).incarnation), row.slice(groupKeys.groups.length))
+      else if (row.startsWith(prefixes.node)) {
+        const prefix = row.slice(0, -itemHeadBytes)
+        if (!times.has(prefix)) times.set(prefix, [])
+        times.get(prefix)!.push(itemOf(row, value))
+      } else {
+        const found = { ...partitionIdOf(row), ...decodePartition(Uint8Array.from(value)) }
+        if (!streams.has(found.stream) || found.end === 0) continue
+        const all = (files.get(partitionLog(found, found.birth)) ?? []).sort(
+          (a, b) => a.baseOffset - b.baseOffset,
+        )
+        // A snapshot can have files with records that were truncated before its checkpoint, or appended after it.
+        const needed = all.filter(({ baseOffset }, i) => {
+          const to = Math.min(found.end, all[i + 1]?.baseOffset ?? found.end)
+          return Math.max(baseOffset, logStart(found)) < to
+        })
+        partitions.push({ ...found, shard, files: needed, times: times.get(timesPrefixOf(found)) ?? [] })
       }
-    return { partitions, offsets }
-  }
-
-  /** Yields the compacted records of some partitions of one shard as items, in offset order and without truncated ones. */
-  async *compactedOf<Saved extends SavedPartition>(
-    shard: ShardEntry,
-    partitions: readonly Saved[],
-  ): AsyncGenerator<(readonly [Saved, Bytes])[]> {
-    const byPrefix = new Map(
-      partitions.flatMap(each =>
-        each.compacted ? [[prefixes.element + each.compacted.generation, each]] : [],
-      ),
-    )
-    const ranges = [...byPrefix.keys()]
-      .sort()
-      .map((prefix): RowRange => [prefix + numberKey(byPrefix.get(prefix)!.start), endOf(prefix)])
-    for await (const rows of this.rowsIn(shard, ranges))
-      yield rows.map(([row, value]) => [byPrefix.get(row.slice(0, -itemHeadBytes))!, itemOf(row, value)])
-  }
-
-  /** The ranges must be ascending and disjoint. */
-  private async *rowsIn(shard: ShardEntry, ranges: readonly RowRange[]) {
-    let next = 0
-    for await (const block of readRowBlocksIn(this.directory, shard, ranges)) {
-      this.signal.throwIfAborted()
-      const rows: (readonly [row: string, value: Bytes])[] = []
-      for (const cursor = new RowCursor(block, join(this.directory, shard.file)); cursor.next(); ) {
-        const { row } = cursor
-        while (next < ranges.length && ranges[next]![1] <= row) next++
-        if (next < ranges.length && ranges[next]![0] <= row) rows.push([row, cursor.value])
+  const offsets: SavedOffset[] = []
+  for await (const rows of readRowsIn(directory, shard, [...groups.keys()].sort().map(rangeOf), signal))
+    for (const [row, value] of rows) {
+      const at = row.length - 2 * itemHeadBytes
+      const saved = {
+        group: groups.get(row.slice(0, at))!,
+        ...readPartitionKey(row, at),
+        ...decodeOffset(value),
       }
-      yield rows
+      // A negative offset means the same as none.
+      if (streams.has(saved.stream) && saved.offset >= 0) offsets.push(saved)
     }
-  }
+  return { partitions, offsets }
 }
 
-const rangeOf = (prefix: string): RowRange => [prefix, endOf(prefix)]
+/** Yields the compacted records of some partitions of one shard as items, in offset order and without truncated ones. */
+export async function* compactedOf<Saved extends SavedPartition>(
+  { directory, signal }: Reading,
+  shard: ShardEntry,
+  partitions: readonly Saved[],
+): AsyncGenerator<(readonly [Saved, Bytes])[]> {
+  const byPrefix = new Map(
+    partitions.flatMap(each =>
+      each.compacted ? [[prefixes.element + each.compacted.generation, each]] : [],
+    ),
+  )
+  const ranges = [...byPrefix.keys()]
+    .sort()
+    .map((prefix): RowRange => [prefix + numberKey(byPrefix.get(prefix)!.start), endOf(prefix)])
+  for await (const rows of readRowsIn(directory, shard, ranges, signal))
+    yield rows.map(([row, value]) => [byPrefix.get(row.slice(0, -itemHeadBytes))!, itemOf(row, value)])
+}
+
 const itemOf = (row: string, value: Bytes) => Buffer.concat([fromLatin1(row.slice(-itemHeadBytes)), value])

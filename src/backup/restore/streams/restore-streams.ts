@@ -11,9 +11,18 @@ import { type StagedStream, type StreamToStage, stagedPerCallMax } from '../../.
 import { withCompression } from '../../../metadata/topic-configs.ts'
 import type { Manifest, StreamEntry } from '../../format/manifest.ts'
 import type { Report, Skipped } from '../report.ts'
-import { callsAtOnce, PartitionLoader, recordsOf, shardsAtOnce, type Transfer } from './load-partitions.ts'
+import {
+  callsAtOnce,
+  check,
+  held,
+  loadFiles,
+  loadRows,
+  recordsOf,
+  shardsAtOnce,
+  type Transfer,
+} from './load-partitions.ts'
 import type { ChosenStream, StreamsOptions, StreamsSource, StreamsTarget } from './ports.ts'
-import { type SavedOffset, StreamsReader } from './read-streams.ts'
+import { catalogOf, type SavedOffset } from './read-streams.ts'
 
 /** By their IDs in the backup. */
 type Streams = ReadonlyMap<number, ChosenStream & StagedStream>
@@ -33,8 +42,8 @@ export async function restoreStreams(
   const isPending = (id: number) => !isDryRun && !streams.get(id)!.isPublished
   const { shards, skipped } = shardsFor(manifest, options.streams)
 
-  const reader = new StreamsReader(source, signal)
-  const catalogs = await inParallel(shards, shardsAtOnce, shard => reader.catalogOf(shard, streams))
+  const run = { ...options, ...source, target }
+  const catalogs = await inParallel(shards, shardsAtOnce, shard => catalogOf(run, shard, streams))
   const transfers = catalogs.flatMap(({ partitions }) =>
     partitions.map((saved): Transfer => {
       const { name, id, slots } = streams.get(saved.stream)!
@@ -50,21 +59,18 @@ export async function restoreStreams(
     }),
   )
   const pending = transfers.filter(({ stream }) => isPending(stream))
-  const loader = new PartitionLoader(source, target, options)
   await inParallel(pending, callsAtOnce, async transfer => {
-    const [, end] = await loader.held(transfer)
+    const [, end] = await held(run, transfer)
     transfer.isWanted = end === 0
   })
   for (const { isWanted, files } of transfers)
     if (!isWanted) for (const { bytes } of files) options.onProgress(bytes)
-  await inParallel([...grouped(transfers, each => each.shard)], shardsAtOnce, each =>
-    loader.loadRows(...each),
-  )
+  await inParallel([...grouped(transfers, each => each.shard)], shardsAtOnce, each => loadRows(run, ...each))
   const wanted = transfers.filter(({ isWanted }) => isWanted)
   await inParallel([...grouped(wanted, ({ to }) => to.shard)], shardsAtOnce, each =>
-    loader.loadFiles(...each),
+    loadFiles(run, ...each),
   ).finally(() => target.close())
-  await inParallel(pending, callsAtOnce, transfer => loader.check(transfer))
+  await inParallel(pending, callsAtOnce, transfer => check(run, transfer))
 
   const offsets = lowered(
     catalogs.flatMap(each => each.offsets),
@@ -105,6 +111,7 @@ export async function restoreStreams(
   }
 }
 
+const unstaged: StagedStream = { id: 0, slots: [], isPublished: false, replacedId: 0 }
 const slotsOf = ({ name, partitions, slots }: StreamEntry) => slots ?? slotsByName(name, partitions)
 
 /** Whether an earlier run of this restore has published the stream that has this name now. */
@@ -148,14 +155,7 @@ async function stage(
     })
     const results = isDryRun ? [] : await target.stage(restoreId, leastId, request)
     for (const [i, chosen] of some.entries())
-      staged.set(chosen.entry.id, {
-        id: 0,
-        slots: [],
-        isPublished: false,
-        replacedId: 0,
-        ...chosen,
-        ...results[i],
-      })
+      staged.set(chosen.entry.id, { ...chosen, ...(results[i] ?? unstaged) })
   }
   return staged
 }
