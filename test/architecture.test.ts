@@ -56,7 +56,7 @@ const allowedImports: Record<string, readonly string[]> = {
     ...base,
   ],
   archive: ['backup', 'metadata', 'transfer', 'shard', 'raft', 'commands', 'keyspace', ...base],
-  import: ['backup', 'client', 'commands', 'keyspace', 'api', 'net', 'gen', ...base],
+  import: ['backup', 'client', 'metadata', 'commands', 'keyspace', 'api', 'net', 'gen', ...base],
   wire: [
     'auth',
     'node',

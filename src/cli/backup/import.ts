@@ -7,6 +7,7 @@ import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { recognize } from '../../import/redis/rdb-file.ts'
+import { obstacleIn, ReplacedStreams } from '../../import/replaced-streams.ts'
 import {
   connectionOptions,
   type Nodes,
@@ -23,6 +24,7 @@ import { stepMs } from './import-follow.ts'
 import { importRdb } from './import-rdb.ts'
 import { followOrCompareRedis, importRedis, isRedisUrl } from './import-redis.ts'
 import { jsonTextsOf } from './json-objects.ts'
+import { restoreTargetOf } from './restore-target.ts'
 import { targetOf } from './write-target.ts'
 
 /** Fits the largest value even if JSON needs six characters for each byte. */
@@ -178,20 +180,40 @@ async function importLines(
     fromLine,
   )
   const { texts, numbering } = await jsonTextsOf(source, lineBytesMax)
+  const onIgnored = ignoredFieldWarner(text => shell.stderr.write(text), numbering)
+  const restoring = restoreTargetOf(nodes, await nodes.connected(), true)
+  const replaced = new ReplacedStreams(async name => {
+    if (!existing.has(name)) return false
+    const obstacle = await obstacleIn(restoring)
+    if (obstacle !== null)
+      shell.stderr.write(`the stream ${name} is deleted before it is written, because ${obstacle}\n`)
+    return obstacle === null
+  })
   try {
     await writer.write(
-      texts,
-      ignoredFieldWarner(text => shell.stderr.write(text), numbering),
+      overwrite && existing.size > 0 ? replaced.divert(texts, onIgnored, numbering) : texts,
+      onIgnored,
       numbering,
     )
+    const copied = await replaced.publish(restoring, shell.signal, lines =>
+      new WriteBack(target, selection, 'replace', counts).write(lines, onIgnored, numbering),
+    )
+    counts.records += copied
   } catch (error) {
+    const [except, flag] =
+      replaced.streams.size > 0 ? [', except for replaced streams', '--overwrite '] : ['', '']
     if (writer.nextLine > 1)
       shell.stderr.write(
-        `Everything before ${numbering} ${writer.nextLine} is written. Resume with --from-line ${writer.nextLine}\n`,
+        `Everything before ${numbering} ${writer.nextLine} is written${except}. Resume with ${flag}--from-line ${writer.nextLine}\n`,
       )
     throw error
+  } finally {
+    await replaced.close()
   }
-  for (const group of writer.groups) await restoreGroup(group, target, created, writer.ends)
+  for (const [name, id] of replaced.streams.size > 0 ? await target.streams() : [])
+    if (replaced.streams.has(name)) created.set(name, id)
+  const ends = new Map([...writer.ends, ...replaced.ends])
+  for (const group of writer.groups) await restoreGroup(group, target, created, ends)
   await restoreFences(writer.fences, target, overwrite ? 'replace' : 'fail')
   const { keys, places: geoObjects, records, expired, kept: retained } = counts
   const retainedText = retained > 0 ? `; kept ${retained} that already existed` : ''

@@ -9,6 +9,7 @@ import { restoreStreams } from '../../../src/backup/restore/streams/restore-stre
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/cli/backup/export.ts'
 import { importSubcommand } from '../../../src/cli/backup/import.ts'
+import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
 import { streamsTargetOf } from '../../../src/cli/backup/streams-target.ts'
 import { verifySubcommand } from '../../../src/cli/cluster/verify.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
@@ -24,6 +25,7 @@ const subcommands = [
   backupSubcommand(openState),
   exportSubcommand(openState),
   importSubcommand,
+  restoreSubcommand,
   verifySubcommand,
 ]
 
@@ -246,6 +248,52 @@ describe('a restore of streams', () => {
       await source.produce(stream, { key: 'k1', value: 'v1' })
       await assert.rejects(imported(stream, [...offsets], 4, '--from-line', '4'), /has taken offset 1 of/)
     }
+  })
+
+  it('by import --overwrite keeps the old stream until the new one is complete', async () => {
+    const path = join(root, 'lines')
+    const write = (lines: readonly object[]) =>
+      writeFile(path, lines.map(line => JSON.stringify(line)).join('\n'))
+    const rangesOf = async () =>
+      (await source.streams.describe('swapped')).parts.map(({ start, end }) => [start, end])
+    await write([{ stream: 'swapped', partitions: 1 }, ...partition('swapped', 0, 0, 1, [0])])
+    await run(from, 'import', path)
+    const lines = [
+      { key: 'k', value: 'v' },
+      { stream: 'swapped', partitions: 2 },
+      ...partition('swapped', 1, 3, 5, [3, 4]),
+    ]
+    for (const [last, error] of [
+      [{ stream: 'swapped', partitions: 'x' }, /line 6, field "partitions"/],
+      [{ ...lines[4], partition: 2 }, /line 6: expected a partition below 2/],
+      [{ ...lines[4], offset: 9 }, /line 6: expected the record at offset 5/],
+    ] as const) {
+      await write([...lines, last])
+      await assert.rejects(run(from, 'import', path, '--overwrite'), error)
+      assert.deepEqual(await rangesOf(), [[0, 1]])
+      assert.match(
+        await run(from, 'restore', directory, '--stream', 'gaps', '--as', 'other', '--dry-run'),
+        /^would/,
+      )
+    }
+    const offsets = [{ stream: 'swapped', partition: 1, offset: 4 }]
+    await write([
+      ...lines,
+      { stream: 'swapped', partition: 1, value: 'last' },
+      { group: 'swappers', offsets },
+    ])
+    assert.match(
+      await run(from, 'import', path, '--overwrite', '--from-line', '6'),
+      /0 keys, 0 geo objects, 3 records/,
+    )
+    assert.deepEqual(await rangesOf(), [
+      [0, 0],
+      [3, 6],
+    ])
+    assert.match(
+      await run(from, 'export'),
+      /"swappers","offsets":\[\{"stream":"swapped","partition":1,"offset":4/,
+    )
   })
 
   it('names the partitions of a shard that is missing from the backup', async () => {
