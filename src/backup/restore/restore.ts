@@ -67,6 +67,8 @@ const replacedPerCallMax = 1_000
 const entriesASecondMax = 100_000
 /** How far this machine's clock may be behind the clock that timed the backup. */
 const clocksApartS = 86_400
+/** Each save is a change of the cluster metadata. A resumed restore merges the shards that were finished since the last. */
+const saveIntervalMs = 1_000
 const advice = '--overwrite replaces data that is also in the backup, --keep-existing keeps it'
 
 export async function restore(
@@ -202,17 +204,21 @@ async function restoreImages(
     extension: extensionOf(shard),
     blocks: () => freeing(readRowBlocks(directory, shard), signal),
   }))
-  const onDone = (shard: number, part: Partial<Report>) => {
+  let savedMs = performance.now()
+  const onDone = async (shard: number, part: Partial<Report>) => {
     addToReport(report, part)
     // Unless clients are held, they may flush a finished shard before the next run. That run also lists what is skipped.
-    if (!filter.isAll || part.skipped!.length > 0) return Promise.resolve()
+    if (!filter.isAll || part.skipped!.length > 0) return
     addToReport(stored, part)
     Object.assign(progress, { shards: bitmapOf(done.add(shard)), counts: stored })
-    return run.save()
+    if (performance.now() - savedMs < saveIntervalMs) return
+    savedMs = performance.now()
+    await run.save()
   }
   const overwrite = rule === 'overwrite'
   const ofKeys = { ...run, sources, sourceCount: manifest.shard_count, overwrite, done, onDone, onProgress }
   if (filter.hasKeys) await restoreKeys(target, ofKeys).finally(() => target.images.close())
+  await run.save()
   const fences = filter.isAll && !isDryRun ? (givenFences ?? (await fencesIn(source, signal))) : []
   // A client may have created its fence again, which would keep the fence's stream from being replaced.
   for (const { namespace, fence, events } of fences)

@@ -13,7 +13,8 @@ import type { ImageService, InstallOutcome, InstallRequest } from './ports.ts'
 
 /** A request to install responds with `pending` after this long, and the client repeats it. */
 const waitMsMax = 1_000
-const pollMs = 20
+/** A request polls less often the longer it has waited. */
+const pollMs = { min: 10, max: 100 } as const
 const callMsMax = 3_000
 
 /**
@@ -71,7 +72,8 @@ export class ImageInstalls implements ImageService {
         return outcome
       }
       if (clock.now() >= untilMs) break
-      await sleep(clock, pollMs)
+      const waitedMs = clock.now() + waitMsMax - untilMs
+      await sleep(clock, Math.min(pollMs.max, pollMs.min + Math.floor(waitedMs / 4)))
     }
     return 'pending'
   }
