@@ -108,7 +108,11 @@ export class Backlog {
       this.lanes[lane].set(entry.id, entry)
       this.count(entry, 1)
       entry.round.unfinished++
-    } else if (entry.round.number < waiting.round.number) {
+      return
+    }
+    // A busy key has changed again by the time it is found to be large, and would otherwise never leave the small lane.
+    if (lane === 'large' && this.lanes.small.delete(entry.id)) this.lanes.large.set(entry.id, waiting)
+    if (entry.round.number < waiting.round.number) {
       waiting.round.unfinished--
       waiting.round = entry.round
       entry.round.unfinished++

@@ -39,6 +39,16 @@ describe('the backlog of an import', () => {
     assert.deepEqual(backlog.complete, syncAt(2))
   })
 
+  it('moves a key to the large lane although it has changed again', () => {
+    const backlog = new Backlog()
+    backlog.addChanged('a')
+    const taken = backlog.take('small', 9)
+    backlog.addChanged('a')
+    backlog.add(taken[0]!, 'large')
+    backlog.release(taken)
+    assert.deepEqual([backlog.take('small', 9), ids(backlog.take('large', 9))], [[], ['a']])
+  })
+
   it('counts a key toward an earlier scan that finds it already waiting', () => {
     const backlog = new Backlog()
     const { round } = backlog

@@ -22,6 +22,7 @@ class World {
   isDrained = false
   version = 0
   beforeLoad: (key: string) => unknown = () => {}
+  beforeRead: (key: string) => void = () => {}
   private changes: Changes | null = null
 
   constructor(backlog?: Backlog, retryMs = 60_000) {
@@ -65,6 +66,7 @@ class World {
         missing: async (_, names) => names.filter(name => !source.has(String(name))),
         read: async (_, names, sink) => {
           for (const key of names) {
+            this.beforeRead(String(key))
             const value = source.get(String(key))
             const part = {
               key,
@@ -135,10 +137,10 @@ describe('an import that follows its source', () => {
     assert.deepEqual([world.destination, world.positions.at(-1)], [world.source, '6'])
   })
 
-  it('drains although a key changes during each of its copies', async () => {
+  it('drains although a key changes whenever it is read', async () => {
     const world = new World()
     const drain = await world.start()
-    world.beforeLoad = key => world.set(key, `${world.version}`)
+    world.beforeRead = key => world.set(key, `${world.version}`)
     world.set('large', 'first')
     await drain()
     assert.ok(world.isDrained && world.destination.has('large'))
