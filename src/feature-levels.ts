@@ -119,4 +119,6 @@ export const featureLevels = {
   archives: 7,
   /** An event has the time to restore to, and the outcome of a script reports its flush. */
   restoreTimes: 7,
+  /** GEO.GET WITHEXPIRY and GEO.FENCE.NAMESPACES, which a copy of the geo objects and fences needs. */
+  geoReads: 7,
 } as const

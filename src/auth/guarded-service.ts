@@ -224,6 +224,7 @@ function guardedStreams(
       const found = streams.known(stream)
       return found !== undefined && knows(found.name) ? found : undefined
     },
+    auditStream: guard.auditStream ?? undefined,
     current: checked('current', authorizeKnown),
     catchUp: checked('catchUp', authorizeAny),
     describe: checked('describe', authorizeKnown),

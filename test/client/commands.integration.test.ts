@@ -87,6 +87,7 @@ describe("the client's commands", () => {
     assert.deepEqual(await geo.fences('vans'), [
       { name: 'depot', area: { circle }, stream: 'depot-events', detect: ['enter', 'exit', 'inside'] },
     ])
+    assert.deepEqual(await client.run('GEO.FENCE.NAMESPACES'), ['vans'])
     const rejected = await errorOf(client.streams.delete('depot-events'))
     assert.match(rejected.message, /fence depot writes to depot-events/)
     assert.deepEqual(

@@ -83,6 +83,16 @@ describe('geo objects', () => {
     assert.deepEqual([shard.call('GEO.COUNT', 'fleet'), shard.call('GEO.COUNT', 'flee')], [1, 0])
   })
 
+  it('are read with their expiry time on request', () => {
+    const shard = new Shard()
+    shard.call('GEO.SAVE', 'a', 'x', '1', '2', 'EX', '10')
+    shard.call('GEO.SAVE', 'a', 'y', '1', '2')
+    const read = (id: string) => shard.call('GEO.GET', 'a', id, 'withexpiry')
+    assert.deepEqual(['x', 'y', 'z'].map(read), [`1 2 ${shard.nowMs + 10_000}`, '1 2', null])
+    assert.equal(shard.call('GEO.GET', 'a', 'x'), '1 2')
+    assert.throws(() => parseCall('GEO.GET', ['a', 'x', 'ttl'].map(toBytes)), /WITHEXPIRY/)
+  })
+
   it('leave no rows behind, and queries create none', () => {
     const shard = new Shard()
     shard.call('GEO.SAVE', 'a', 'x', '1', '1', 'EX', '10')

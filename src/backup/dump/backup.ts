@@ -66,6 +66,8 @@ export interface BackupRun {
    * meets a transaction across shards does this in any case.
    */
   readonly hasBarrier: boolean
+  /** Accepts a part of a transaction across shards, for a caller that copies all later changes too. */
+  readonly allowsSplit?: true
   /** An earlier complete backup, from which unchanged shards and record files are reused. */
   readonly since: string | null
   /** The run of an archive that will roll this physical backup forward. */
@@ -303,7 +305,7 @@ interface ShardRun extends BackupRun {
 
 async function backUpShard(
   source: BackupSource,
-  { directory, signal, pace, puller, earlier, tally }: ShardRun,
+  { directory, signal, pace, puller, earlier, tally, allowsSplit }: ShardRun,
   shard: number,
   {
     barrier,
@@ -320,7 +322,7 @@ async function backUpShard(
     await source.drop(copy).catch(() => undefined)
   }
   const checkFacts = (rows: RowStore) => {
-    if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
+    if (!allowsSplit && maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
   }
   const entryOf = (rows: RowStore) => ({ shard, index: copy.index, ...positionOf(rows) })
   const read: ReadCopy = async (...range) => {

@@ -10,6 +10,8 @@ export interface Choice {
   readonly streams: readonly string[]
   /** A new name for the single selected prefix or stream, or null to keep the names. */
   readonly as: string | null
+  /** Leaves out single keys of the databases other than 0. */
+  readonly omits?: (database: number, name: Buffer) => boolean
 }
 
 /** The filter of a restore: the selected keys and streams, and their names in the cluster. */
@@ -42,7 +44,7 @@ export class Filter {
 
   /** Returns the key's name in the cluster, or null if it is not selected. */
   key(name: Buffer, database: number): Buffer | null {
-    if (!this.hasKeysIn(database)) return null
+    if (!this.hasKeysIn(database) || this.choice.omits?.(database, name)) return null
     for (const prefix of this.prefixes)
       if (startsWith(name, prefix))
         return this.renamesKeys

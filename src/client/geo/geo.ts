@@ -252,7 +252,7 @@ export class Geo<Data> {
   }
 }
 
-function areaWords(area: GeoArea): Input[] {
+export function areaWords(area: GeoArea): Input[] {
   if ('box' in area) {
     const { south, west, north, east } = area.box
     return ['BOX', ...[south, west, north, east].map(degrees)]

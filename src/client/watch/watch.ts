@@ -88,6 +88,8 @@ export interface WatcherOptions<Data> {
   readonly hasValues: boolean
   /** The time limit for the watch to become ready for the first time. */
   readonly timeoutMs: number
+  /** How often an idle watch advances its cursor. It must not exceed the default. */
+  readonly progressMs?: number
   readonly signal: AbortSignal | null
   readonly decode: Decode<Data>
 }
@@ -281,7 +283,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
       ...(isResumed ? { cursor: this.state.requested } : { revision: BigInt(from as number) }),
       values: hasValues,
       database: this.options.engine.database,
-      progressMs,
+      progressMs: this.options.progressMs ?? progressMs,
     })
   }
 

@@ -1,5 +1,8 @@
 /** Commands on geo objects and geofences. */
 
+import { featureLevels } from '../../feature-levels.ts'
+import { rejectSyntax } from '../shared/errors.ts'
+import { isWord } from '../shared/groups.ts'
 import { assert } from '../../lib/assert.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
@@ -16,14 +19,21 @@ import { geoWithin } from './geo-within.ts'
 
 const geoGet = read({
   name: 'GEO.GET',
-  summary: 'Returns the latitude and longitude of a geo object, separated by a space',
-  usage: 'namespace id',
+  summary: 'Returns the latitude and longitude of a geo object, separated by a space; WITHEXPIRY appends its expiry time in Unix milliseconds if it has one',
+  usage: 'namespace id [WITHEXPIRY]',
+  arity: { min: 2, max: 3 },
   keys: 'second',
   since: 3,
-  check: ([namespace]) => checkNamespace(namespace!),
-  run(keyspace, [namespace, id]) {
+  sinceOf: args => (args.length > 2 ? featureLevels.geoReads : 3),
+  check([namespace, , option]) {
+    checkNamespace(namespace!)
+    if (option !== undefined && !isWord(option, 'WITHEXPIRY')) rejectSyntax('the only option is WITHEXPIRY')
+  },
+  run(keyspace, [namespace, id, option]) {
     const object = keyspace.geoObjects.get(toLatin1(namespace!), toLatin1(id!))
-    return object === undefined ? nil : { kind: 'value', value: fromLatin1(positionText(object.position)) }
+    if (object === undefined) return nil
+    const expiry = option === undefined || object.expiresAtMs === null ? '' : ` ${object.expiresAtMs}`
+    return { kind: 'value', value: fromLatin1(positionText(object.position) + expiry) }
   },
 })
 
@@ -106,6 +116,14 @@ const geoFenceList = read({
   check: ([namespace]) => checkNamespace(namespace!),
 })
 
+export const geoFenceNamespaces = read({
+  ...catalogCommand,
+  name: 'GEO.FENCE.NAMESPACES',
+  summary: 'Lists the namespaces that have geofences, whether or not they have geo objects',
+  usage: '',
+  rights: { kind: 'names', of: 'geo' },
+})
+
 export const geoFenceDelete = write({
   ...catalogCommand,
   name: 'GEO.FENCE.DELETE',
@@ -125,6 +143,7 @@ export const geoCommands = [
   geoDrop,
   geoFenceCreate,
   geoFenceList,
+  geoFenceNamespaces,
   geoFenceDelete,
   fenceSet,
 ]

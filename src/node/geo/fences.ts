@@ -1,11 +1,11 @@
 import type { Command, ListItem, Reply } from '../../commands/command.ts'
 import { readFenceName, readFenceRequest } from '../../commands/geo/fence-request.ts'
 import { fenceSet } from '../../commands/geo/fence-set.ts'
-import { geoFenceCreate, geoFenceDelete } from '../../commands/geo/geo.ts'
+import { geoFenceCreate, geoFenceDelete, geoFenceNamespaces } from '../../commands/geo/geo.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Shape } from '../../geometry/area.ts'
 import type { Fence } from '../../keyspace/geo/fences.ts'
-import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../metadata/fences.ts'
 import { metaGroup, type StreamRecord } from '../../metadata/metadata.ts'
 import { partitionIn, partitionKey } from '../../metadata/partition-slots.ts'
@@ -76,7 +76,13 @@ export class Fences {
   private run(command: Command, args: readonly Bytes[]): Promise<Reply> {
     if (command === geoFenceCreate) return this.create(args)
     if (command === geoFenceDelete) return this.delete(args)
-    return this.list(args)
+    return command === geoFenceNamespaces ? this.namespaces() : this.list(args)
+  }
+
+  private async namespaces(): Promise<Reply> {
+    const { fences } = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
+    const names = [...new Set(fences.map(({ namespace }) => namespace))].sort()
+    return { kind: 'list', items: names.map(name => ({ key: fromLatin1(name) })) }
   }
 
   private async create(args: readonly Bytes[]): Promise<Reply> {

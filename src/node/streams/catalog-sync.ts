@@ -19,9 +19,9 @@ export class CatalogSync {
     this.context = context
   }
 
-  /** Resolves when the copy has every change that was committed before the call, or when it gives up on that. */
-  async run(): Promise<void> {
-    if (this.requests >= syncLimits.requestsMax) return
+  /** Returns true when the copy has every change that was committed before the call, or false after a timeout. */
+  async run(): Promise<boolean> {
+    if (this.requests >= syncLimits.requestsMax) return false
     const { clock, metadata } = this.context
     const untilMs = clock.now() + syncLimits.waitMsMax
     const epoch = await new Promise<number>((resolve, reject) => {
@@ -29,6 +29,7 @@ export class CatalogSync {
       void this.currentEpoch().then(resolve, reject).then(cancel)
     })
     while ((metadata()?.epoch ?? 0) < epoch && clock.now() < untilMs) await sleep(clock, syncLimits.pollMs)
+    return epoch > 0 && (metadata()?.epoch ?? 0) >= epoch
   }
 
   /** Returns 0 if the meta shard has no leader, or one of an earlier release. */

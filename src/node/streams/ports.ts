@@ -206,8 +206,10 @@ export interface StreamService {
   staged?(id: number): StreamRecord | undefined
   /** Reads the stream's record linearizably. It does not create `default`. */
   current(name: string): Promise<StreamRecord>
-  /** Waits briefly until `list` shows the changes made through other nodes. It gives up if the meta shard is unavailable. */
-  catchUp(): Promise<void>
+  /** Waits briefly until `list` shows the changes made through other nodes. Returns false if it has timed out. */
+  catchUp(): Promise<boolean>
+  /** The name of the audit stream, if there is one. */
+  readonly auditStream?: string | undefined
   describe(name: string): Promise<StreamDescription>
   /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
   truncate(name: string, partition: number, before: number, onApplied?: OnApplied): Promise<number>

@@ -14,13 +14,13 @@ type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random'>
 /** The calls of a restore to the stream catalog (metadata/staged-streams.ts). */
 export class StreamStaging {
   private readonly options: Options
-  private readonly catchUp: () => Promise<void>
+  private readonly catchUp: () => Promise<unknown>
   /** The staged streams as of the last change of the metadata. */
   private source: ClusterMetadata['stagedStreams']
   private byId: ReadonlyMap<number, StreamRecord> = new Map()
 
   /** `catchUp` brings this node's copy of the metadata up to date. */
-  constructor(options: Options, catchUp: () => Promise<void>) {
+  constructor(options: Options, catchUp: () => Promise<unknown>) {
     this.options = options
     this.catchUp = catchUp
   }

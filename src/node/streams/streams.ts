@@ -193,7 +193,7 @@ export class Streams implements StreamService {
     return this.names.lookUp(named(name))
   }
 
-  catchUp(): Promise<void> {
+  catchUp(): Promise<boolean> {
     return this.sync.run()
   }
 

@@ -80,9 +80,13 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
       },
     ),
     list: unary<ListStreamsRequest>(async ({ name, allowStale }, { streams }) => {
-      if (!allowStale) await streams.catchUp()
+      const isStale = !allowStale && !(await streams.catchUp())
       const found = name === undefined ? streams.list() : [streams.known(name) ?? []].flat()
-      return encodeMessage(ListStreamsResponse, { streams: found.map(writeStream) })
+      return encodeMessage(ListStreamsResponse, {
+        streams: found.map(writeStream),
+        isStale: isStale || undefined,
+        auditStream: streams.auditStream,
+      })
     }),
     describe: unary<DescribeStreamRequest>(async ({ name }, { streams }) => {
       await streams.catchUp()
@@ -93,7 +97,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
       })
     }),
     change: unary<ChangeStreamRequest>(
-      async ({ name, compression, partitions, ...retention }, { streams }) => {
+      async ({ name, compression, partitions, kafkaConfigs, ...retention }, { streams }) => {
         const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
         const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
         const compactAfterMs = amountOf(retention.compactAfterMs, 'compact_after_ms')
@@ -103,6 +107,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
           ...(retentionBytes === undefined ? {} : { retentionBytes }),
           ...(compression === undefined ? {} : { compression }),
           ...(partitions === undefined ? {} : { partitions }),
+          ...(kafkaConfigs === undefined ? {} : { configs: kafkaConfigs.configs }),
         })
         return encodeMessage(ChangeStreamResponse, { stream: writeStream(stream) })
       },

@@ -92,7 +92,9 @@ export class FakeStreams implements StreamService {
     return this.of(name).record
   }
 
-  async catchUp(): Promise<void> {}
+  async catchUp(): Promise<boolean> {
+    return true
+  }
 
   async describe(name: string): Promise<StreamDescription> {
     const { record, partitions } = this.of(name)

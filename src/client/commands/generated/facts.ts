@@ -210,6 +210,7 @@ export const commandFacts = {
   'GEO.DROP': { access: 'write', keys: 'shard-by-shard' },
   'GEO.FENCE.CREATE': { access: 'write', keys: 'catalogue' },
   'GEO.FENCE.LIST': { access: 'read', keys: 'catalogue' },
+  'GEO.FENCE.NAMESPACES': { access: 'read', keys: 'catalogue' },
   'GEO.FENCE.DELETE': { access: 'write', keys: 'catalogue' },
   'FENCE.SET': { access: 'write', keys: 'every-shard' },
   'STREAM.APPEND': { access: 'write', keys: 'first' },

@@ -143,6 +143,12 @@ export interface ListStreamsRequest {
 export interface ListStreamsResponse {
   /** Sorted by name. */
   streams: Stream[];
+  /** True if the node could not fetch the latest changes in time, and has responded from its copy of the catalog. */
+  isStale?:
+    | boolean
+    | undefined;
+  /** The name of the audit stream, to which only the nodes can append. Absent if there is none. */
+  auditStream?: string | undefined;
 }
 
 export interface DescribeStreamRequest {
@@ -173,7 +179,20 @@ export interface ChangeStreamRequest {
     | string
     | undefined;
   /** As in CreateStreamRequest. 0 turns compaction off. */
-  compactAfterMs?: bigint | undefined;
+  compactAfterMs?:
+    | bigint
+    | undefined;
+  /** Replaces all topic configs, as in CreateStreamRequest. They include the compression. */
+  kafkaConfigs?: KafkaConfigs | undefined;
+}
+
+export interface KafkaConfigs {
+  configs: { [key: string]: string };
+}
+
+export interface KafkaConfigs_ConfigsEntry {
+  key: string;
+  value: string;
 }
 
 export interface ChangeStreamResponse {
@@ -1185,13 +1204,19 @@ export const ListStreamsRequest: MessageFns<ListStreamsRequest> = {
 };
 
 function createBaseListStreamsResponse(): ListStreamsResponse {
-  return { streams: [] };
+  return { streams: [], isStale: undefined, auditStream: undefined };
 }
 
 export const ListStreamsResponse: MessageFns<ListStreamsResponse> = {
   encode(message: ListStreamsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.streams) {
       Stream.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.isStale !== undefined) {
+      writer.uint32(16).bool(message.isStale);
+    }
+    if (message.auditStream !== undefined) {
+      writer.uint32(26).string(message.auditStream);
     }
     return writer;
   },
@@ -1217,6 +1242,22 @@ export const ListStreamsResponse: MessageFns<ListStreamsResponse> = {
             message.streams.push(Stream.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isStale = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.auditStream = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1235,6 +1276,8 @@ export const ListStreamsResponse: MessageFns<ListStreamsResponse> = {
   fromPartial(object: DeepPartial<ListStreamsResponse>): ListStreamsResponse {
     const message = createBaseListStreamsResponse();
     message.streams = object.streams?.map((e) => Stream.fromPartial(e)) || [];
+    message.isStale = object.isStale ?? undefined;
+    message.auditStream = object.auditStream ?? undefined;
     return message;
   },
 };
@@ -1371,6 +1414,7 @@ function createBaseChangeStreamRequest(): ChangeStreamRequest {
     partitions: undefined,
     compression: undefined,
     compactAfterMs: undefined,
+    kafkaConfigs: undefined,
   };
 }
 
@@ -1402,6 +1446,9 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
         throw new globalThis.Error("value provided for field message.compactAfterMs of type uint64 too large");
       }
       writer.uint32(48).uint64(message.compactAfterMs);
+    }
+    if (message.kafkaConfigs !== undefined) {
+      KafkaConfigs.encode(message.kafkaConfigs, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -1467,6 +1514,14 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
             message.compactAfterMs = reader.uint64() as bigint;
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.kafkaConfigs = KafkaConfigs.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1496,6 +1551,142 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
     message.compactAfterMs = (object.compactAfterMs !== undefined && object.compactAfterMs !== null)
       ? BigInt(object.compactAfterMs)
       : undefined;
+    message.kafkaConfigs = (object.kafkaConfigs !== undefined && object.kafkaConfigs !== null)
+      ? KafkaConfigs.fromPartial(object.kafkaConfigs)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseKafkaConfigs(): KafkaConfigs {
+  return { configs: {} };
+}
+
+export const KafkaConfigs: MessageFns<KafkaConfigs> = {
+  encode(message: KafkaConfigs, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.configs).forEach(([key, value]: [string, string]) => {
+      KafkaConfigs_ConfigsEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KafkaConfigs {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKafkaConfigs();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = KafkaConfigs_ConfigsEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.configs[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KafkaConfigs>): KafkaConfigs {
+    return KafkaConfigs.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KafkaConfigs>): KafkaConfigs {
+    const message = createBaseKafkaConfigs();
+    message.configs = (globalThis.Object.entries(object.configs ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseKafkaConfigs_ConfigsEntry(): KafkaConfigs_ConfigsEntry {
+  return { key: "", value: "" };
+}
+
+export const KafkaConfigs_ConfigsEntry: MessageFns<KafkaConfigs_ConfigsEntry> = {
+  encode(message: KafkaConfigs_ConfigsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KafkaConfigs_ConfigsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKafkaConfigs_ConfigsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KafkaConfigs_ConfigsEntry>): KafkaConfigs_ConfigsEntry {
+    return KafkaConfigs_ConfigsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KafkaConfigs_ConfigsEntry>): KafkaConfigs_ConfigsEntry {
+    const message = createBaseKafkaConfigs_ConfigsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };

@@ -98,7 +98,7 @@ export function topicResolver(
   context: RequestContext,
 ): (topic: NamedTopic) => ResolvedTopic | Promise<ResolvedTopic> {
   if (!usesTopicIds) return ({ name }) => ({ stream: streamName(name), id: 0 })
-  let caughtUp: Promise<void> | null = null
+  let caughtUp: Promise<unknown> | null = null
   const known = (topicId: Buffer) => {
     const found = knownTopicWithId(topicId, context)
     return found === null ? null : { stream: found.name, id: found.id }
