@@ -4,6 +4,7 @@
  * cluster map instead (`connected`).
  */
 
+import type { ServiceError } from '@grpc/grpc-js'
 import { keysAmong } from '../../api/command-facts.ts'
 import { databaseCount } from '../../api/databases.ts'
 import type { Client } from '../../client/client.ts'
@@ -15,6 +16,7 @@ import { agentOf } from '../../client/core/agent.ts'
 import { checkDatabase } from '../../client/core/check-database.ts'
 import { Engine } from '../../client/core/engine.ts'
 import { engineDefaults } from '../../client/core/engine-options.ts'
+import { statusFailure } from '../../client/core/failure.ts'
 import type { Stub, UnaryMethod } from '../../client/core/node-connection.ts'
 import { NodeLink } from '../../client/core/node-link.ts'
 import { type RequestOptions, sendRequest, unary } from '../../client/core/pending-call.ts'
@@ -25,9 +27,9 @@ import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { formatDuration, parseDuration } from '../../lib/units.ts'
 import type { Certificates } from '../../net/tls/certificates.ts'
-import { shellError } from './remote-error.ts'
+import { errorOf, shellError } from './remote-error.ts'
 import { exitCodes, type Input, type OptionSpec, type Shell, UsageError } from './shell.ts'
-import { tlsOf, tlsOptionSpecs } from './tls.ts'
+import { sourceTlsOf, tlsOf, tlsOptionSpecs } from './tls.ts'
 
 const defaultTimeoutMs = 15_000
 /**
@@ -171,6 +173,17 @@ export class Nodes {
     )
   }
 
+  /** The cluster that a subcommand copies from. It has its own users, and must not receive this cluster's password. */
+  static ofSource(
+    addresses: readonly string[],
+    input: Input,
+    { env, signal }: Pick<Shell, 'env' | 'signal'>,
+    timeoutMs: number,
+  ): Nodes {
+    const authorization = authorizationOf({}, env.ROUNDHOUSE_FROM_USER, env.ROUNDHOUSE_FROM_PASSWORD)
+    return new Nodes(addresses, timeoutMs, signal, sourceTlsOf(input), authorization)
+  }
+
   /** Returns a connection whose keys are in this database. It is closed along with this one. */
   async inDatabase(database: number): Promise<Nodes> {
     if (database === 0) return this
@@ -271,6 +284,13 @@ export class Nodes {
     return this.withShellErrors(
       async () => (await this.engine.nodes.nodeFor(key, null)) ?? (await this.link()),
     )
+  }
+
+  /** Converts the status of a streaming call on this link. */
+  errorOf(status: ServiceError, link: NodeLink): Error {
+    const failure = statusFailure(status, link.address)
+    if (!failure.isFromNode) link.suspect()
+    return errorOf(failure)
   }
 
   /** A connection to a specific node. The caller must close it. */

@@ -1,11 +1,11 @@
 /** Commands on geo objects and geofences. */
 
 import { featureLevels } from '../../feature-levels.ts'
-import { rejectSyntax } from '../shared/errors.ts'
-import { isWord } from '../shared/groups.ts'
 import { assert } from '../../lib/assert.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
+import { rejectSyntax } from '../shared/errors.ts'
+import { isWord } from '../shared/groups.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { count, nil, ReplyBudget } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
@@ -19,7 +19,8 @@ import { geoWithin } from './geo-within.ts'
 
 const geoGet = read({
   name: 'GEO.GET',
-  summary: 'Returns the latitude and longitude of a geo object, separated by a space; WITHEXPIRY appends its expiry time in Unix milliseconds if it has one',
+  summary:
+    'Returns the latitude and longitude of a geo object, separated by a space; WITHEXPIRY appends its expiry time in Unix milliseconds if it has one',
   usage: 'namespace id [WITHEXPIRY]',
   arity: { min: 2, max: 3 },
   keys: 'second',

@@ -4,18 +4,18 @@
  * the caller has seen.
  */
 import { type DescribeStreamResponse, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
-import type { Nodes } from '../core/connection.ts'
+import type { Cluster } from './ports.ts'
 
 export class StreamRanges {
-  private readonly nodes: Nodes
+  private readonly cluster: Cluster
   private readonly stream: string
   /** Settles with the call in flight, and never rejects. */
   private last: Promise<unknown> = Promise.resolve()
   /** The next call, which starts when that one has finished. */
   private next: Promise<DescribeStreamResponse> | null = null
 
-  constructor(nodes: Nodes, stream: string) {
-    this.nodes = nodes
+  constructor(cluster: Cluster, stream: string) {
+    this.cluster = cluster
     this.stream = stream
   }
 
@@ -24,7 +24,7 @@ export class StreamRanges {
     if (this.next !== null) return this.next
     const next = this.last.then(() => {
       this.next = null
-      return this.nodes.call('read', StreamsClient, streams => streams.describe, { name: this.stream })
+      return this.cluster.call('read', StreamsClient, streams => streams.describe, { name: this.stream })
     })
     this.last = next.catch(() => {})
     this.next = next

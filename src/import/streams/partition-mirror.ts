@@ -1,13 +1,11 @@
 import type { ServiceError } from '@grpc/grpc-js'
-import { statusFailure } from '../../client/core/failure.ts'
 import { bytesOf } from '../../client/streams/record.ts'
 import { isError, isTransient, RemoteError, RoundhouseError } from '../../errors.ts'
-import { ConsumeRequest, type ConsumeResponse, LogClient, type Record } from '../../gen/log/v1/log.ts'
+import { ConsumeRequest, type ConsumeResponse, LogClient, Record } from '../../gen/log/v1/log.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
-import { batchesOf } from '../core/batches.ts'
-import type { Nodes } from '../core/connection.ts'
-import { errorOf } from '../core/remote-error.ts'
+import { batchesOf } from './batches.ts'
+import type { Cluster, Sides } from './ports.ts'
 import type { StreamRanges } from './stream-ranges.ts'
 
 /**
@@ -44,12 +42,6 @@ export interface PartitionProgress {
   skipped: number
 }
 
-/** The ranges of one stream in both clusters, shared by all its partitions. */
-export interface RangesOfBoth {
-  readonly source: StreamRanges
-  readonly target: StreamRanges
-}
-
 /** Limits for one append. Streams.Copy accepts at most 5,000 records and 7 MiB. */
 const recordsMax = 5_000
 const appendBytesMax = 4 * 2 ** 20
@@ -69,17 +61,20 @@ export class PartitionMirror {
   readonly progress: PartitionProgress = { copied: 0, bytes: 0, next: 0, end: 0, skipped: 0 }
   /** The existing records have been found to be a copy of the source's. */
   isVerified = false
+  /** The copy is verified, and ends at `progress.next`. */
+  private isTrusted = false
+  /** The copy has no records before this offset. */
+  private start = 0
   private readonly options: PartitionOptions
-  private readonly source: Nodes
-  private readonly target: Nodes
-  private readonly ranges: RangesOfBoth
+  private readonly source: Cluster
+  private readonly target: Cluster
+  private readonly ranges: Sides<StreamRanges>
   private readonly signal: AbortSignal
 
   constructor(
     options: PartitionOptions,
-    source: Nodes,
-    target: Nodes,
-    ranges: RangesOfBoth,
+    { source, target }: Sides,
+    ranges: Sides<StreamRanges>,
     signal: AbortSignal,
   ) {
     this.options = options
@@ -89,26 +84,27 @@ export class PartitionMirror {
     this.signal = signal
   }
 
-  private get name(): string {
+  get name(): string {
     return `${this.options.stream}/${this.options.partition}`
   }
 
-  /** Resolves when the signal aborts or, with `once`, when everything is copied. */
-  async run(): Promise<void> {
-    let isTrusted = false
+  /** Resolves when the signal aborts, when the copy has reached `until`, or with `once` when everything is copied. */
+  async run(until = Number.POSITIVE_INFINITY): Promise<void> {
     let lastSuccessMs = Date.now()
     let before = 0
     while (!this.signal.aborted) {
       try {
-        const range = await this.rangeOf('target')
-        this.progress.next = range.end
-        if (!isTrusted) await this.compare(range)
-        isTrusted = this.isVerified = true
-        if (await this.follow()) return
+        if (!this.isTrusted) {
+          const range = await this.rangeOf('target')
+          this.progress.next = range.end
+          await this.compare(range)
+        }
+        this.isTrusted = this.isVerified = true
+        if (this.progress.next >= until || (await this.follow(until))) return
       } catch (error) {
         if (this.signal.aborted) return
         // The copy ends at an unexpected offset: a response was lost, or another mirror or producer wrote to it.
-        if (isError(error, 'OFFSET_OUT_OF_RANGE') || isRange(error)) isTrusted = false
+        if (isError(error, 'OFFSET_OUT_OF_RANGE') || isRange(error)) this.isTrusted = false
         else if (error instanceof RemoteError && error.code === 'STREAM_REMADE')
           throw this.rejection(recreatedText)
         else if (!isTransient(error)) throw error
@@ -170,36 +166,57 @@ export class PartitionMirror {
     if (!isSame) throw this.notACopy(`record ${last} differs`)
   }
 
-  private async one(nodes: Nodes, offset: number): Promise<Record> {
+  private async one(cluster: Cluster, offset: number): Promise<Record> {
     const { stream, partition } = this.options
     const request = { stream, partition, offset: BigInt(offset), linearizable: true }
     const requested = ConsumeRequest.fromPartial(request)
-    const { record } = await nodes.call('read', LogClient, log => log.consume, requested)
+    const { record } = await cluster.call('read', LogClient, log => log.consume, requested)
     if (record === undefined)
       throw new RoundhouseError('NOT_READY', { why: 'the response contained no record' })
     return record
   }
 
   private async skipTo(copy: { readonly start: number; readonly end: number }, to: number): Promise<void> {
-    const { stream, partition, skipGaps } = this.options
+    const { skipGaps } = this.options
     const isEmpty = copy.start === copy.end
     // A copy that has never had a record can start anywhere.
     if (!(isEmpty && copy.end === 0) && !skipGaps)
       throw this.rejection(
         `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps deletes the records here too and continues after the gap`,
       )
-    if (!isEmpty)
-      await this.target.call('write', StreamsClient, streams => streams.truncate, {
-        name: stream,
-        partition,
-        beforeOffset: BigInt(copy.end),
-      })
+    if (!isEmpty) await this.truncate(copy.end)
     this.progress.skipped += to - copy.end
     this.progress.next = to
   }
 
+  private async truncate(before: number): Promise<void> {
+    const { stream: name, partition } = this.options
+    const request = { name, partition, beforeOffset: BigInt(before) }
+    await this.target.call('write', StreamsClient, streams => streams.truncate, request)
+  }
+
+  /** Removes the records before the source's start. Call it after `run`. `timestampMs` is that of the source's last record. */
+  async startAt(start: number, timestampMs: bigint): Promise<void> {
+    if (start <= this.start) return
+    const copy = await this.rangeOf('target')
+    // The source has no records, but the next one here must get the same offset. Only an append can move the end.
+    if (copy.end < start) {
+      const { stream: name, partition } = this.options
+      const records = [Record.fromPartial({ timestampMs })]
+      const request = { name, partition, offset: BigInt(start - 1), records, offsets: [] }
+      await this.target
+        .call('write', StreamsClient, streams => streams.copy, request)
+        .catch(error => {
+          // A response was lost, and the retry has found the record.
+          if (!isRange(error)) throw error
+        })
+    }
+    if (copy.start < start) await this.truncate(start)
+    this.start = start
+  }
+
   /** Returns true if the mirror is finished. */
-  private async follow(): Promise<boolean> {
+  private async follow(until: number): Promise<boolean> {
     const { once, isPlainLog, stream, streamId, partition } = this.options
     const { progress } = this
     const link = await this.source.link()
@@ -236,7 +253,7 @@ export class PartitionMirror {
         const reported = responses.map(({ endOffset }) => Number(endOffset))
         progress.end = Math.max(progress.end, ...reported, progress.next + received.length)
         for (const some of inAppends(received)) await this.append(some)
-        if (this.signal.aborted) return true
+        if (this.signal.aborted || progress.next >= until) return true
         if (isEndless) quiet = setTimeout(end, quietMs)
       }
       return isQuiet ? await this.isAtEnd() : once
@@ -244,9 +261,7 @@ export class PartitionMirror {
       if (this.signal.aborted) return true
       if (isQuiet) return await this.isAtEnd()
       if (!('metadata' in (error as object))) throw error
-      const failure = statusFailure(error as ServiceError, link.address)
-      if (!failure.isFromNode) link.suspect()
-      throw errorOf(failure)
+      throw this.source.errorOf(error as ServiceError, link)
     } finally {
       clearTimeout(quiet)
       this.signal.removeEventListener('abort', cancel)
