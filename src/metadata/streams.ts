@@ -361,9 +361,6 @@ const find = define<FindStreamRequest>(
   'read',
 )
 
-/** Returns the current epoch, which a node's local metadata must reach to be up to date. */
-const epoch = define<object>('META.EPOCH', {}, keyspace => json(loadCluster(keyspace).epoch), 'read')
-
 export const revisionOf = ({ revision = 0 }: Pick<StreamRecord, 'revision'>) => revision
 
 export function nextStreamOf(cluster: ClusterRow): number {
@@ -371,6 +368,6 @@ export function nextStreamOf(cluster: ClusterRow): number {
 }
 
 export const streamCommands: readonly Command[] = [
-  ...[create, remove, change, find, epoch],
+  ...[create, remove, change, find],
   ...[place, extend].map(ofLevel3),
 ]

@@ -36,7 +36,7 @@ export class CatalogSync {
   private async currentEpoch(): Promise<number> {
     this.requests++
     try {
-      return await this.context.meta<number>('META.EPOCH', {})
+      return (await this.context.meta<{ readonly epoch: number }>('META.EPOCH', {})).epoch
     } catch (error) {
       if (hasCode(error)) return 0
       throw error
