@@ -20,6 +20,7 @@ import { countText, printResult } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
+import { importCluster, isClusterUrl } from './import-cluster.ts'
 import { stepMs } from './import-follow.ts'
 import { importRdb } from './import-rdb.ts'
 import { followOrCompareRedis, importRedis, isRedisUrl } from './import-redis.ts'
@@ -32,7 +33,7 @@ const lineBytesMax = 64 * 2 ** 20
 
 export const importSubcommand: Subcommand = {
   path: ['import'],
-  summary: 'Import keys and records from JSON lines, or keys from Redis',
+  summary: 'Import data from JSON lines, Redis or another cluster',
   group: 'data',
   isWrite: true,
   positionals: [
@@ -40,7 +41,7 @@ export const importSubcommand: Subcommand = {
       name: 'source',
       kind: 'optional',
       describe:
-        'A file with JSON lines or a JSON array (default: standard input), a Redis RDB file, or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
+        'A file with JSON lines or a JSON array (default: standard input), a Redis RDB file, redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or roundhouse://HOST:PORT',
       offers: 'files',
     },
   ],
@@ -89,6 +90,10 @@ export const importSubcommand: Subcommand = {
     ],
     ['import redis://10.0.0.5:6379 --compare', 'lists the keys that differ'],
     [
+      'import roundhouse://10.0.0.5:8080 --follow',
+      'copies a whole cluster into one with any number of shards',
+    ],
+    [
       'import redis://10.0.0.5:6379/3 --database 3',
       'copies one database; without --database, into database 0',
     ],
@@ -99,9 +104,10 @@ export const importSubcommand: Subcommand = {
   ],
   notes:
     'Records with an offset keep it, in a newly created stream; others are appended. docs/reference/backup-format.md describes\n' +
-    'the lines. For Redis, set the password in ROUNDHOUSE_FROM_PASSWORD, and see docs/guides/migrating.md.',
+    "the lines. Set the source's password in ROUNDHOUSE_FROM_PASSWORD, and see docs/guides/migrating.md.",
   run: async (input, shell) => {
     const [source] = input.positionals
+    if (isClusterUrl(source)) return await importCluster(source, input, shell)
     const mode = ['follow', 'compare'].find(flag => input.options[flag] === true)
     if (mode !== undefined) {
       if (isRedisUrl(source)) return await followOrCompareRedis(source, input, shell)

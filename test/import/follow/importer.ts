@@ -5,7 +5,12 @@ import { eventually } from '../../lib/cluster-harness.ts'
 export class Importer extends OwnProcess {
   constructor(program: readonly string[], node: string, ...args: readonly string[]) {
     const command = [...program, 'import', ...args, '--node', node]
-    super({ name: 'import', command, env: { PATH: process.env.PATH }, isSupervised: false })
+    super({
+      name: 'import',
+      command,
+      env: { PATH: process.env.PATH, TMPDIR: process.env.TMPDIR },
+      isSupervised: false,
+    })
   }
 
   /** Resolves once the output matches. Rejects if the process exits first. */

@@ -1,0 +1,135 @@
+/** Finds the differences between two clusters in everything other than keys. */
+import { isDeepStrictEqual } from 'node:util'
+import { parsePartitioner } from '../../api/streams/partitioner.ts'
+import type { FenceLine } from '../../backup/format/lines.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { ConsumeRequest, LogClient, type Record } from '../../gen/log/v1/log.ts'
+import { type Stream, type StreamPartition, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import type { Difference } from '../source.ts'
+import type { Cluster, Sides } from '../streams/ports.ts'
+import { catalogOf, fencesOf, groupsOf, idsOf, namespacesOf, objectsOf } from './reads.ts'
+import { deletionSettings, hasRetention } from './streams.ts'
+
+const readBytes = 1024 * 1024
+
+const howOf = (theirs: unknown, ours: unknown) =>
+  ours === undefined ? 'missing' : theirs === undefined ? 'extra' : 'different'
+
+/** `hasFences` is false for a source that cannot list its fences. */
+export async function* differences(sides: Sides, hasFences: boolean): AsyncGenerator<Difference> {
+  const { source, target } = sides
+  const catalog = await catalogOf(target)
+  const isCopied = ({ name }: Stream) => name !== catalog.auditStream
+  const theirs = (await catalogOf(source)).streams.filter(isCopied)
+  const ours = catalog.streams.filter(isCopied)
+  const fences = await fencesOf(target)
+  const byName = (streams: readonly Stream[]) => new Map(streams.map(each => [each.name, each]))
+  for (const [name, one, other] of paired(byName(theirs), byName(ours))) {
+    const about = { kind: 'stream', name: Buffer.from(name), how: howOf(one, other) } as const
+    const isFenced = fences.some(({ events }) => events === name)
+    if (one === undefined || other === undefined) yield about
+    else for await (const detail of streamDetails(sides, one, other, isFenced)) yield { ...about, detail }
+  }
+  for (const [group, one, other] of paired(await groupsOf(source, theirs), await groupsOf(target, ours))) {
+    const about = { kind: 'group', name: Buffer.from(group, 'latin1'), how: howOf(one, other) } as const
+    if (one === undefined || other === undefined) yield about
+    else
+      for (const [at, their, our] of paired(one, other))
+        if (!isDeepStrictEqual(their, our)) yield { ...about, detail: `its offset in ${at}` }
+  }
+  for (const name of await namespacesOf(source, target)) {
+    const namespace = Buffer.from(name, 'latin1')
+    for await (const page of differingObjects(sides, namespace))
+      for (const { id, how } of page) yield { kind: 'geo object', name: id, how, detail: `in ${namespace}` }
+  }
+  const byFence = (lines: readonly FenceLine[]) =>
+    new Map(lines.map(each => [JSON.stringify([each.namespace, each.fence]), each]))
+  for (const [, one, other] of paired(byFence(hasFences ? await fencesOf(source) : []), byFence(fences)))
+    if (!isDeepStrictEqual(one, other))
+      yield { kind: 'fence', name: Buffer.from((one ?? other)!.fence), how: howOf(one, other) }
+}
+
+function paired<Item>(theirs: ReadonlyMap<string, Item>, ours: ReadonlyMap<string, Item>) {
+  const names = new Set([...theirs.keys(), ...ours.keys()])
+  return Array.from(names, name => [name, theirs.get(name), ours.get(name)] as const)
+}
+
+export async function* differingObjects({ source, target }: Sides, namespace: Buffer) {
+  for (const side of [source, target])
+    for await (const ids of idsOf(side, namespace)) {
+      const [theirs, ours] = await Promise.all([source, target].map(each => objectsOf(each, namespace, ids)))
+      const page = ids.map((id, i) => ({ id, how: howOf(theirs![i], ours![i]) }) as const)
+      yield page.filter(({ how }, i) => theirs![i] !== ours![i] && (how === 'extra') === (side === target))
+    }
+}
+
+async function* streamDetails(sides: Sides, theirs: Stream, ours: Stream, isFenced: boolean) {
+  const settingsOf = (stream: Stream) => ({
+    // A fence adds partitions until its stream has one in every shard.
+    'number of partitions': isFenced ? Math.min(stream.partitions, theirs.partitions) : stream.partitions,
+    partitioner: parsePartitioner(stream.partitioner),
+    'Kafka configs': stream.kafkaConfigs,
+    'retention or compaction': deletionSettings(stream),
+  })
+  const settings = (stream: Stream) => new Map(Object.entries(settingsOf(stream)))
+  for (const [name, one, other] of paired(settings(theirs), settings(ours)))
+    if (!isDeepStrictEqual(one, other)) yield `its ${name}`
+  const describe = async (cluster: Cluster) => {
+    const { partitions } = await cluster.call('read', StreamsClient, each => each.describe, {
+      name: ours.name,
+    })
+    for (const { error: why } of partitions) if (why !== '') throw new RoundhouseError('NOT_READY', { why })
+    return partitions
+  }
+  const ranges = await describe(sides.source)
+  for (const copy of await describe(sides.target)) {
+    const range = ranges[copy.partition] ?? { ...copy, startOffset: 0n, endOffset: 0n }
+    // Each cluster applies the retention at its own moments.
+    const isSameStart = copy.startOffset === range.startOffset || hasRetention(theirs)
+    const textOf = ({ startOffset, endOffset }: StreamPartition) => `${startOffset} to ${endOffset}`
+    if (!isSameStart || copy.endOffset !== range.endOffset) {
+      yield `partition ${copy.partition} has offsets ${textOf(copy)} instead of ${textOf(range)}`
+      continue
+    }
+    const offset = await differingRecord(sides, theirs, copy.startOffset > range.startOffset ? copy : range)
+    if (offset !== undefined) yield `record ${offset} of partition ${copy.partition}`
+  }
+}
+
+/** Each cluster compacts at its own moments, so a record may be on one side only if it is superseded or a tombstone. */
+async function differingRecord(sides: Sides, { name }: Stream, range: StreamPartition) {
+  const [theirs, ours] = [recordsOf(sides.source, name, range), recordsOf(sides.target, name, range)]
+  /** The offsets of the records that one side lacks, by key. */
+  const unmatched = new Map<string | undefined, bigint>()
+  let [one, other] = [(await theirs.next()).value, (await ours.next()).value]
+  while (one !== undefined || other !== undefined) {
+    const record = other === undefined || (one !== undefined && one.offset < other.offset) ? one! : other
+    const isInBoth = one?.offset === other?.offset
+    const key = record.key?.toString('latin1')
+    if (isInBoth ? one!.crc !== other!.crc : key === undefined) return record.offset
+    if (isInBoth || (record.isNull ?? record.value.length === 0)) unmatched.delete(key)
+    else unmatched.set(key, record.offset)
+    if (one?.offset === record.offset) one = (await theirs.next()).value
+    if (other?.offset === record.offset) other = (await ours.next()).value
+  }
+  return unmatched.values().next().value
+}
+
+async function* recordsOf(
+  cluster: Cluster,
+  stream: string,
+  range: StreamPartition,
+): AsyncGenerator<Record, undefined> {
+  const { partition, startOffset, endOffset } = range
+  for (let offset = startOffset; offset < endOffset; ) {
+    const request = { stream, partition, offset, batches: true, maxBytes: readBytes, linearizable: true }
+    const { records } = await cluster.call(
+      'read',
+      LogClient,
+      log => log.consume,
+      ConsumeRequest.fromPartial(request),
+    )
+    yield* records.filter(each => each.offset < endOffset)
+    offset = records.at(-1)!.offset + 1n
+  }
+}

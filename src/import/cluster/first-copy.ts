@@ -1,0 +1,183 @@
+/**
+ * The first copy is a backup into a temporary directory, and a restore from there. Both resume after an interruption. The
+ * ledger has the name of the directory, and the position of the source before any of it was read.
+ */
+import { randomBytes } from 'node:crypto'
+import { rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { cursorText, parseCursor, type WatchCursor } from '../../api/watch-cursor.ts'
+import { type BackupSource, backUp } from '../../backup/dump/backup.ts'
+import { sharingMachine } from '../../backup/dump/pace.ts'
+import { type Manifest, manifestName, readManifest, sizeOf } from '../../backup/format/manifest.ts'
+import { RowCursor } from '../../backup/format/row-cursor.ts'
+import { readRowBlocks } from '../../backup/format/snapshot-file.ts'
+import type { Amounts } from '../../backup/progress.ts'
+import { fencesIn } from '../../backup/restore/fences.ts'
+import { type RestoreTarget, restore } from '../../backup/restore/restore.ts'
+import { hasCode, isTransient, RoundhouseError } from '../../errors.ts'
+import { flushedBefore } from '../../keyspace/flushes.ts'
+import { expiryIn } from '../../keyspace/geo/object-rows.ts'
+import { expiryOfHeader, prefixes, revisionOfHeader, systemRows } from '../../keyspace/rows/rows.ts'
+import { pause } from '../../lib/clock.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
+import { bytesText } from '../../lib/units.ts'
+import { isReserved } from '../follow/ledger.ts'
+import { type Context, namesIn } from './context.ts'
+import { barrierOf } from './feed.ts'
+import { catalogOf, groupsOf } from './reads.ts'
+import { streamEntry } from './streams.ts'
+
+export interface FirstCopyPorts {
+  backupSource(): Promise<BackupSource & { close(): void }>
+  restoreTarget(): Promise<RestoreTarget>
+  log(line: string): void
+}
+
+export interface FirstCopy {
+  readonly directory: string
+  /** The copy has every change before this position, even if it has started over since. */
+  readonly from: WatchCursor
+  readonly isDone: boolean
+}
+
+const space = 'first copy'
+const done = Buffer.from('done')
+const shardsAtOnce = 4
+const backupAttemptsMax = 10
+const retryMs = 1_000
+const progressMs = 10_000
+const [headerCode, geoCode, clockCode] = [prefixes.header, prefixes.geoObject, prefixes.clock].map(each =>
+  each.charCodeAt(0),
+)
+
+/** Returns the first copy that an earlier attempt has started, or records a new one. */
+export async function firstCopyOf({ source, ledger, signal }: Context): Promise<FirstCopy> {
+  const entries = await namesIn(ledger, space)
+  const [known] = entries
+    .map(entry => /^([0-9a-f]{32}) ([\d:,]+)$/.exec(String(entry)))
+    .filter(each => each !== null)
+  const id = known?.[1] ?? randomBytes(16).toString('hex')
+  const from = known === undefined ? await barrierOf(source, signal) : parseCursor(known[2]!)!
+  await ledger.add(space, [Buffer.from(`${id} ${positionOf(from)}`)])
+  const directory = join(tmpdir(), `roundhouse-import-${id}`)
+  return { directory, from, isDone: entries.some(entry => entry.equals(done)) }
+}
+
+export const positionOf = (cursor: WatchCursor) =>
+  cursorText(Object.entries(cursor).map(([shard, index]) => [Number(shard), index]))
+
+/** `onFences` is called before anything is written, if the source has fences. */
+export async function copyFirst(
+  context: Context,
+  { directory }: FirstCopy,
+  ports: FirstCopyPorts,
+  onFences: () => void,
+): Promise<void> {
+  const { target, ledger, auditStream, signal } = context
+  ports.log(`first copy: reading the source into ${directory}`)
+  const manifest =
+    (await readManifest(directory, manifestName)) ?? (await backUpInto(directory, ports, signal))
+  if ((await fencesIn({ directory, manifest }, signal)).length > 0) onFences()
+  ports.log('first copy: writing the destination')
+  const streams = manifest.streams.filter(({ name }) => name !== auditStream)
+  await ledger.add(
+    'streams',
+    streams.map(each => Buffer.from(streamEntry(each))),
+  )
+  await recordNames(context, directory, manifest)
+  // A selection of all keys and streams leaves out the fences and the retention, and does not hold the clients.
+  const selection = {
+    hasKeys: true,
+    prefixes: [],
+    streams: streams.map(({ name }) => name),
+    as: null,
+    omits: isReserved,
+  }
+  const uncompacted = { ...manifest, streams: streams.map(each => ({ ...each, compact_after_ms: null })) }
+  const total = manifest.shards.reduce((sum, shard) => sum + sizeOf(shard), 0)
+  const show = progressOf(ports, 'written')
+  let bytes = 0
+  const onProgress = (more: number) => {
+    bytes += more
+    show(bytes, total)
+  }
+  const options = { ...selection, rule: 'overwrite', isDryRun: false, signal, onProgress } as const
+  const { skipped } = await restore(directory, uncompacted, await ports.restoreTarget(), options)
+  const names = new Set(selection.streams)
+  const groups = await groupsOf(
+    target,
+    (await catalogOf(target)).streams.filter(({ name }) => names.has(name)),
+  )
+  await ledger.add(
+    'groups',
+    Array.from(groups.keys(), name => Buffer.from(name, 'latin1')),
+  )
+  await rm(directory, { recursive: true, force: true })
+  // An offset that was lowered is written again by the first round.
+  const lost = skipped.find(({ what }) => !what.startsWith('group '))
+  if (lost !== undefined)
+    throw new RoundhouseError('IMPORT', {
+      source: `${context.source.address}`,
+      why: `${lost.what} cannot be copied, because ${lost.why}; replace or delete it, and run the import again`,
+    })
+  await ledger.add(space, [done])
+}
+
+function progressOf({ log }: FirstCopyPorts, verb: string): (bytes: number, total: number) => void {
+  let shownMs = performance.now()
+  return (bytes, total) => {
+    if (performance.now() < shownMs + progressMs) return
+    shownMs = performance.now()
+    log(`first copy: ${bytesText(bytes)} of ${bytesText(total)} ${verb}`)
+  }
+}
+
+/** A node that restarts loses the copies that it holds. The next attempt continues with the unfinished shards. */
+async function backUpInto(directory: string, ports: FirstCopyPorts, signal: AbortSignal): Promise<Manifest> {
+  // A barrier would hold the source's writes. The watches deliver the rest of a transaction that the copy splits.
+  const form = { openState: null, hasBarrier: false, allowsSplit: true, since: null } as const
+  const show = progressOf(ports, 'read')
+  const onProgress = ({ doneBytes, totalBytes }: Amounts) => show(Number(doneBytes), Number(totalBytes))
+  const options = { ...form, directory, signal, pace: sharingMachine(), onProgress }
+  for (let attempt = 1; ; attempt++)
+    try {
+      const source = await ports.backupSource()
+      return await backUp(source, options).finally(source.close)
+    } catch (error) {
+      if (attempt === backupAttemptsMax || !(isTransient(error) || hasCode(error, 'NO_SUCH_TRANSFER')))
+        throw error
+      ports.log(`retrying: ${(error as Error).message}`)
+      await pause(retryMs, signal)
+    }
+}
+
+/** Adds the keys and geo objects that the restore will write to the ledger. */
+async function recordNames(
+  { ledger, signal }: Context,
+  directory: string,
+  { shards }: Manifest,
+): Promise<void> {
+  await inParallel(shards, shardsAtOnce, async shard => {
+    const isLive = (expiresAtMs: number | null) =>
+      expiresAtMs === null || expiresAtMs > Date.parse(shard.time)
+    let flushes: Uint8Array | undefined
+    for await (const block of readRowBlocks(directory, shard)) {
+      signal.throwIfAborted()
+      const names = new Map<number | 'geo', Buffer[]>()
+      const add = (space: number | 'geo', name: Buffer) =>
+        names.get(space)?.push(name) ?? names.set(space, [name])
+      for (const row = new RowCursor(block, shard.file); row.next(); ) {
+        const code = block[row.namespaceAt]
+        // This row precedes all headers.
+        if (code === clockCode && row.row === systemRows.flushed) flushes = Uint8Array.from(row.value)
+        if (code === geoCode && isLive(expiryIn(row.value))) add('geo', row.name)
+        if (code !== headerCode) continue
+        const { database, name, value } = row
+        const isFlushed = flushes !== undefined && revisionOfHeader(value) < flushedBefore(flushes, database)
+        if (!isFlushed && isLive(expiryOfHeader(value)) && !isReserved(database, name)) add(database, name)
+      }
+      for (const [space, some] of names) await ledger.add(space, some)
+    }
+  })
+}

@@ -1,0 +1,150 @@
+/**
+ * Copies geo objects and fences. The streams of the fences are copied with the source's events, so the destination must have
+ * no fence while objects are written: it would append each event a second time. Fences are therefore created last.
+ */
+import { bytesOfJson } from '../../api/json/bytes.ts'
+import type { WatchCursor } from '../../api/watch-cursor.ts'
+import type { FenceLine } from '../../backup/format/lines.ts'
+import { restoreFences } from '../../backup/restore/fences.ts'
+import { batchesOf } from '../../backup/restore/streams/restore-streams.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { nameOf } from '../../keyspace/geo/object-rows.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
+import { differingObjects } from './compare.ts'
+import { type Context, namesIn } from './context.ts'
+import { Feed } from './feed.ts'
+import { callsMax, namespacesOf, objectsOf, run } from './reads.ts'
+
+const geoLimits = {
+  /** Each has a watch, and a connection allows 1,000 concurrent calls. */
+  namespacesMax: 500,
+  /** The changed objects of all namespaces. A namespace whose changes do not fit is compared as a whole. */
+  changedMax: 200_000,
+  idsAtOnce: 2_000,
+} as const
+
+interface Followed {
+  readonly feed: Feed
+  /** The latin1 IDs of the changed objects, or null if any may differ. */
+  changed: Set<string> | null
+}
+
+export class GeoCopy {
+  private readonly context: Context
+  private readonly onFailure: (error: unknown) => void
+  private readonly followed = new Map<string, Followed>()
+  private changedCount = 0
+
+  constructor(context: Context, onFailure: (error: unknown) => void) {
+    this.context = context
+    this.onFailure = onFailure
+  }
+
+  get feeds(): Feed[] {
+    return Array.from(this.followed.values(), ({ feed }) => feed)
+  }
+
+  /**
+   * Watches the namespaces that have objects on either side. Any other was equal in the last call, which followed `from`, so
+   * a watch from there misses nothing. With `isUnknown`, nothing is known about the destination's objects.
+   */
+  async discover(from: WatchCursor, isUnknown = false): Promise<void> {
+    const { source, target, signal } = this.context
+    const namespaces = await namespacesOf(source, target)
+    if (namespaces.size > geoLimits.namespacesMax) {
+      const why = `more than ${geoLimits.namespacesMax} geo namespaces cannot be followed; use backup and restore`
+      throw new RoundhouseError('IMPORT', { source: `${source.address}`, why })
+    }
+    for (const [name, { feed }] of this.followed)
+      if (!namespaces.has(name) && this.followed.delete(name)) feed.close()
+    for (const name of namespaces) {
+      if (this.followed.has(name)) continue
+      const onGap = () => {
+        followed.changed = null
+      }
+      const onChange = (id: Buffer) => {
+        if (this.changedCount >= geoLimits.changedMax) return onGap()
+        const before = followed.changed?.size ?? 0
+        this.changedCount += (followed.changed?.add(id.toString('latin1')).size ?? 0) - before
+      }
+      const options = {
+        namespace: Buffer.from(name, 'latin1'),
+        signal,
+        onChange,
+        onGap,
+        onFailure: this.onFailure,
+      }
+      const followed: Followed = {
+        feed: new Feed(source, from, options),
+        changed: isUnknown ? null : new Set(),
+      }
+      this.followed.set(name, followed)
+    }
+  }
+
+  /** Copies the objects whose changes have been reported. */
+  async copy(): Promise<void> {
+    this.changedCount = 0
+    for (const [name, followed] of this.followed) {
+      const { changed } = followed
+      followed.changed = new Set()
+      const namespace = Buffer.from(name, 'latin1')
+      if (changed === null)
+        for await (const page of differingObjects(this.context, namespace))
+          await this.copyObjects(
+            namespace,
+            page.map(({ id }) => id),
+          )
+      for (const some of batchesOf([...(changed ?? [])], geoLimits.idsAtOnce))
+        await this.copyObjects(
+          namespace,
+          some.map(id => Buffer.from(id, 'latin1')),
+        )
+    }
+  }
+
+  private async copyObjects(namespace: Buffer, ids: readonly Buffer[]): Promise<void> {
+    const { source, target, ledger, signal } = this.context
+    const objects = await objectsOf(source, namespace, ids)
+    signal.throwIfAborted()
+    // The ledger has the name that an object has in a backup's rows.
+    const prefix = Buffer.from(nameOf(namespace.toString('latin1')), 'latin1')
+    const entries = ids.map(id => Buffer.concat([prefix, id]))
+    await ledger.add(
+      'geo',
+      entries.filter((_, i) => objects[i] !== undefined),
+    )
+    await inParallel([...ids.entries()], callsMax.narrow, async ([i, id]) => {
+      const words = objects[i]?.split(' ')
+      if (words?.length === 3) words.splice(2, 0, 'PXAT')
+      if (words !== undefined) await run(target, 'GEO.SAVE', [namespace, id, ...words])
+    })
+    const deleted = await ledger.among(
+      'geo',
+      entries.filter((_, i) => objects[i] === undefined),
+    )
+    await inParallel(deleted, callsMax.narrow, entry =>
+      run(target, 'GEO.DELETE', [namespace, entry.subarray(prefix.length)]),
+    )
+    await ledger.remove('geo', deleted)
+  }
+
+  async createFences(fences: readonly FenceLine[]): Promise<void> {
+    const { target, ledger } = this.context
+    await ledger.add(
+      'fences',
+      fences.map(({ namespace, fence }) => Buffer.from(JSON.stringify([namespace, fence]))),
+    )
+    await restoreFences(fences, { run: (command, args) => run(target, command, args) }, 'replace')
+  }
+
+  /** Deletes the fences that an earlier drain has created. */
+  async deleteFences(): Promise<void> {
+    const { target, ledger } = this.context
+    for (const entry of await namesIn(ledger, 'fences')) {
+      const [namespace, fence] = JSON.parse(String(entry))
+      await run(target, 'GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
+      await ledger.remove('fences', [entry])
+    }
+  }
+}

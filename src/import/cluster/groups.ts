@@ -1,0 +1,59 @@
+/** Copies the committed offsets of native and Kafka consumer groups. Nothing reports commits, so they are polled. */
+import { isDeepStrictEqual } from 'node:util'
+import { jsonOf } from '../../api/json/bytes.ts'
+import { restoreGroup } from '../../backup/restore/by-commands.ts'
+import { batchesOf, offsetsPerCallMax } from '../../backup/restore/streams/restore-streams.ts'
+import type { Stream } from '../../gen/roundhouse/v1/streams.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
+import type { Context } from './context.ts'
+import { callsMax, groupsOf, type Offsets, run } from './reads.ts'
+
+export class GroupsCopy {
+  private readonly context: Context
+  /** The destination's offsets in the copied streams, or null if they must be read. */
+  private written: ReadonlyMap<string, Offsets> | null = null
+
+  constructor(context: Context) {
+    this.context = context
+  }
+
+  forget(): void {
+    this.written = null
+  }
+
+  /** `copies` are the copied streams as the destination has them. */
+  async write(wanted: ReadonlyMap<string, Offsets>, copies: readonly Stream[]): Promise<void> {
+    const written = this.written ?? (await groupsOf(this.context.target, copies))
+    const ids = new Map(copies.map(({ name, id }) => [name, Number(id)]))
+    this.forget()
+    await inParallel([...new Set([...wanted.keys(), ...written.keys()])], callsMax.narrow, group =>
+      this.writeGroup(Buffer.from(group, 'latin1'), ids, wanted.get(group), written.get(group)),
+    )
+    this.written = wanted
+  }
+
+  private async writeGroup(
+    name: Buffer,
+    ids: ReadonlyMap<string, number>,
+    wanted: Offsets = new Map(),
+    written: Offsets = new Map(),
+  ): Promise<void> {
+    const { target, ledger } = this.context
+    const changed = [...wanted].filter(([at, offset]) => !isDeepStrictEqual(offset, written.get(at)))
+    if (changed.length > 0) {
+      await ledger.add('groups', [name])
+      const line = { group: jsonOf(name), offsets: changed.map(([, offset]) => offset) }
+      await restoreGroup(line, { run: (command, args) => run(target, command, args) }, ids, null)
+    }
+    const removed = [...written].filter(([at, { stream }]) => !wanted.has(at) && ids.has(stream))
+    if (removed.length === 0 || (await ledger.among('groups', [name])).length === 0) return
+    for (const some of batchesOf(removed, offsetsPerCallMax)) {
+      const args = some.flatMap(([, { stream, partition }]) => [`${ids.get(stream)}`, `${partition}`, 'NONE'])
+      await run(target, 'GROUP.RESET', [name, 'FORCE', ...args])
+    }
+    // It may have offsets in streams that were not copied.
+    if ((await run<unknown[]>(target, 'GROUP.OFFSETS', [name])).length > 0) return
+    await run(target, 'GROUP.DELETE', [name, 'FORCE'])
+    await ledger.remove('groups', [name])
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * Keeps the streams of the destination equal to those of the source. Each round mirrors the partitions that have grown, so
+ * unlike `mirror` it needs no open call per partition.
+ *
+ * A copy has no retention or compaction until `finish`. It would otherwise delete records under settings that the source may
+ * have changed meanwhile, and no later round could put them back. It follows the start of the source's partitions instead.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { hasCode, RoundhouseError } from '../../errors.ts'
+import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
+import { StreamMirror } from '../streams/stream-mirror.ts'
+import { type Context, namesIn } from './context.ts'
+import { GroupsCopy } from './groups.ts'
+import { callsMax, catalogOf, groupsOf } from './reads.ts'
+
+/** Each truncation is an event of the destination, so those of retention are followed only this often. */
+const retentionMs = 60_000
+/** Each holds a few MiB of records. */
+const partitionsAtOnce = 16
+
+/** A stream's name in the ledger. With the ID, a restart notices that the source has recreated the stream. */
+export const streamEntry = ({ id, name }: { readonly id: bigint | number; readonly name: string }) =>
+  `${id} ${name}`
+
+export const deletionSettings = ({
+  retentionMs = 0n,
+  retentionBytes = 0n,
+  compactAfterMs = 0n,
+}: Partial<Stream>) => ({
+  retentionMs,
+  retentionBytes,
+  compactAfterMs,
+})
+
+export const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
+
+export class StreamsCopy {
+  private readonly context: Context
+  private readonly overwrites: boolean
+  private readonly groups: GroupsCopy
+  /** By entry. It has every stream in the ledger, with null until its mirror is open. */
+  private readonly mirrors = new Map<string, StreamMirror | null>()
+  private truncatedMs = Number.NEGATIVE_INFINITY
+
+  private constructor(context: Context, overwrites: boolean) {
+    this.context = context
+    this.overwrites = overwrites
+    this.groups = new GroupsCopy(context)
+  }
+
+  static async open(context: Context, overwrites: boolean): Promise<StreamsCopy> {
+    const copy = new StreamsCopy(context, overwrites)
+    for (const entry of await namesIn(context.ledger, 'streams')) copy.mirrors.set(String(entry), null)
+    return copy
+  }
+
+  /** Copies everything that the source had when it was called. */
+  async sync(): Promise<readonly Stream[]> {
+    const { source, auditStream } = this.context
+    const streams = (await catalogOf(source)).streams.filter(({ name }) => name !== auditStream)
+    const entries = new Set(streams.map(streamEntry))
+    for (const entry of this.mirrors.keys()) if (!entries.has(entry)) await this.delete(entry)
+    // Offsets are read before the ends of the partitions, so that no offset is ahead of the copied records.
+    const groups = await groupsOf(source, streams)
+    const followsRetention = performance.now() - this.truncatedMs >= retentionMs
+    if (followsRetention) this.truncatedMs = performance.now()
+    const plans = await inParallel(streams, callsMax.wide, stream =>
+      this.plan(stream, followsRetention || !hasRetention(stream)).catch(error =>
+        this.requireDeleted(stream, error),
+      ),
+    )
+    await inParallel(plans.flat(), partitionsAtOnce, copy => copy())
+    this.context.signal.throwIfAborted()
+    const copies = streams.flatMap(stream => this.mirrors.get(streamEntry(stream))?.copy ?? [])
+    await this.groups.write(groups, copies)
+    return streams
+  }
+
+  async finish(): Promise<void> {
+    this.truncatedMs = Number.NEGATIVE_INFINITY
+    // A group whose offsets have not moved for days may have expired in the destination, where it has no members.
+    this.groups.forget()
+    await inParallel(await this.sync(), callsMax.wide, async stream => {
+      const mirror = this.mirrors.get(streamEntry(stream))
+      if (mirror != null) await setDeletion(mirror, stream)
+    })
+  }
+
+  /** Copies the settings, and returns the work for each partition. */
+  private async plan(stream: Stream, followsStart: boolean): Promise<(() => Promise<unknown>)[]> {
+    const mirror = this.mirrors.get(streamEntry(stream)) ?? (await this.create(stream))
+    await setDeletion(mirror, {})
+    const { kafkaConfigs: configs, partitions: count } = stream
+    if (!isDeepStrictEqual(mirror.copy.kafkaConfigs, configs))
+      await mirror.change({ kafkaConfigs: { configs } })
+    if (mirror.copy.partitions < count) await mirror.change({ partitions: count })
+    await mirror.extend(count, () => {})
+    const { stream: current, partitions } = await mirror.ranges.source.all()
+    if (current!.id > stream.id) return []
+    if (current!.id < stream.id)
+      throw new RoundhouseError('NOT_READY', { why: `it has an outdated ${stream.name}` })
+    return partitions
+      .slice(0, count)
+      .map(({ partition, startOffset, endOffset, timestampMs, error: why }) => {
+        if (why !== '') throw new RoundhouseError('NOT_READY', { why })
+        const part = mirror.parts[partition]!
+        const copy = async () => {
+          await part.run(Number(endOffset))
+          // A consumer's offset can be at the end of an empty partition, so that end must not wait.
+          if (followsStart || startOffset === endOffset) await part.startAt(Number(startOffset), timestampMs)
+        }
+        return () => copy().catch(error => this.requireDeleted(stream, error))
+      })
+  }
+
+  /** Rethrows the error unless the source has deleted the stream meanwhile. The next round deletes the copy. */
+  private async requireDeleted({ id }: Stream, error: unknown): Promise<[]> {
+    const mayBeDeleted = hasCode(error, 'NO_SUCH_STREAM', 'MIRROR', 'INVALID_ARGUMENT')
+    if (!mayBeDeleted || (await catalogOf(this.context.source)).streams.some(each => each.id === id))
+      throw error
+    return []
+  }
+
+  private async create(stream: Stream): Promise<StreamMirror> {
+    const { target, ledger, signal } = this.context
+    const { name } = stream
+    const entry = streamEntry(stream)
+    if (!this.mirrors.has(entry)) {
+      const { streams: existing } = await target.call('read', StreamsClient, each => each.list, { name })
+      if (existing.length > 0) {
+        const { partitions } = await target.call('read', StreamsClient, each => each.describe, { name })
+        // As in a restore, a stream that a client has only created is replaced.
+        if (!this.overwrites && partitions.some(({ endOffset, error }) => endOffset > 0n || error !== '')) {
+          const why =
+            'a client has written to a stream of this name in the destination; delete it, or use --overwrite'
+          throw new RoundhouseError('MIRROR', { partition: name, why })
+        }
+        await this.deleteCopy(name)
+      }
+      await ledger.add('streams', [Buffer.from(entry)])
+      this.mirrors.set(entry, null)
+    }
+    const held = { ...stream, retentionMs: undefined, retentionBytes: undefined, compactAfterMs: undefined }
+    const options = { once: true, skipGaps: true, isPlainLog: false, signal }
+    const mirror = await StreamMirror.open(held, this.context, options)
+    this.mirrors.set(entry, mirror)
+    return mirror
+  }
+
+  private async delete(entry: string): Promise<void> {
+    await this.deleteCopy(entry.slice(entry.indexOf(' ') + 1))
+    await this.context.ledger.remove('streams', [Buffer.from(entry)])
+    this.mirrors.delete(entry)
+  }
+
+  private async deleteCopy(name: string): Promise<void> {
+    this.groups.forget()
+    await this.context.target
+      .call('write', StreamsClient, each => each.delete, { name })
+      .catch(error => {
+        if (!hasCode(error, 'NO_SUCH_STREAM')) throw error
+      })
+  }
+}
+
+async function setDeletion(mirror: StreamMirror, stream: Partial<Stream>): Promise<void> {
+  const wanted = deletionSettings(stream)
+  if (!isDeepStrictEqual(deletionSettings(mirror.copy), wanted)) await mirror.change(wanted)
+}
