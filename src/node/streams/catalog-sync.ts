@@ -36,7 +36,9 @@ export class CatalogSync {
   private async currentEpoch(): Promise<number> {
     this.requests++
     try {
-      return (await this.context.meta<{ readonly epoch: number }>('META.EPOCH', {})).epoch
+      const reply = await this.context.meta<{ readonly epoch: number } | number>('META.EPOCH', {})
+      // A leader of release 0.5 replies with the number alone.
+      return typeof reply === 'number' ? reply : reply.epoch
     } catch (error) {
       if (hasCode(error)) return 0
       throw error
