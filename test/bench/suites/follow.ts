@@ -1,4 +1,4 @@
-/** `import redis://… --follow`: the rate of the first copy, the lag under load, the drain and the process's memory. */
+/** `import URL --follow`: the rate of the first copy, the lag under load, the drain and the process's memory. */
 import { Queue, Worker } from 'bullmq'
 import { amount } from '../../../src/lib/plural.ts'
 import { Prng } from '../../../src/lib/prng.ts'
@@ -27,7 +27,10 @@ const creators: Readonly<Record<string, readonly string[]>> = {
   stream: ['XADD', '*', 'a', value],
 }
 
+type Kind = 'Redis' | 'Roundhouse'
+
 interface Pair {
+  readonly kind: Kind
   readonly source: RedisConnection
   readonly port: number
   readonly target: RedisConnection
@@ -37,15 +40,19 @@ interface Pair {
 
 export const follow: Suite = {
   name: 'follow',
-  summary: 'Importing from a Redis that is in use',
+  summary: 'Importing from a Redis or a cluster that is in use',
   limitMs: 3 * hourMs,
   spaceNeeded: ({ followKeys, followNodes }) => spaceNeeded(followNodes, Math.max(...followKeys), 150),
   async run(context) {
     const { followKeys, followTypeKeys, followJobs } = context.options
-    const rates = followTypeKeys === 0 ? [] : await withPair(context, pair => ratesOf(context, pair))
+    const rates = followTypeKeys === 0 ? [] : await withPair(context, 'Redis', pair => ratesOf(context, pair))
     const loads: Cell[][] = []
-    const missing = await eachOf(context, followKeys, String, async keys => {
-      loads.push(await withPair(context, pair => underLoad(context, pair, keys)))
+    const cases = [
+      ...followKeys.map(keys => ['Redis', keys] as const),
+      ['Roundhouse', followKeys[0]!] as const,
+    ]
+    const missing = await eachOf(context, cases, String, async ([kind, keys]) => {
+      loads.push([kind, ...(await withPair(context, kind, pair => underLoad(context, pair, keys)))])
     })
     const tables = [
       {
@@ -56,6 +63,7 @@ export const follow: Suite = {
       {
         caption: `${writesPerSecond} writes per second, and a BullMQ queue with ${followJobs.toLocaleString('en')} waiting jobs`,
         head: [
+          'source',
           'keys',
           'first copy, keys/s',
           'behind p50, s',
@@ -70,7 +78,7 @@ export const follow: Suite = {
       },
     ]
     const notes = [
-      `The destination has ${amount(context.options.followNodes, 'node')}. A rate includes the start of the process. The queue gains and completes ${jobsPerSecond} jobs per second. The lag is the time until a new small key can be read from the destination, sampled every ${tickMs} ms after the first copy. The memory is the importer's peak resident size, and --compare finds no difference after the drain.`,
+      `The destination has ${amount(context.options.followNodes, 'node')} and 64 shards, and a Roundhouse source has one node and 8. A rate includes the start of the process. The queue gains and completes ${jobsPerSecond} jobs per second. The lag is the time until a new small key can be read from the destination, sampled every ${tickMs} ms after the first copy. The memory is the importer's peak resident size, and --compare finds no difference after the drain.`,
       `The targets are under ${targets.behindS} s behind (p99), a drain under ${targets.drainS} s, and at most ${targets.memoryMib} MiB.`,
     ]
     return { tables, charts: [], notes, missing, data: { rates, loads } }
@@ -79,10 +87,17 @@ export const follow: Suite = {
 
 const verdict = (isMet: boolean) => (isMet ? 'met' : 'missed')
 
-async function withPair<T>(context: Context, work: (pair: Pair) => Promise<T>): Promise<T> {
+async function withPair<T>(context: Context, kind: Kind, work: (pair: Pair) => Promise<T>): Promise<T> {
+  if (kind === 'Roundhouse')
+    return await withCluster(context, { nodes: 1, shardCount: 8 }, ({ nodes }) =>
+      withTarget(context, kind, portOfAddress(nodes[0]!.address), work),
+    )
   const redis = await RealRedis.start()
   if (redis === null) throw new Error('redis-server is not in PATH')
-  const { port } = redis
+  return await withTarget(context, kind, redis.port, work).finally(() => redis.stop())
+}
+
+async function withTarget<T>(context: Context, kind: Kind, port: number, work: (pair: Pair) => Promise<T>) {
   return await withCluster(context, { nodes: context.options.followNodes }, async cluster => {
     const { address } = cluster.nodes[0]!
     const [source, target] = [
@@ -91,7 +106,9 @@ async function withPair<T>(context: Context, work: (pair: Pair) => Promise<T>): 
     ]
     const importers: Importer[] = []
     const run = (...flags: string[]) => {
-      importers.push(new Importer(context.program, address, `redis://127.0.0.1:${port}`, ...flags))
+      importers.push(
+        new Importer(context.program, address, `${kind.toLowerCase()}://127.0.0.1:${port}`, ...flags),
+      )
       return importers.at(-1)!
     }
     const nodesCpuS = () => cluster.nodes.reduce((sum, { process }) => sum + (process.cpuS() ?? 0), 0)
@@ -102,7 +119,7 @@ async function withPair<T>(context: Context, work: (pair: Pair) => Promise<T>): 
     const abort = () => importers.map(importer => importer.kill())
     context.signal.addEventListener('abort', abort)
     try {
-      return await work({ source, port, target, run, nodesCpuS })
+      return await work({ kind, source, port, target, run, nodesCpuS })
     } finally {
       clearInterval(timer)
       context.signal.removeEventListener('abort', abort)
@@ -110,7 +127,7 @@ async function withPair<T>(context: Context, work: (pair: Pair) => Promise<T>): 
       source.close()
       target.close()
     }
-  }).finally(() => redis.stop())
+  })
 }
 
 /** `onFilled` runs just before the import starts. */
@@ -123,7 +140,13 @@ async function firstCopy(
 ) {
   const [command, ...args] = creators[type]!
   const script = `for i = ARGV[1], ARGV[2] do redis.call('${command}', '${type}:' .. i, unpack(ARGV, 3)) end`
-  for (let first = 0; first < keys; first += 100_000) {
+  // A script would be one transaction across all shards of a cluster.
+  for (let first = 0; pair.kind === 'Roundhouse' && first < keys; first += 2_000) {
+    signal.throwIfAborted()
+    const create = (_: unknown, i: number) => pair.source.call([command!, `${type}:${first + i}`, ...args])
+    await Promise.all(Array.from({ length: Math.min(2_000, keys - first) }, create))
+  }
+  for (let first = 0; pair.kind === 'Redis' && first < keys; first += 100_000) {
     signal.throwIfAborted()
     const last = Math.min(keys, first + 100_000) - 1
     const reply = await pair.source.call(['EVAL', script, '0', `${first}`, `${last}`, ...args])
