@@ -64,9 +64,13 @@ describe('an import from a cluster', () => {
       await source.streams.create(name)
       await source.produce(name, 'old')
     }
+    // The source may be the destination of an earlier import.
+    await (await nodes.inDatabase(15)).run('SET', ['roundhouse:import:earlier', '1'])
     const running = run(t, '--follow', '--overwrite')
     await running.prints(/^following/m)
     assert.equal(await target.dbsize(), 1_201)
+    const last = await connect({ addresses: to.addresses, database: 15 })
+    assert.equal(await last.get('roundhouse:import:earlier').finally(() => last.close()), null)
 
     await source.run('FLUSHALL')
     await source.run('HSET', 'hash', 'brief', '1', 'long', '1', 'lasting', '1')
