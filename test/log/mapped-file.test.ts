@@ -20,8 +20,14 @@ const mapsOf = (path: string) =>
   readFileSync('/proc/self/maps', 'utf8')
     .split('\n')
     .filter(line => line.endsWith(path))
-/** Bytes of address space that this process uses. */
-const addressSpace = () => Number(readFileSync('/proc/self/statm', 'utf8').split(' ')[0]) * 4096
+/**
+ * Bytes of read-only address space, which has both open and closed mappings. The total would also grow by 64 MiB for each
+ * thread that starts to use malloc, as those of the garbage collector do.
+ */
+function addressSpace(): number {
+  const ranges = readFileSync('/proc/self/maps', 'utf8').matchAll(/^(\w+)-(\w+) r--/gm)
+  return [...ranges].reduce((sum, [, from, to]) => sum + Number(BigInt(`0x${to}`) - BigInt(`0x${from}`)), 0)
+}
 
 let root: string
 before(async () => {
