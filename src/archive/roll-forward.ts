@@ -41,7 +41,7 @@ export interface RollForwardOptions {
   readonly waitingBytesMax?: number
 }
 
-const memtablesBytesDefault = 64 * 1024 * 1024
+const memtablesBytesDefault = 96 * 1024 * 1024
 const waitingBytesDefault = 128 * 1024 * 1024
 const entryOverheadBytes = 200
 

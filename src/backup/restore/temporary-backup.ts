@@ -99,7 +99,7 @@ async function buildIn(
   const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
   const path = join(directory, 'shards')
   await mkdir(path)
-  const store = new LmdbStateStore({ directory: path, isTemporary: true, replicasMax })
+  const store = new LmdbStateStore({ directory: path, isTemporary: true, replicasMax, keyIndexBytesMax: 0 })
   store.hurry(true)
   // The store's workers do not keep the process alive.
   const alive = setInterval(() => {}, 60_000)

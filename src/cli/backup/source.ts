@@ -15,6 +15,7 @@ import { isError, RoundhouseError } from '../../errors.ts'
 import { secondsText } from '../../lib/units.ts'
 import { ProgressBar } from '../core/progress.ts'
 import { type Input, type OptionSpec, type Shell, UsageError } from '../core/shell.ts'
+import { keepHeapSmall } from './small-heap.ts'
 
 export const atOptions: Readonly<Record<string, OptionSpec>> = {
   at: {
@@ -85,6 +86,8 @@ export async function withSource<Result>(
     })
   if (path === '-') throw new UsageError(['--at needs a directory, not standard input'])
   const bar = new ProgressBar(shell.stderr, 'roll forward', null)
+  keepHeapSmall()
+  const limiting = setInterval(keepHeapSmall, 100)
   const request: RolledRequest = {
     ...at,
     directory: path,
@@ -96,7 +99,10 @@ export async function withSource<Result>(
   return await withRolledBackup(request, source => {
     bar.stop()
     return use(source)
-  }).finally(() => bar.stop())
+  }).finally(() => {
+    bar.stop()
+    clearInterval(limiting)
+  })
 }
 
 export const hasArchive = async (directory: string) => (await archivedClusters(directory)).length > 0
