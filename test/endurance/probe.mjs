@@ -1,46 +1,43 @@
 /**
- * Preloaded into the nodes of the endurance run. For each connection to the Unix socket `DATA_DIR.probe`, it collects
- * all garbage and responds with the main thread's memory and timers as JSON.
+ * Preloaded into the nodes of the endurance run, which need `--expose-gc`. For each connection to the Unix socket
+ * `DATA_DIR.probe`, it collects garbage and responds with the main thread's memory and timers as JSON.
  */
 import { rmSync } from 'node:fs'
-import { Session } from 'node:inspector'
 import { createServer } from 'node:net'
 import { isMainThread } from 'node:worker_threads'
 
-const objectGroup = 'probe'
+const pruneEvery = 1_000
 
 /**
- * A node's timers are unreferenced, so `getActiveResourcesInfo` omits them, and async hooks would slow down every
- * promise. The inspector finds them in the heap instead, after a full collection. Its session opens no port.
+ * Returns a function that counts the pending timers of the global `setTimeout` and `setInterval`, which the node's clock
+ * uses. They are unreferenced, so `getActiveResourcesInfo` omits them. Async hooks would slow down every promise, and a
+ * search of the heap pauses the node long enough for an election.
  */
-function collectAndCountTimers() {
-  const session = new Session()
-  session.connect()
-  // A session in the same thread responds before `post` returns.
-  const call = (method, parameters) => {
-    let outcome
-    session.post(method, { ...parameters, objectGroup }, (error, result) => {
-      outcome = { error, result }
-    })
-    if (outcome.error) throw outcome.error
-    return outcome.result
+function trackTimers() {
+  let timers = []
+  let created = 0
+  const prune = () => {
+    timers = timers.filter(timer => !timer._destroyed)
+    return timers.length
   }
-  try {
-    const expression = 'Object.getPrototypeOf(setTimeout(() => {}).close())'
-    const { result: prototype } = call('Runtime.evaluate', { expression })
-    const { objects } = call('Runtime.queryObjects', { prototypeObjectId: prototype.objectId })
-    const functionDeclaration = 'function () { return this.filter(timer => !timer._destroyed).length }'
-    return call('Runtime.callFunctionOn', { objectId: objects.objectId, functionDeclaration }).result.value
-  } finally {
-    session.disconnect()
+  const apply = (create, self, args) => {
+    if (++created % pruneEvery === 0) prune()
+    const timer = Reflect.apply(create, self, args)
+    timers.push(timer)
+    return timer
   }
+  for (const name of ['setTimeout', 'setInterval']) globalThis[name] = new Proxy(globalThis[name], { apply })
+  return prune
 }
 
 if (isMainThread && process.argv.includes('serve')) {
+  const countTimers = trackTimers()
   const path = `${process.argv[process.argv.indexOf('--data-dir') + 1]}.probe`
   rmSync(path, { force: true })
   createServer(socket => {
-    const timers = collectAndCountTimers()
+    // Counting comes first, because it releases the timers that have ended.
+    const timers = countTimers()
+    globalThis.gc()
     const { heapUsed, arrayBuffers } = process.memoryUsage()
     socket.on('error', () => {}).end(JSON.stringify({ timers, heapUsed, arrayBuffers }))
   })

@@ -50,7 +50,7 @@ export async function runSoak(options: SoakOptions, findings: Findings): Promise
   const backupFlags = `--backup-continuous --backup-interval ${backupMinutes}m --backup-keep 2`.split(' ')
   const memoryFlags = ['--memory', '512MiB']
   const flags = [...memoryFlags, '--backup-dir', backups, ...backupFlags]
-  const runtime = ['--max-semi-space-size=64', '--import', probeUrl]
+  const runtime = ['--max-semi-space-size=64', '--expose-gc', '--import', probeUrl]
   const aliveAtMs = Date.now() + durationMs + 3_600_000
   let workloads: readonly Workload[] = []
   let original: Contents = new Map()
