@@ -27,13 +27,17 @@ const mib = 2 ** 20
 const probeMsMax = 60_000
 /** The journal and the streams shrink by whole files of up to 32 and 64 MiB, and the backups by whole backups. */
 const fileTolerance = { absolute: 32, relative: 0.15 }
+/** For the directories that are empty in a settled cluster. */
+const leftoverTolerance = { absolute: 1, relative: 0 }
 const directories: Readonly<Record<string, Tolerance>> = {
   journal: fileTolerance,
   streams: fileTolerance,
   state: { absolute: 8, relative: 0.1 },
+  snapshots: leftoverTolerance,
+  staging: leftoverTolerance,
+  images: leftoverTolerance,
+  quarantine: leftoverTolerance,
 }
-/** For the other directories, which are empty in a settled cluster. */
-const leftoverTolerance = { absolute: 1, relative: 0 }
 
 const reading = (name: string, value: number, absolute: number, relative: number): Reading => ({
   name,
@@ -56,12 +60,11 @@ export async function processReadings({ id, pid, dataDir }: NodeProcess): Promis
 }
 
 export function diskReadings({ id, dataDir }: NodeProcess): Reading[] {
-  const names = entriesOf(dataDir).filter(entry => entry.isDirectory())
   return [
-    ...names.map(({ name }) => ({
+    ...Object.entries(directories).map(([name, tolerance]) => ({
       name: `${id} ${name}/, MiB`,
       value: diskBytes(join(dataDir, name)) / mib,
-      tolerance: directories[name] ?? leftoverTolerance,
+      tolerance,
     })),
     // Empty files and directories, such as those of deleted topics, take too little space to show above.
     reading(`${id} files and directories`, countFiles(dataDir), 30, 0.05),

@@ -45,6 +45,15 @@ describe('the verdict of the endurance run', () => {
     assert.deepEqual(verdictOf(findings, 60_000), [false, 'FAILED: a write is lost'])
   })
 
+  it('shows how much of the planned load has run', () => {
+    const traffic = {
+      steps: new Map([['SET', 300]]),
+      plannedPerSecond: new Map([['SET', 20]]),
+      errors: new Map(),
+    }
+    assert.match(reportOf({ ...findingsOf(60_000, steady), traffic }, 60_000).text, /300 {2}SET \(25%\)/)
+  })
+
   it('names each difference of a restored cluster', () => {
     const contents = (digests: Record<string, string>) => new Map(Object.entries(digests))
     assert.deepEqual(

@@ -11,7 +11,7 @@ export interface Findings {
   readonly failures: string[]
   /** The end of each node's log. */
   readonly logs: string[]
-  traffic: { readonly steps: Counts; readonly errors: Counts } | null
+  traffic: { readonly steps: Counts; readonly plannedPerSecond: Counts; readonly errors: Counts } | null
 }
 
 type Counts = ReadonlyMap<string, number>
@@ -32,7 +32,11 @@ export function reportOf(findings: Findings, durationMs: number): { text: string
     if (isJudged && growth.verdict !== 'steady' && findings.failures.length === 0)
       failures.push(`${name}: ${growth.verdict}`)
   }
-  const { steps = new Map(), errors = new Map() } = findings.traffic ?? {}
+  const { steps = new Map(), plannedPerSecond, errors = new Map() } = findings.traffic ?? {}
+  const withShares = [...steps].map(([name, count]) => {
+    const planned = (plannedPerSecond!.get(name)! * durationMs) / 1_000
+    return [`${name} (${Math.round((100 * count) / planned)}%)`, count] as const
+  })
   const warnings = findings.logs.flatMap(log =>
     [...log.matchAll(/"level":"(warn|error)".*"msg":"((?:[^"\\]|\\.)*)"/g)].map(
       ([, level, text]) => `${level}: ${text}`,
@@ -42,7 +46,7 @@ export function reportOf(findings: Findings, durationMs: number): { text: string
     ? 'PASSED'
     : `PASSED, but growth fails only a run of at least ${formatDuration(judgedMsMin)}`
   const sections = [
-    countsText('Steps', steps),
+    countsText('Steps, and their share of the planned rate', new Map(withShares)),
     countsText('Faults', tally(findings.faults.map(text => text.replace(/ node\d+$/, ' a node')))),
     countsText('Errors that clients have retried', errors),
     countsText(
@@ -58,17 +62,14 @@ export function reportOf(findings: Findings, durationMs: number): { text: string
   return { text: sections.join('\n\n'), hasPassed: failures.length === 0 }
 }
 
-/** A directory that a sample lacks did not exist then, and counts as empty. */
 function seriesOf({ samples }: Findings): Map<string, { points: Point[]; tolerance: Tolerance }> {
-  const tolerances = new Map(
-    samples.flatMap(({ readings }) => readings.map(each => [each.name, each.tolerance])),
-  )
-  const pointsOf = (name: string) =>
-    samples.map(({ atMs, readings }) => ({
-      atMs,
-      value: readings.find(each => each.name === name)?.value ?? 0,
-    }))
-  return new Map([...tolerances].map(([name, tolerance]) => [name, { points: pointsOf(name), tolerance }]))
+  const series = new Map<string, { points: Point[]; tolerance: Tolerance }>()
+  for (const { atMs, readings } of samples)
+    for (const { name, value, tolerance } of readings) {
+      if (!series.has(name)) series.set(name, { points: [], tolerance })
+      series.get(name)!.points.push({ atMs, value })
+    }
+  return series
 }
 
 const row = (name: string, cells: readonly string[]) =>

@@ -35,6 +35,7 @@ export class Traffic {
   /** The address of the node that is never restarted. Most connections go there, because its leaks add up. */
   readonly address: string
   readonly steps = new Map<string, number>()
+  readonly plannedPerSecond = new Map<string, number>()
   /** The errors after which a client has tried again. */
   readonly errors = new Map<string, number>()
   private readonly stopping = new AbortController()
@@ -57,6 +58,8 @@ export class Traffic {
 
   /** Resolves after `stop`, and rejects as soon as a step fails. */
   async run(tasks: readonly Task[], load: number): Promise<void> {
+    for (const { name, perSecond } of tasks)
+      this.plannedPerSecond.set(name, (this.plannedPerSecond.get(name) ?? 0) + perSecond * load)
     await Promise.all(tasks.map(task => this.loop(task, 1_000 / (task.perSecond * load))))
   }
 

@@ -56,7 +56,7 @@ export function visitors(traffic: Traffic): Workload {
 
   const stall = (feed: (typeof feeds)[number]): Task => ({
     name: 'reader that stops',
-    perSecond: 1,
+    perSecond: 0.03,
     async step(n) {
       const socket = await open(feed)
       await traffic.hold(stallsMs[n % stallsMs.length]!)
