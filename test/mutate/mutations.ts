@@ -1,7 +1,9 @@
+import { archiveMutations } from './archive-mutations.ts'
 import { catchUpMutations } from './catch-up-mutations.ts'
 import { effectsMutations } from './effects-mutations.ts'
 import { imageMutations } from './image-mutations.ts'
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
+import { mixMutations } from './mix-mutations.ts'
 import { producerMutations } from './producer-mutations.ts'
 import { rollbackMutations } from './rollback-mutations.ts'
 import { transactionMutations } from './transaction-mutations.ts'
@@ -29,6 +31,8 @@ export const mutations: readonly Mutation[] = [
   ...effectsMutations,
   ...kafkaGroupMutations,
   ...producerMutations,
+  ...mixMutations,
+  ...archiveMutations,
   // --- Geo objects ------------------------------------------------------------------------------------------------------
   {
     name: 'moved-thing-stays-behind',

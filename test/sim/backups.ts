@@ -7,14 +7,14 @@
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import type { BackupLine } from '../../src/backup/format/lines.ts'
 import { WriteBack, type WriteTarget } from '../../src/backup/restore/write-back.ts'
-import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
-import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import type { ShardBarrier } from '../../src/node/backup/ports.ts'
 import type { Node } from '../../src/node/node.ts'
+import type { ReplicaState, SnapshotManifest } from '../../src/shard/ports.ts'
 import { linesOf } from '../backup/one-shard.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
@@ -143,28 +143,40 @@ export async function copyShard(
   { copies }: Node,
   shard: number,
   barrier: ShardBarrier | null,
-): Promise<RowStore> {
+): Promise<ReplicaState> {
   const { node, id, index, term, parts } = await copies.create(shard, barrier)
-  const schedule = (run: () => void) => world.at(0, run)
+  const rows = scratchStore(run => world.at(0, run)).open(1)
+  await installCopy(rows, { id, index, term, parts, configuration: emptyBytes }, (part, position, length) =>
+    copies.read(node, { snapshot: id, part, position, length }),
+  )
+  void copies.drop(node, id).catch(() => {})
+  return rows
+}
+
+/** A store outside the cluster, without faults. */
+export function scratchStore(schedule: (run: () => void) => void): MemoryStateStore {
   const disk = new SimDisk({ schedule })
   const random = new Prng(1)
-  const store = new MemoryStateStore({
+  return new MemoryStateStore({
     stateDisk: new MemoryDisk(),
     schedule,
     random,
     recordContext: { disk, map: heapMapper(disk), random, warm: new WarmSegments(2) },
   })
-  const rows = store.open(1)
-  const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
+}
+
+export async function installCopy(
+  state: ReplicaState,
+  manifest: SnapshotManifest,
+  read: (part: string, position: number, length: number) => Promise<Bytes>,
+): Promise<void> {
+  const staged = state.stage(manifest)
   for (let wanted = staged.next(); wanted !== null; wanted = staged.next()) {
     const { part, position } = wanted
-    const length = Math.min(wanted.length, readBytesMax)
-    staged.write(part, position, await copies.read(node, { snapshot: id, part, position, length }))
+    staged.write(part, position, await read(part, position, Math.min(wanted.length, readBytesMax)))
   }
   await staged.verify()
   await staged.install()
-  void copies.drop(node, id).catch(() => {})
-  return rows
 }
 
 /** Adds a timeout, because a process that dies never settles its promises. */

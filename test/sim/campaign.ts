@@ -6,7 +6,9 @@ import { type Logger, silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 import { runAccident } from './accidents.ts'
+import { SimArchive } from './archive/archive.ts'
 import { leaveBehind } from './behind.ts'
+import { CanceledLeaves } from './canceled-leaves.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
 import { checkEffects } from './effects/races.ts'
@@ -14,7 +16,9 @@ import { wrongEventLog } from './event-log.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { runImages } from './images.ts'
+import { InstallFaults } from './installs.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
+import { drawMix, type Mix, noMix, withMix } from './mix.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { PlacementOperator } from './placement-changes.ts'
 import { probeReads } from './probes.ts'
@@ -106,6 +110,8 @@ const faultPhaseEventsMax = 30_000
 /** Ends a run that would never finish, such as two nodes calling each other in vain for the whole healing time. */
 const eventsOfHealingMax = 1_500_000
 const pollMs = 250
+/** The cluster accepts a leader's clock that is off by this much. */
+const skewMsMax = 150
 /** One seed in this many also plays an operator accident (accidents.ts). */
 const seedsPerAccident = 4
 /** Every fourth seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
@@ -139,6 +145,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   let swarm = drawn
   if (isTransactionSeed(seed)) swarm = withTransactions(drawn, random)
   if (isPlacementSeed(seed)) swarm = withPlacementChanges(drawn, random, options.only ?? null)
+  const mix = options.only === undefined ? drawMix(seed) : noMix
+  swarm = withMix(swarm, mix, seed)
   const retained = options.faults
   const faults =
     retained === undefined ? swarm.faults : swarm.faults.filter(fault => retained.includes(fault.id))
@@ -164,7 +172,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   if (swarm.clients % 4 === 1) transactionLimits.inFlightArgumentsMax = 1
   let result: RunResult
   try {
-    result = await run(seed, swarm, faults, logs)
+    result = await run(seed, swarm, mix, faults, logs)
     const wrong =
       isPlain(options, result) && seed % seedsPerAccident === 0
         ? await runAccident(seed / seedsPerAccident)
@@ -208,6 +216,7 @@ const pulledBytes = ({ machines }: SimCluster) =>
 async function run(
   seed: number,
   swarm: Swarm,
+  mix: Mix,
   faults: readonly Fault[],
   logs: RunOptions['logs'],
 ): Promise<RunResult> {
@@ -267,15 +276,33 @@ async function run(
     )
     return finish()
   }
+  // A roll-forward of this release understands neither the envelopes nor the commands of the next.
+  const archive = mix.hasArchive && !isVersion ? new SimArchive(cluster, new Prng(seed)) : null
+  injector.onStart = machine => archive?.attach(machine)
+  await archive?.start()
+  if (archive !== null && mix.skewsClocks && faults.some(({ kind }) => kind === 'clock-drift'))
+    for (const machine of cluster.machines) machine.setWall((2 * world.random.next() - 1) * skewMsMax)
   startedMs = world.nowMs
   const isTimely = areClocksRight(faults)
-  const hasNext = rolling !== undefined
+  const hasNext = rolling !== undefined && archive === null
   const coordinators =
     swarm.transactions === null ? null : new CoordinatorFaults(cluster, injector, world.random.fork())
-  workload = new Workload(cluster, { keys, clients, thinkMs, loadPhaseMs, isTimely, hasNext, coordinators })
+  workload = new Workload(cluster, {
+    keys,
+    clients,
+    thinkMs,
+    loadPhaseMs,
+    isTimely,
+    hasNext,
+    coordinators,
+    mix,
+  })
+  const installs = mix.disturbsInstalls ? new InstallFaults(cluster, injector, world.random.fork()) : null
+  const leaves = mix.cancelsLeaves ? new CanceledLeaves(cluster, new Prng(seed)) : null
+  injector.onLeaving = machine => leaves?.leaving(machine)
   injector.onStart = machine => {
     workload?.greet(machine)
-    coordinators?.attach(machine)
+    for (const each of [coordinators, installs, leaves, archive]) each?.attach(machine)
   }
   injector.onStranded = (machine, forMs) => workload?.readThrough(machine, forMs)
   injector.startOperation(faults)
@@ -300,6 +327,8 @@ async function run(
   }
   injector.end()
   coordinators?.end()
+  installs?.end()
+  archive?.endFaults()
   operator?.end()
   cluster.longRuns.end()
   const isHealthy = () => {
@@ -339,6 +368,12 @@ async function run(
     await settle('resetting the placement')
     if (isBroken()) return finish()
   }
+  if (archive !== null && violations.length === 0) {
+    const hasClockSteps = faults.some(({ kind }) => kind === 'wall-step' || kind === 'clock-steps')
+    const wrong = await archive.check(hasClockSteps, () => workload!.stop())
+    if (wrong !== null) violations.push(wrong)
+    if (isBroken() || wrong !== null) return finish()
+  }
   // A final scenario would hit damage that is still undetected, and so lose one more copy than a group can tolerate.
   const isWhole = !cluster.machines.some(machine => machine.isDamaged)
   if (swarm.isForked && isWhole && violations.length === 0) {
@@ -359,7 +394,7 @@ async function run(
     await settle('a cut')
     if (isBroken()) return finish()
   }
-  if (isWhole && violations.length === 0) {
+  if (isWhole && violations.length === 0 && mix.erasures !== 'all keys') {
     const race = swarm.transactions === null ? null : await checkRaces(cluster)
     const wrong =
       race ?? (await checkEffects(cluster, new Prng(seed))) ?? (await checkRetries(cluster, new Prng(seed)))
@@ -385,6 +420,6 @@ async function run(
   await world.run(world.nowMs + 1_000)
   cluster.compareReplicas()
   const wrongEvents = await wrongEventLog(cluster)
-  if (wrongEvents !== null) violations.push(wrongEvents)
+  for (const wrong of [wrongEvents, leaves?.check() ?? null]) if (wrong !== null) violations.push(wrong)
   return finish()
 }

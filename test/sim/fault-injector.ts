@@ -222,6 +222,8 @@ export class FaultInjector {
   onStart: ((machine: SimMachine) => void) | null = null
   /** Called when a leader has been left with a minority for `forMs`. */
   onStranded: (machine: SimMachine, forMs: number) => void = () => {}
+  /** Called when the request to remove a node has been acknowledged. */
+  onLeaving: (machine: SimMachine) => void = () => {}
 
   startOperation(faults: readonly Fault[]): void {
     for (const fault of faults) this.cluster.world.at(fault.atMs, () => this.happen(fault))
@@ -643,7 +645,7 @@ export class FaultInjector {
   }
 
   /** A stalled journal cannot seal data that may have been corrupted, so such a disk is spared briefly. */
-  private stall(machine: SimMachine, forMs: number): boolean {
+  stall(machine: SimMachine, forMs: number): boolean {
     const { nowMs } = this.cluster.world
     if (this.isSpared(machine)) return false
     this.stalledUntilMs.set(machine, nowMs + forMs + sealedMs)
@@ -786,9 +788,12 @@ export class FaultInjector {
     if (this.leaver !== null || this.victim !== null || via === null || alive < 4) return false
     if (machine.ended === 'left') return false
     this.leaver = machine
-    via.administration.leave(machine.nodeId, false).catch(() => {
-      this.leaver = null
-    })
+    via.administration.leave(machine.nodeId, false).then(
+      () => this.onLeaving(machine),
+      () => {
+        this.leaver = null
+      },
+    )
     return true
   }
 

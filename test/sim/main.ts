@@ -10,6 +10,7 @@ import type { Logger } from '../../src/lib/logger.ts'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { type RunOptions, type RunResult, runSeed } from './campaign.ts'
 import { engineFlags } from './engine-flags.ts'
+import { drawMix } from './mix.ts'
 import { shrink } from './shrink.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import { sometimes } from './sometimes.ts'
@@ -119,7 +120,7 @@ async function report(options: RunOptions, result: RunResult): Promise<void> {
   const { seed, violations, swarm } = result
   for (const violation of violations) console.log(`  VIOLATION ${violation}`)
   console.log(
-    `  at commit ${commit()}; parameters: ${JSON.stringify({ ...swarm, faults: swarm.faults.length })}`,
+    `  at commit ${commit()}; parameters: ${JSON.stringify({ ...swarm, mix: drawMix(seed), faults: swarm.faults.length })}`,
   )
   const faults =
     values.shrink && options.faults === undefined

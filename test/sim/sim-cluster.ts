@@ -156,6 +156,8 @@ export class SimMachine {
   readonly diskDelay = { minMs: 0.1, meanMs: 0.5 }
   /** How fast it verifies and installs snapshots. */
   diskBytesPerSecond = Number.POSITIVE_INFINITY
+  /** The time that it adds to the next of these steps. */
+  nextTransferMs = 0
 
   /** The space that it reports for replicas, or null for none. Exceeding it has no effect. */
   capacityBytes: number | null = null
@@ -244,10 +246,11 @@ export class SimMachine {
       stateDisk: this.stateDisk.stateDisk,
       schedule: run => clock.soon(0.5 + 4 * this.diskDelay.meanMs * world.random.next(), run),
       random: random.fork(),
-      transfer: bytes =>
-        Number.isFinite(this.diskBytesPerSecond)
-          ? sleep(clock, (1_000 * bytes) / this.diskBytesPerSecond)
-          : null,
+      transfer: bytes => {
+        const ms = this.nextTransferMs + (1_000 * bytes) / this.diskBytesPerSecond
+        this.nextTransferMs = 0
+        return ms > 0 || Number.isFinite(this.diskBytesPerSecond) ? sleep(clock, ms) : null
+      },
       cache,
       measuresRows: settings.sizedBytesMin !== null,
       snapshotPartBytes: settings.snapshotPartBytes,

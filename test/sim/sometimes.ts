@@ -124,6 +124,17 @@ export const sometimes = {
   factorRaised: 'the replication factor was raised under faults',
   factorLowered: 'the replication factor was lowered under faults',
   pinHeld: 'a replica or a leader ended on the node that it was pinned to',
+  flushed: 'a database was flushed under load',
+  imageLoaded: 'a shard loaded an image of keys under faults',
+  imageMerged: 'a restore merged keys into a shard that was in use',
+  readInsideBatch: 'a read started inside a compressed batch',
+  offerDuringInstall: 'a later snapshot was offered during an install',
+  offerAfterInstall: 'a later snapshot was offered before the journal had recorded an install',
+  leaveCanceled: 'the removal of a node was canceled',
+  rolledForward: 'a shard that was rolled forward was compared with its recorded state',
+  entryHeldBack: 'a roll-forward left out an entry because of another shard',
+  archiveGap: 'an archive had a gap',
+  imageArchived: 'an archive stored the image of a restore',
   historyChecked: 'a history with unknown outcomes was found linearizable',
 } as const
 

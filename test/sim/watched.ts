@@ -54,6 +54,14 @@ export function rowsDigestOf(replica: Replica): number | undefined {
   return watched.get(replica.state)?.digestWith(sessionsOf(replica).store)
 }
 
+/** The same digest, of rows that no replica has. */
+export function digestOf(state: ReplicaState): number {
+  let digest = 0
+  for (const [key, value] of state.range('', '\u00ff'.repeat(8)))
+    digest = (digest + rowHash(key, value)) >>> 0
+  return digest
+}
+
 export function sessionsOf(replica: Replica): SessionTable {
   return (replica as unknown as { machine: { keyspace: Keyspace } }).machine.keyspace.sessions
 }

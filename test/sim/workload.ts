@@ -14,13 +14,16 @@ import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { randomCall } from '../commands/redis/random-calls.ts'
 import { Backups } from './backups.ts'
+import { Batches } from './batches.ts'
 import { type CallCounters, Client, History, itemsOf, type Outcome, Session } from './client.ts'
 import { CompactedStream } from './compacted.ts'
 import { Databases } from './databases.ts'
+import { Erasures } from './erasures/erasures.ts'
 import { GeoObjects } from './geo-objects.ts'
 import { ConsumerGroups } from './groups.ts'
 import { KafkaGroup } from './kafka-groups.ts'
 import { LargeWrites } from './large-writes.ts'
+import type { Mix } from './mix.ts'
 import { Pipelines } from './pipelines.ts'
 import { Producers } from './producers.ts'
 import { StreamKey } from './redis-streams.ts'
@@ -49,6 +52,7 @@ export interface LoadOptions {
   readonly hasNext: boolean
   /** If not null, most calls are transactions across shards. */
   readonly coordinators: CoordinatorFaults | null
+  readonly mix: Mix
 }
 
 const isOfRedis = (name: string) => commands.get(name)?.redis !== undefined
@@ -66,6 +70,9 @@ const searchStepsMax = 20_000
 const transactionsWeight = 50
 /** Every run about transactions also has long scripts. */
 const largeWritesWeight = 2
+/** The weights of what a seed mixes in, relative to all its other families. */
+const erasuresShare = 0.6
+const batchesShare = 0.2
 
 /** A key that expires, as its owner knows it. */
 interface Lease {
@@ -108,6 +115,8 @@ export class Workload {
   private readonly databases = new Databases(text => this.violated(text))
   private readonly streamKey = new StreamKey(text => this.violated(text))
   private readonly transactions: Transactions | null
+  private readonly erasures: Erasures | null
+  private readonly batches: Batches
   private isRunning = true
   private active = 0
   private tokens = 0
@@ -167,7 +176,19 @@ export class Workload {
         [transactionsWeight, client => this.transactions!.act(client)],
         [largeWritesWeight, client => this.largeWrites.act(client)],
       )
-    this.weights = this.families.reduce((sum, [weight]) => sum + weight, 0)
+    const { mix } = options
+    this.batches = new Batches(cluster, text => this.violated(text))
+    this.erasures =
+      mix.erasures === null
+        ? null
+        : new Erasures(cluster, mix.erasures, this.counters, text => this.violated(text))
+    if (mix.erasures === 'all keys') this.families = this.familiesThatSurviveFlushes()
+    const weightOf = () => this.families.reduce((sum, [weight]) => sum + weight, 0)
+    if (mix.hasBatches) this.families.push([batchesShare * weightOf(), client => this.batches.act(client)])
+    if (mix.erasures !== null)
+      this.families.push([erasuresShare * weightOf(), client => this.erasures!.act(client)])
+    this.weights = weightOf()
+    let restored: Promise<unknown> | null = null
     let session: Session | null = null
     for (let i = 0; i < options.clients; i++) {
       const ackLag = [0, 0, 3, 8][this.random.below(4)]!
@@ -181,8 +202,21 @@ export class Workload {
         violations: this.violations,
       })
       client.trustsRejections = options.coordinators !== null
-      this.next(client)
+      if (this.erasures !== null && mix.startsWithRestore) {
+        restored ??= this.track(this.erasures.restore(client, true))
+        void restored.then(() => this.next(client))
+      } else this.next(client)
     }
+  }
+
+  /** A flush of all keys must spare records, groups and geo objects. */
+  private familiesThatSurviveFlushes(): (readonly [weight: number, act: Act])[] {
+    const { compacted, groups, kafkaGroup, producers, objects } = this
+    return [
+      [0.5, client => this.anything(client)],
+      [4, client => this.erasures!.act(client)],
+      ...[compacted, groups, kafkaGroup, producers, objects].map(each => [0.3, each.act.bind(each)] as const),
+    ]
   }
 
   /** Lets the calls in flight finish and starts no more. */
@@ -202,14 +236,19 @@ export class Workload {
     const restMs = phaseMs < loadPhaseMs ? 0 : 2 * loadPhaseMs - phaseMs
     world.at(restMs + 0.5 - thinkMs * Math.log(1 - client.random.next()), () => {
       if (!this.isRunning) return
-      this.active++
-      this.act(client)
-        .catch((error: Error) => this.violations.push(`the workload failed: ${error.stack}`))
-        .finally(() => {
-          this.active--
-          this.next(client)
-        })
+      void this.track(this.act(client), () => this.next(client))
     })
+  }
+
+  /** Counts an action as active until it ends. */
+  private track(action: Promise<unknown>, onEnd = () => {}): Promise<unknown> {
+    this.active++
+    return action
+      .catch((error: Error) => this.violations.push(`the workload failed: ${error.stack}`))
+      .finally(() => {
+        this.active--
+        onEnd()
+      })
   }
 
   private act(client: Client): Promise<unknown> {
@@ -710,6 +749,8 @@ export class Workload {
       await this.streamKey.finish(client)
       await this.databases.finish(client)
       await this.largeWrites.finish(client)
+      await this.erasures?.finish(client)
+      await this.batches.finish(client)
       await this.compacted.finish(client)
       await this.objects.finish(client)
       await this.groups.finish(client)

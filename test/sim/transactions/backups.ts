@@ -5,6 +5,7 @@ import type { RowStore } from '../../../src/keyspace/rows/row-store.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Node } from '../../../src/node/node.ts'
 import { plainCall } from '../../../src/node/ports.ts'
+import type { ReplicaState } from '../../../src/shard/ports.ts'
 import { linesOf } from '../../backup/one-shard.ts'
 import { copyShard, withinTime } from '../backups.ts'
 import type { Client } from '../client.ts'
@@ -64,7 +65,7 @@ export async function copyAll(
   node: Node,
   hasBarrier: boolean,
   between = async () => {},
-): Promise<RowStore[] | null> {
+): Promise<ReplicaState[] | null> {
   const { shardCount } = cluster.settings
   const shards = Array.from({ length: shardCount }, (_, shard) => shard)
   const revisionOf = async (shard: number) => {
@@ -73,7 +74,7 @@ export async function copyAll(
   }
   const barrier = hasBarrier ? await node.copies.takeBarrier() : null
   const startRevisions = hasBarrier ? null : await Promise.all(shards.map(revisionOf))
-  const copies: RowStore[] = []
+  const copies: ReplicaState[] = []
   for (const shard of shards) {
     const rows = await copyShard(cluster, node, shard, barrier?.shards[shard] ?? null)
     if (maySplitTransaction(rows, startRevisions?.[shard] ?? null)) {

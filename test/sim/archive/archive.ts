@@ -1,0 +1,250 @@
+/**
+ * Continuous backup beside a seed's load and faults. Every process runs the archiver, and the responsible one also takes and
+ * prunes backups. After healing:
+ *
+ * - The archive has caught up, and no file is missing or damaged, also after a power loss during the faults.
+ * - Each gap was recorded, and has a cause: a journal overflowed, its retention was limited, or a disk lost data.
+ * - Random moments can be restored (roll-checks.ts).
+ */
+import { Archiver } from '../../../src/archive/archiver.ts'
+import type { ArchiveSource, ArchiveStorage } from '../../../src/archive/ports.ts'
+import { prune, rangesOf, survey } from '../../../src/archive/ranges.ts'
+import { featureLevels } from '../../../src/feature-levels.ts'
+import type { Prng } from '../../../src/lib/prng.ts'
+import { metaGroup } from '../../../src/metadata/metadata.ts'
+import type { Node } from '../../../src/node/node.ts'
+import { archiveSourceOf } from '../../../src/server/schedule-backups.ts'
+import type { HostLimits, HostOptions } from '../../../src/shard/loop/host-options.ts'
+import { copyShard, withinTime } from '../backups.ts'
+import type { SimCluster, SimMachine } from '../sim-cluster.ts'
+import { copyAll } from '../transactions/backups.ts'
+import { oneOf } from '../transactions/calls.ts'
+import { type Backup, checkRollForward, logClockOf } from './roll-checks.ts'
+import { Timeline } from './timeline.ts'
+import { Volume } from './volume.ts'
+
+const pollMs = 250
+const firstBackupMsMax = 10_000
+const backupIntervalMs = 4_000
+/** A new run always gets a backup. */
+const backupsMax = 3
+const moments = 6
+/** The archiver waits for a minute if a node may still have missing entries. */
+const catchUpMsMax = 90_000
+const steppedCatchUpMs = 4_000
+/** The clients can fill a tiny journal between two rounds of the archiver, so they stop after this time. */
+const loadedCatchUpMs = 4_000
+
+export class SimArchive {
+  private readonly cluster: SimCluster
+  private readonly random: Prng
+  private readonly volume: Volume
+  private readonly timeline: Timeline
+  private readonly clusterId: string
+  /** Whether one node writes the archive, as for `backup --follow`, instead of the leader of the meta shard. */
+  private readonly isFollowed: boolean
+  private readonly backups: Backup[] = []
+  private backupCount = 0
+  private backedUpAtMs = 0
+  private readonly runs = new Set<string>()
+  /** The reasons that the cluster has acknowledged. The first run has one too. */
+  private readonly gaps: string[] = []
+  private mayHaveGap: boolean
+  /** The archive as a power loss at the end of the faults would have left it. */
+  private interrupted: ArchiveStorage | null = null
+  private isChecked = false
+
+  constructor(cluster: SimCluster, random: Prng) {
+    const { world, machines, settings } = cluster
+    this.cluster = cluster
+    this.random = random
+    this.volume = new Volume(world, random.fork())
+    this.timeline = new Timeline(cluster, [...Array(settings.shardCount).keys(), metaGroup])
+    this.clusterId = machines.find(({ node }) => node?.controller.metadata)!.node!.controller
+      .metadata!.clusterId
+    this.isFollowed = random.next() < 0.25
+    this.mayHaveGap = settings.hostLimits.neededEntriesMax !== undefined
+    for (const machine of machines) this.attach(machine)
+  }
+
+  /** Waits for the first backup, so that the archive covers all that follows. Then the storage starts to fail. */
+  async start(): Promise<void> {
+    const { world } = this.cluster
+    await world.run(world.nowMs + firstBackupMsMax, () => this.backups.length > 0)
+    const intervalMs = oneOf(this.random, [null, 1_500, 5_000])
+    const failLater = () =>
+      world.at(2 * intervalMs! * this.random.next(), () => {
+        if (this.interrupted !== null) return
+        this.volume.fail()
+        failLater()
+      })
+    if (intervalMs !== null) failLater()
+  }
+
+  /** Call it for each new process. */
+  attach(machine: SimMachine): void {
+    const { node, clock } = machine
+    if (node === null) return
+    this.timeline.attach(machine)
+    if (this.interrupted !== null) liftRetentionLimit(node)
+    const { journal } = (node.host as unknown as { readonly options: HostOptions }).options
+    const overflow = journal.overflow.bind(journal)
+    journal.overflow = isProtected => {
+      const found = overflow(isProtected)
+      this.mayHaveGap ||= found.length > 0
+      return found
+    }
+    const startOnceJoined = (): void =>
+      node.controller.metadata === null
+        ? clock.soon(pollMs, startOnceJoined)
+        : this.startWriter(machine, node)
+    startOnceJoined()
+  }
+
+  endFaults(): void {
+    this.interrupted = this.volume.copy()
+    this.volume.heal()
+    for (const { node } of this.cluster.machines) if (node !== null) liftRetentionLimit(node)
+  }
+
+  private startWriter(machine: SimMachine, node: Node): void {
+    const { cluster, random } = this
+    const { clock } = machine
+    const own = archiveSourceOf(node)
+    const source: ArchiveSource = {
+      ...own,
+      noteGap: async request => {
+        await own.noteGap(request)
+        if (request.why !== undefined) this.gaps.push(request.why)
+      },
+    }
+    const isChosen = () =>
+      this.isFollowed
+        ? machine === cluster.machines.find(({ ended }) => ended !== 'left')
+        : node.host.group(metaGroup)?.isLeader === true
+    const storage = this.volume.mount(clock)
+    const archiver: Archiver = new Archiver({
+      id: 'simulated',
+      location: storage.path,
+      storage,
+      source,
+      clock,
+      random: random.fork(),
+      log: cluster.logOf(machine.nodeId),
+      limits: { bytesMax: oneOf(random, [1, 5_000, 1e6]), ageMsMax: 3_000, idleAgeMsMax: 6_000 },
+      isResponsible: () =>
+        isChosen() && node.isHealthy() && node.controller.metadata!.level >= featureLevels.archives,
+      onRun: () => {
+        this.runs.add(archiver.run!)
+        if (this.runs.size > this.gaps.length)
+          cluster.violations.push('the archive has a gap that was not recorded')
+      },
+    })
+    archiver.start()
+    const poll = () =>
+      clock.soon(pollMs, () => {
+        // A backup may fail while nodes do.
+        if (!this.isChecked) void this.backUp(node, archiver, storage).then(poll, poll)
+      })
+    poll()
+  }
+
+  private async backUp(node: Node, archiver: Archiver, storage: ArchiveStorage): Promise<void> {
+    const { cluster, backups } = this
+    const { run } = archiver
+    const isDue = this.backupCount < backupsMax && cluster.world.nowMs > this.backedUpAtMs + backupIntervalMs
+    if (run === null || (!isDue && backups.some(each => each.run === run))) return
+    const shards = await withinTime(cluster, copyAll(cluster, node, this.random.next() < 0.7))
+    if (shards === null) return
+    const states = [...shards, await withinTime(cluster, copyShard(cluster, node, metaGroup, null))]
+    const copies = await Promise.all(states.map(state => state.takeSnapshot()))
+    const positions = copies.map(({ manifest: { index, term } }) => ({ index, term }))
+    backups.push({ run, positions, copies, latestMs: Math.max(...states.map(logClockOf)) })
+    this.backupCount++
+    this.backedUpAtMs = cluster.world.nowMs
+    await archiver.covered(run)
+    if (backups.length < backupsMax || this.random.next() < 0.5 || archiver.run === null || this.isChecked)
+      return
+    backups.shift()
+    await prune(storage, this.clusterId, backups, archiver.run)
+  }
+
+  /**
+   * Call it once the cluster has settled. Returns what is wrong, or null. After a step of the clocks, one shard's time can be far
+   * ahead of the others', and the archive is then not expected to reach it.
+   */
+  async check(hasClockSteps: boolean, stopLoad: () => void): Promise<string | null> {
+    const { cluster, timeline, clusterId, backups } = this
+    const { world, machines, coverage } = cluster
+    const endMs = timeline.latestMs
+    const loadedUntilMs = world.nowMs + loadedCatchUpMs
+    for (const untilMs = world.nowMs + (hasClockSteps ? steppedCatchUpMs : catchUpMsMax); ; ) {
+      await world.run(world.nowMs + 2 * pollMs)
+      if (world.isOver?.() === true) return null
+      const { spans } = await survey(this.volume.copy(), clusterId, false)
+      if (rangesOf(spans, backups).some(({ throughMs }) => throughMs >= endMs)) break
+      if (world.nowMs > loadedUntilMs) stopLoad()
+      if (world.nowMs < untilMs) continue
+      if (hasClockSteps) break
+      return `the archive has not caught up: ${JSON.stringify(machines.map(({ node }) => node?.archives.status()))}`
+    }
+    this.isChecked = true
+    const storage = this.volume.copy()
+    for (const each of [this.interrupted!, storage]) {
+      const { problems } = await survey(each, clusterId, true)
+      if (problems.length > 0) return `the archive is damaged: ${problems.join('; ')}`
+    }
+    const { spans } = await survey(storage, clusterId, false)
+    const last = spans.at(-1)?.files[0]?.header.run
+    if (backups.some(({ run }) => run !== last)) {
+      coverage.see('archiveGap')
+      const hasLostData = machines.some(({ isDamaged }) => isDamaged) || coverage.counts.has('wiped')
+      if (!this.mayHaveGap && !hasLostData)
+        return `the archive has a gap without a cause: ${this.gaps.at(-1)}`
+    }
+    if ([...storage.files.keys()].some(name => name.includes('image'))) coverage.see('imageArchived')
+    const ranges = rangesOf(spans, backups)
+    const isCovered = (backup: Backup) =>
+      backup.latestMs > spans.at(-1)!.throughMs ||
+      ranges.some(({ base, files }) => base === backup && files.at(-1) === spans.at(-1)!.files.at(-1))
+    if (!backups.every(each => each.run !== last || isCovered(each)))
+      return 'a backup of the current run cannot be rolled to its end'
+    return await this.checkMoments(storage, ranges)
+  }
+
+  /** The first moment is the end of the oldest range. Half of the others are the ends of blocks, which leave no slack. */
+  private async checkMoments(
+    storage: ArchiveStorage,
+    ranges: ReturnType<typeof rangesOf<Backup>>,
+  ): Promise<string | null> {
+    const { random } = this
+    const blockEnds: number[] = []
+    for (let i = 0; i < moments && ranges.length > 0; i++) {
+      const range = i === 0 ? ranges[0]! : oneOf(random, ranges)
+      const { fromMs, throughMs } = range
+      const ends = blockEnds.filter(ms => ms >= fromMs && ms <= throughMs)
+      const anyMs = fromMs + Math.round(random.next() * (throughMs - fromMs))
+      const atMs = i === 0 ? throughMs : i % 2 === 0 && ends.length > 0 ? oneOf(random, ends) : anyMs
+      const memtablesBytesMax = oneOf(random, [4_000, 1e9])
+      const moment = {
+        atMs,
+        range,
+        storage,
+        memtablesBytesMax,
+        waitingBytesMax: oneOf(random, [0, 1e9]),
+        onProgress: (ms: number) => void blockEnds.push(ms),
+      }
+      const wrong = await checkRollForward(this.cluster, this.timeline, moment).catch((error: Error) =>
+        String(error.stack),
+      )
+      if (wrong !== null) return `rolling forward to ${new Date(atMs).toISOString()}: ${wrong}`
+    }
+    return null
+  }
+}
+
+/** With a limit of a few entries, the archive would have one gap after another. */
+function liftRetentionLimit({ host }: Node): void {
+  const { limits } = host as unknown as { readonly limits: HostLimits }
+  Object.assign(limits, { neededEntriesMax: Number.MAX_SAFE_INTEGER })
+}

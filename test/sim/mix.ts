@@ -1,0 +1,95 @@
+/**
+ * The features that a seed mixes into its ordinary load and faults. They are drawn from a generator of their own, so a new one
+ * changes only the runs that have it.
+ */
+import { Prng } from '../../src/lib/prng.ts'
+import { type Fault, type FaultKind, isTransactionSeed, type Swarm } from './swarm.ts'
+
+export interface Mix {
+  /**
+   * What erases keys (erasures/): restores into database 0, restores and FLUSHDB in a database of their own, or restores and
+   * flushes of all keys. The last excludes the workloads and scenarios that expect their keys to stay.
+   */
+  readonly erasures: 'restores' | 'own database' | 'all keys' | null
+  /** Whether the clients wait for a first restore, which empty shards can load as images. */
+  readonly startsWithRestore: boolean
+  /** Reads and trims inside compressed batches (batches.ts). */
+  readonly hasBatches: boolean
+  /** Slow installs of snapshots, during which the leader changes (installs.ts). */
+  readonly disturbsInstalls: boolean
+  /** Whether the removal of a node is canceled (canceled-leaves.ts). */
+  readonly cancelsLeaves: boolean
+  /** Continuous backup (archive/). */
+  readonly hasArchive: boolean
+  /** Whether the nodes' clocks then differ by so much that a cause can get a later timestamp than its effect. */
+  readonly skewsClocks: boolean
+}
+
+export const noMix: Mix = {
+  erasures: null,
+  startsWithRestore: false,
+  hasBatches: false,
+  disturbsInstalls: false,
+  cancelsLeaves: false,
+  hasArchive: false,
+  skewsClocks: false,
+}
+
+/** The seeds up to this one mix in nothing. Most mutations are recorded with them, and stay so when a feature is added. */
+const lastPlainSeed = 9
+
+export function drawMix(seed: number): Mix {
+  if (seed <= lastPlainSeed) return noMix
+  const random = new Prng(seed ^ 0x6d6978)
+  const chance = (rate: number) => random.next() < rate
+  const kinds: readonly Mix['erasures'][] = isTransactionSeed(seed)
+    ? ['restores', 'restores', 'own database', 'all keys', null]
+    : ['restores', 'own database', 'own database', 'all keys', null, null, null, null]
+  return {
+    erasures: kinds[random.below(kinds.length)]!,
+    startsWithRestore: chance(0.4),
+    hasBatches: chance(0.3),
+    disturbsInstalls: chance(0.2),
+    cancelsLeaves: chance(0.4),
+    hasArchive: chance(isTransactionSeed(seed) ? 0.75 : 0.4),
+    skewsClocks: chance(isTransactionSeed(seed) ? 0.7 : 0.3),
+  }
+}
+
+/** Adds the limits and faults without which the features would rarely be reached. */
+export function withMix(swarm: Swarm, mix: Mix, seed: number): Swarm {
+  const random = new Prng(seed ^ 0x706c616e)
+  const faults: Fault[] = [...swarm.faults]
+  const add = (kind: FaultKind, share: number, forMs: number) =>
+    faults.push({
+      id: faults.length + 1,
+      kind,
+      atMs: Math.round(share * swarm.chaosMs),
+      forMs,
+      pick: random.uint32(),
+      amount: random.next(),
+    })
+  if (mix.disturbsInstalls) for (const share of [0.05, 0.4]) add('crash', share, 500)
+  if (mix.cancelsLeaves && swarm.nodes > 3) add('leave', 0.5 * random.next(), 0)
+  if (mix.hasArchive && mix.skewsClocks) add('clock-drift', 0, swarm.chaosMs)
+  const { neededEntriesMax: _, ...retaining } = swarm.settings.hostLimits ?? {}
+  // That limit would excuse every gap of an archive.
+  const usual =
+    mix.hasArchive && random.next() < 0.85
+      ? { ...retaining, ...(random.next() < 0.5 && compactingEarly) }
+      : swarm.settings.hostLimits
+  const hostLimits = { ...usual, ...(mix.disturbsInstalls && { ...compactingEarly, neededEntriesMax: 0 }) }
+  return {
+    ...swarm,
+    faults,
+    settings: { ...swarm.settings, hostLimits },
+    ...(mix.erasures === 'all keys' && { isForked: false, partitionsLeader: false }),
+  }
+}
+
+/** The journal has only the entries that a member or an archive needs. */
+const compactingEarly = {
+  entriesBetweenCheckpointsMax: 5,
+  activeSharesMax: 1,
+  entriesRetained: 0,
+}
