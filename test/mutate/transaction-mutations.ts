@@ -73,10 +73,9 @@ const all: readonly Mutation[] = [
     name: 'sweep-removes-locked-key',
     reason: 'The sweeper removes an expired key that a prepared piece still needs.',
     file: 'src/commands/server/sweep.ts',
-    find: "return { kind: 'count'",
+    find: 'const rowsMax = ',
     // The sweep, its schedule and the general lock check each protect the key, so the mutation hides it from all of them.
-    replace:
-      "Object.assign(keyspace.keys, { isLocked: () => false, onAccess: null }); return { kind: 'count'",
+    replace: 'Object.assign(keyspace.keys, { isLocked: () => false, onAccess: null }); const rowsMax = ',
   },
   {
     name: 'outcome-removed-early',
