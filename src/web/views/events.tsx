@@ -16,7 +16,7 @@ const topics = {
   Disks: 'disk',
   'Moves and snapshots': 'move,snapshot,writes',
   Quarantines: 'quarantine,recovery',
-  'Backups and restores': 'backup,restore',
+  'Backups and restores': 'backup,archive,restore',
   Upgrades: 'upgrade',
   'Administrative changes': 'admin,stream,flush,restore',
 }
