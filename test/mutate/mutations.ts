@@ -162,7 +162,7 @@ export const mutations: readonly Mutation[] = [
     name: 'copy-of-earlier-checkpoint',
     reason: 'A backup uses the existing checkpoint, so it lacks the writes acknowledged since then.',
     file: 'src/node/backup/shard-copies.ts',
-    find: 'await this.options.host.checkpointer.cover(replica, index)',
+    find: 'const index = await confirmedIndex(this.options, replica, this.options.timeoutMsMax)\n    await this.options.host.checkpointer.cover(replica, index)',
     replace: '',
   },
   {
