@@ -43,7 +43,7 @@ export class GeoWatches implements GeoWatchService {
     this.options = options
   }
 
-  async open({ namespace, area, from, onObjects, signal }: AreaWatchOptions): Promise<OpenWatch> {
+  async open({ namespace, area, from, onObjects, isPrompt, signal }: AreaWatchOptions): Promise<OpenWatch> {
     checkNamespace(namespace)
     const query = readAreaQuery(area)
     const { watches, clock } = this.options
@@ -53,6 +53,7 @@ export class GeoWatches implements GeoWatchService {
       key: null,
       prefix: fromLatin1(movementsOf(toLatin1(namespace))),
       isSpread: true,
+      isPrompt,
       from: positions ?? from,
       ...(signal === undefined ? {} : { signal }),
     })

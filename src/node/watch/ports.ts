@@ -17,6 +17,8 @@ export interface WatchOptions {
   readonly isSpread?: true
   /** With a null `from`, a shard that does not respond is watched from a replica's position instead of failing the call. */
   readonly isLenient?: true
+  /** The cursor also follows entries without changes promptly in shards of which this node has no replica. */
+  readonly isPrompt?: boolean | undefined
   readonly signal?: AbortSignal
 }
 
@@ -25,7 +27,7 @@ export interface WatchService {
   open(options: WatchOptions): Promise<OpenWatch>
 }
 
-export interface AreaWatchOptions {
+export interface AreaWatchOptions extends Pick<WatchOptions, 'isPrompt'> {
   readonly namespace: Bytes
   /** The area arguments of GEO.WITHIN: BOX, CIRCLE or POLYGON, followed by its numbers. */
   readonly area: readonly Bytes[]

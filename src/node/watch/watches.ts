@@ -62,6 +62,8 @@ export const watchLimits = {
   /** The duration of a long poll, and the allowance for network delay. */
   longPollMs: 20_000,
   pollSlackMs: 5_000,
+  /** Its duration while a prompt watch is open. Only the end of a poll reports entries that have no changes. */
+  promptPollMs: 500,
   retryMs: { min: 20, max: 1_000 },
   /** The polling interval while watches are open, because a replica can be added or removed without applying an entry. */
   pollMs: 1_000,
@@ -94,6 +96,7 @@ export class Watches implements WatchService, WatchOwner {
   private readonly longPolls: LongPolls
   private readonly shards = new Map<number, Shard>()
   private readonly watches = new Set<Watch>()
+  private readonly prompt = new Set<Watch>()
   private subscriptions = 0
   private opening = 0
   private historyFetches = 0
@@ -141,7 +144,9 @@ export class Watches implements WatchService, WatchOwner {
           ? await this.currentPositions(shards, signal, isLenient, isOneShard ? null : target)
           : await this.checked(given, signal)
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-      return this.start(target, positions)
+      const watch = this.start(target, positions)
+      if (options.isPrompt) this.prompt.add(watch)
+      return watch
     } finally {
       this.opening--
       this.subscriptions -= shards.length
@@ -172,6 +177,7 @@ export class Watches implements WatchService, WatchOwner {
   /** Called once by each watch. */
   closed(watch: Watch): void {
     if (!this.watches.delete(watch)) return
+    this.prompt.delete(watch)
     this.subscriptions -= watch.subscriptions.length
     for (const subscription of watch.subscriptions) {
       const shard = this.shards.get(subscription.shard)
@@ -410,13 +416,13 @@ export class Watches implements WatchService, WatchOwner {
     const hasLocal = () => this.localOf(feed) !== null
     for (let attempt = 0, gaps = 0; isWanted() && !hasLocal(); ) {
       const after = shard.mirror?.end ?? feed.seen
-      const { responseBytesMax, longPollMs, pollSlackMs, retryMs } = watchLimits
+      const { responseBytesMax, longPollMs, promptPollMs, pollSlackMs, retryMs } = watchLimits
       const request: ChangesRequest = {
         shard: feed.shard,
         after,
         target: everything,
         bytesMax: responseBytesMax,
-        waitMs: longPollMs,
+        waitMs: this.prompt.size > 0 ? promptPollMs : longPollMs,
       }
       const timeoutMs = longPollMs + pollSlackMs
       const response = readOrNull(

@@ -33,6 +33,8 @@ export const watchStreamLimits = {
   progressMs: 10_000,
   progressMsMin: 100,
   progressMsMax: 600_000,
+  /** A client that asks for progress more often than this is waiting for its cursor. */
+  promptBelowMs: 1_000,
 } as const
 
 /** The approximate encoded size of a change without its key and value. */
@@ -218,14 +220,16 @@ const everywhere = ['BOX', '-90', '-180', '90', '180'].map(word => Buffer.from(w
 function open(service: Service, message: WatchRequest, signal: AbortSignal): Promise<OpenWatch> {
   const { target, area } = message
   const requested = optionsOf(message)
+  const isPrompt = progressOf(message) < watchStreamLimits.promptBelowMs
   if (target?.$case !== 'things')
-    return service.watches.open({ ...requested, database: message.database, signal })
+    return service.watches.open({ ...requested, database: message.database, isPrompt, signal })
   if (typeof requested.from === 'number')
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'geo watch', accepted: 'a cursor' })
   return service.geoWatches.open({
     namespace: target.value,
     area: area.length === 0 ? everywhere : area,
     from: requested.from,
+    isPrompt,
     signal,
   })
 }

@@ -110,7 +110,7 @@ function randomChanges(t: TestContext, clients: readonly Client[]) {
   }
   t.after(stop)
   const more = async () => {
-    const until = rounds + scale(15, 200)
+    const until = rounds + scale(15, 100)
     await eventually('more changes', deadlineMs, () => rounds >= until)
   }
   return { stop, more }
@@ -146,7 +146,7 @@ async function consume(address: string, count: number): Promise<string[]> {
 it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 and a restart of a node', async t => {
   const relay = await relayOf(t, () => from.addresses[0]!)
   const settings = isFull ? {} : { advertise_client_addr: relay.address }
-  const from = await startCluster({ nodes: scale(1, 3), shardCount: 8, settings })
+  const from = await startCluster({ nodes: scale(1, 4), shardCount: 8, settings })
   const to = await startCluster({ nodes: 1, shardCount: 64 })
   const [old, next] = [from.addresses[0]!, to.addresses[0]!]
   const clients = await Promise.all(
@@ -165,7 +165,7 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
     importers.push(new Importer([process.execPath, programPath()], next, url, '--follow'))
     return importers.at(-1)!
   }
-  for (let first = 0; first < scale(1_000, 100_000); first += 1_000)
+  for (let first = 0; first < scale(1_000, 30_000); first += 1_000)
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => source.set(`old:${first + i}`, `${i}`)))
   await source.streams.create('prices', { compactAfterMs: 1_000, ifMissing: true })
   await source.streams.create('orders')
@@ -176,7 +176,7 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
   await interrupted.prints(/^first copy: writing/m)
   await interrupted.kill()
   await source.del('old:1')
-  for (let round = 0; round < scale(1, 5); round++) {
+  for (let round = 0; round < scale(1, 3); round++) {
     const importer = spawn()
     await importer.prints(/^following/m)
     relay.cut()

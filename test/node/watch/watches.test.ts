@@ -246,6 +246,20 @@ describe('watches of a node', () => {
     assert.equal(bench.requested, requested)
   })
 
+  it('advance their cursor past remote entries without changes if they are prompt', async () => {
+    for (const isPrompt of [false, true]) {
+      const bench = new Bench()
+      bench.createReplica(1, 0)
+      const watch = await bench.open(0, { prefix: fromUtf8(''), isPrompt })
+      void watch.next(many, many)
+      await bench.clock.pass(100)
+      bench.write()
+      bench.apply(1)
+      for (let poll = 0; poll < 3; poll++) await bench.clock.pass(watchLimits.promptPollMs)
+      assert.equal(watch.cursor.get(shard), isPrompt ? 1 : 0)
+    }
+  })
+
   it('open without a leader if they are lenient, and start from what a replica has', async () => {
     const bench = new Bench()
     bench.createReplica(1, 0)
