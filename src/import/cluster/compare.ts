@@ -8,7 +8,7 @@ import { type Stream, type StreamPartition, StreamsClient } from '../../gen/roun
 import type { Difference } from '../source.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
 import { catalogOf, fencesOf, groupsOf, idsOf, namespacesOf, objectsOf } from './reads.ts'
-import { deletionSettings, hasRetention } from './streams.ts'
+import { deletionSettings } from './streams.ts'
 
 const readBytes = 1024 * 1024
 
@@ -84,10 +84,8 @@ async function* streamDetails(sides: Sides, theirs: Stream, ours: Stream, isFenc
   const ranges = await describe(sides.source)
   for (const copy of await describe(sides.target)) {
     const range = ranges[copy.partition] ?? { ...copy, startOffset: 0n, endOffset: 0n }
-    // Each cluster applies the retention at its own moments.
-    const isSameStart = copy.startOffset === range.startOffset || hasRetention(theirs)
     const textOf = ({ startOffset, endOffset }: StreamPartition) => `${startOffset} to ${endOffset}`
-    if (!isSameStart || copy.endOffset !== range.endOffset) {
+    if (copy.endOffset !== range.endOffset || !(await startsAlike(sides, theirs, range, copy))) {
       yield `partition ${copy.partition} has offsets ${textOf(copy)} instead of ${textOf(range)}`
       continue
     }
@@ -96,23 +94,44 @@ async function* streamDetails(sides: Sides, theirs: Stream, ours: Stream, isFenc
   }
 }
 
-/** Each cluster compacts at its own moments, so a record may be on one side only if it is superseded or a tombstone. */
-async function differingRecord(sides: Sides, { name }: Stream, range: StreamPartition) {
+/** Each cluster applies the retention at its own moments, but the copy may lack only records that are due. */
+async function startsAlike(
+  { source }: Sides,
+  stream: Stream,
+  range: StreamPartition,
+  { startOffset }: StreamPartition,
+) {
+  const { name, retentionMs, retentionBytes } = stream
+  if (startOffset === range.startOffset || retentionBytes !== undefined) return true
+  if (retentionMs === undefined || startOffset < range.startOffset) return retentionMs !== undefined
+  const { value: last } = await recordsOf(source, name, { ...range, startOffset: startOffset - 1n }).next()
+  return last !== undefined && last.timestampMs + retentionMs <= Date.now()
+}
+
+/** Each cluster compacts at its own moments, so a compacted partition must only end with the same record for each key. */
+async function differingRecord(sides: Sides, { name, compactAfterMs }: Stream, range: StreamPartition) {
+  const isCompacted = compactAfterMs !== undefined
   const [theirs, ours] = [recordsOf(sides.source, name, range), recordsOf(sides.target, name, range)]
-  /** The offsets of the records that one side lacks, by key. */
-  const unmatched = new Map<string | undefined, bigint>()
+  /** By key: the offset of its value in the source and in the copy, or undefined if it has none. */
+  const latest = new Map<string, (bigint | undefined)[]>()
   let [one, other] = [(await theirs.next()).value, (await ours.next()).value]
   while (one !== undefined || other !== undefined) {
     const record = other === undefined || (one !== undefined && one.offset < other.offset) ? one! : other
-    const isInBoth = one?.offset === other?.offset
+    const [inSource, inCopy] = [one?.offset === record.offset, other?.offset === record.offset]
     const key = record.key?.toString('latin1')
-    if (isInBoth ? one!.crc !== other!.crc : key === undefined) return record.offset
-    if (isInBoth || (record.isNull ?? record.value.length === 0)) unmatched.delete(key)
-    else unmatched.set(key, record.offset)
-    if (one?.offset === record.offset) one = (await theirs.next()).value
-    if (other?.offset === record.offset) other = (await ours.next()).value
+    // A source that is no longer compacted can still have gaps where the copy has records.
+    if (inSource && inCopy ? one!.crc !== other!.crc : key === undefined || (inSource && !isCompacted))
+      return record.offset
+    if (key !== undefined && (isCompacted || !inSource || latest.has(key))) {
+      const offset = (record.isNull ?? record.value.length === 0) ? undefined : record.offset
+      const [their, our] = latest.get(key) ?? []
+      latest.set(key, [inSource ? offset : their, inCopy ? offset : our])
+    }
+    if (inSource) one = (await theirs.next()).value
+    if (inCopy) other = (await ours.next()).value
   }
-  return unmatched.values().next().value
+  for (const [their, our] of latest.values()) if (their !== our) return their ?? our
+  return undefined
 }
 
 async function* recordsOf(

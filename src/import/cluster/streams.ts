@@ -33,7 +33,7 @@ export const deletionSettings = ({
   compactAfterMs,
 })
 
-export const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
+const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
 
 export class StreamsCopy {
   private readonly context: Context

@@ -27,6 +27,10 @@ const responseMsMax = 60_000
 /** A TLS server responds to plaintext with an alert. */
 const tlsAlert = '"\\u0015\\u0003'
 
+/** The temporary errors of a Roundhouse node. Over this protocol, most of them have no code of their own. */
+const roundhouseTemporary =
+  /^(OVERLOADED|NOT_LEADER|ERR (this node is shutting down|cannot reach|deadline exceeded|outcome unknown))/
+
 interface Pipeline {
   readonly replies: RedisReply[]
   readonly length: number
@@ -112,6 +116,7 @@ export class RedisConnection {
   /** Converts an error reply to the error that the import reports. */
   rejection({ code, text }: ErrorReply): Error {
     const at = this.address
+    if (roundhouseTemporary.test(text)) return new RemoteError('NOT_READY', `${at} is not ready: ${text}`)
     switch (code) {
       case 'NOAUTH':
         return new RemoteError(

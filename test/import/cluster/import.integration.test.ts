@@ -4,6 +4,7 @@ import { after, before, describe, it, type TestContext } from 'node:test'
 import { Nodes } from '../../../src/cli/core/connection.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
+import { Record } from '../../../src/gen/log/v1/log.ts'
 import { StreamsClient } from '../../../src/gen/roundhouse/v1/streams.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { eventually } from '../../lib/cluster-harness.ts'
@@ -125,6 +126,41 @@ describe('an import from a cluster', () => {
     await succeeds(run(t, '--overwrite').ended)
     assert.deepEqual((await rangeOf(target, 'orders'))[0], [2, 2])
     await succeeds(run(t, '--compare').ended)
+  })
+
+  it('accepts what compaction may remove, but not a lost tombstone or a record that is not due', async t => {
+    const create = async (name: string, settings: object, ...sides: number[][]) => {
+      // Offset 1 is the tombstone of offset 0, and offset 3 supersedes offset 2.
+      const all = [
+        ['a', '1'],
+        ['a', ''],
+        ['b', '1'],
+        ['b', '2'],
+      ].map(([key, value]) =>
+        Record.fromPartial({
+          key: Buffer.from(key!),
+          value: Buffer.from(value!),
+          timestampMs: BigInt(Date.now()),
+        }),
+      )
+      for (const [i, client] of [source, target].entries()) {
+        await client.streams.create(name, settings)
+        const [records, offsets] = [sides[i]!.map(at => all[at]!), sides[i]!.map(BigInt)]
+        const request = { name, partition: 0, offset: name === 'early' ? offsets[0]! : 0n, records, offsets }
+        const side = new Nodes([from, to][i]!.addresses, 30_000, new AbortController().signal)
+        await side.call('write', StreamsClient, streams => streams.copy, request).finally(() => side.close())
+      }
+      t.after(() => Promise.all([source, target].map(client => client.streams.delete(name))))
+    }
+    await create('compacted', { compactAfterMs: '1h' }, [0, 1, 2, 3], [3])
+    await create('alive', { compactAfterMs: '1h' }, [0, 1, 3], [0, 3])
+    await create('gap', {}, [2, 3], [3])
+    await create('early', { retentionMs: '1d' }, [2, 3], [3])
+    assert.deepEqual((await run(t, '--compare').ended).out.split('\n').slice(0, -2), [
+      'different stream "alive": record 0 of partition 0',
+      'different stream "early": partition 0 has offsets 3 to 4 instead of 2 to 4',
+      'different stream "gap": record 2 of partition 0',
+    ])
   })
 
   it('lists the differences in records, settings, offsets, geo objects and fences', async t => {
