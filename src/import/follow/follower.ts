@@ -35,6 +35,8 @@ const pollMs = 20
 const retryPauseMs = 500
 /** A large key that has changed during its copy makes its worker rest for twice the time of the copy, up to this. */
 const restMsMax = 10_000
+/** The rest lasts up to this much longer while small keys are behind, since that copy would soon be obsolete too. */
+const yieldMsMax = 30_000
 const positionEveryMs = 1_000
 /** The second round confirms that the source did not fail over or move keys during the first. */
 const drainRounds = 2
@@ -210,10 +212,14 @@ export class Follower {
   private async work(lane: Lane, from: Subscription, signal: AbortSignal): Promise<void> {
     const { backlog } = this
     const { stop } = this.options
-    let dueMs = 0
+    let restUntilMs = Number.NEGATIVE_INFINITY
     while (!signal.aborted) {
       const startedMs = performance.now()
-      if (lane === 'small') dueMs = backlog.sizeOf(lane) < batchKeys[lane] ? this.lastBatchMs + paceMs : 0
+      const hasFullBatch = backlog.sizeOf('small') >= batchKeys.small
+      const dueMs =
+        lane === 'small'
+          ? this.lastBatchMs + (hasFullBatch ? 0 : paceMs)
+          : restUntilMs + (hasFullBatch ? yieldMsMax : 0)
       const entries = startedMs >= dueMs || stop.aborted ? backlog.take(lane, batchKeys[lane]) : []
       if (entries.length === 0) {
         await pause(pollMs, signal)
@@ -230,7 +236,8 @@ export class Follower {
         backlog.release(entries)
       }
       const isBusyLarge = lane === 'large' && backlog.isWaiting(entries[0]!.id)
-      if (isBusyLarge) dueMs = performance.now() + Math.min(2 * (performance.now() - startedMs), restMsMax)
+      if (isBusyLarge)
+        restUntilMs = performance.now() + Math.min(2 * (performance.now() - startedMs), restMsMax)
     }
   }
 
