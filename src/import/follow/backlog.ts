@@ -133,6 +133,9 @@ export class Backlog {
   takeScan(): Scan | null {
     for (const [database, round] of this.scans) {
       this.scans.delete(database)
+      // A key that is being copied may have been deleted since it was read, and may be in neither the ledger nor the source yet.
+      for (const id of this.taken)
+        if (databaseOf(id) === database) this.add({ id, round, isScanned: true }, 'small')
       return { database, round }
     }
     return null

@@ -42,7 +42,9 @@ export class Ledger {
 
   async state(): Promise<'none' | 'interrupted' | 'drained'> {
     const [owner, drained] = await this.client.hmget(this.key, 'owner', 'drained')
-    return owner === null ? 'none' : drained === null ? 'interrupted' : 'drained'
+    if (drained !== null) return 'drained'
+    // After a run that recorded no name, whatever the destination has belongs to others.
+    return owner !== null && (await this.keysWith(`${this.key}:`)).length > 0 ? 'interrupted' : 'none'
   }
 
   /** The number of keys that all ledgers occupy. */

@@ -28,6 +28,8 @@ export interface RedisFeatures {
 const wholeElementsMax = 1_000
 /** The estimated reply size of one pipeline, assuming 1 KiB per element. */
 const pipelineBytesMax = 4 * 1024 * 1024
+/** Limits the error of that estimate. */
+const pipelineKeysMax = 250
 const elementBytes = 1024
 /** The size of one part of a large key. */
 const partBytesMax = 512 * 1024
@@ -122,7 +124,7 @@ export class RedisReader {
       else if (size > partBytesMax && this.sink.defer) this.sink.defer(each.name)
       else {
         const expected = each.type === 'string' ? size : size * elementBytes
-        if (short.length > 0 && bytes + expected > pipelineBytesMax) {
+        if (short.length > 0 && (bytes + expected > pipelineBytesMax || short.length === pipelineKeysMax)) {
           changed.push(...(await this.readShort(short, long)))
           short = []
           bytes = 0

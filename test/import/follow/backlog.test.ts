@@ -62,6 +62,16 @@ describe('the backlog of an import', () => {
     assert.deepEqual(backlog.complete, syncAt(1))
   })
 
+  it('copies the keys in progress again when their database is scanned', () => {
+    const backlog = new Backlog()
+    for (const id of ['\0a', '\x01b']) backlog.addChanged(id)
+    const taken = backlog.take('small', 9)
+    backlog.addScan(0)
+    backlog.takeScan()
+    backlog.release(taken)
+    assert.deepEqual(ids(backlog.take('small', 9)), ['\0a'])
+  })
+
   it('rejects further keys when it is full', () => {
     const backlog = new Backlog(200)
     assert.deepEqual(

@@ -227,6 +227,9 @@ describe('an import that follows Redis', () => {
     const first = await follow(t)
     const second = await follow(t)
     assert.match((await first.ended).err, /another process has taken over/)
+    await target('SET own 1')
+    const third = await start(t, urlOf(redis!), '--follow').ended
+    assert.match(third.err, /the destination has 1 key/)
     await second.drain()
   })
 
