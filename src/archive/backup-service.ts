@@ -1,10 +1,10 @@
-import { BackupSchedule, type ScheduleOptions } from '../backup/dump/schedule.ts'
 import { sleep } from '../lib/clock.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { Archiver, type ArchiverOptions } from './archiver.ts'
 import { basesAmong } from './bases.ts'
 import { ArchiveDirectory } from './directory.ts'
 import { prune } from './ranges.ts'
+import { BackupSchedule, type ScheduleOptions } from './schedule.ts'
 
 export interface BackupServiceOptions extends Omit<ScheduleOptions, 'archive' | 'onPruned'> {
   readonly clusterId: string

@@ -1,5 +1,5 @@
-import type { ListedBackup } from '../backup/dump/backup-list.ts'
 import { copiesOf } from '../backup/format/manifest.ts'
+import type { ListedBackup } from './backup-list.ts'
 import type { Base } from './ranges.ts'
 
 export type BackupBase = Base & ListedBackup

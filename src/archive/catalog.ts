@@ -1,7 +1,7 @@
 /** What a directory of continuous backups can restore. It may have the archives of several clusters. */
 import { verifyBackup } from '../backup/dump/backup.ts'
-import { archiveDirectory, type ListedBackup, listBackups, namesIn } from '../backup/dump/backup-list.ts'
 import { copiesOf } from '../backup/format/manifest.ts'
+import { archiveDirectory, type ListedBackup, listBackups, namesIn } from './backup-list.ts'
 import { type BackupBase, basesAmong } from './bases.ts'
 import { ArchiveDirectory } from './directory.ts'
 import type { ArchiveStorage } from './ports.ts'

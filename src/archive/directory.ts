@@ -1,9 +1,9 @@
 import { mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-import { archiveDirectory } from '../backup/dump/backup-list.ts'
 import { syncPath } from '../backup/format/manifest.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { bytesText } from '../lib/units.ts'
+import { archiveDirectory } from './backup-list.ts'
 import type { ArchiveStorage } from './ports.ts'
 
 const ifMissing =

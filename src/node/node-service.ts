@@ -17,10 +17,7 @@ export interface NodeService extends Service {
   readonly eventLog: Pick<EventLog, 'list' | 'record' | 'backupMs'>
   readonly metrics: Pick<MetricsSampler, 'of' | 'ring' | 'report'>
   readonly copies: CopyService
-  readonly archives: Pick<
-    Archives,
-    'requireCluster' | 'open' | 'read' | 'noteGap' | 'remove' | 'status'
-  >
+  readonly archives: Pick<Archives, 'requireCluster' | 'open' | 'read' | 'noteGap' | 'remove' | 'status'>
   readonly images: ImageService
   readonly staging: Pick<StreamStaging, 'stage' | 'publish'>
   /** Throws UNKNOWN_NODE. */

@@ -188,7 +188,7 @@ describe('a command line', () => {
       run: () => Promise.reject(new TypeError('a bug')),
     })
     assert.equal(code, 1)
-    assert.match(err, /TypeError: a bug[\s\S]*cli\.test\.ts/)
+    assert.match(err, /TypeError: a bug[\s\S]*cli\.test\.[jt]s/)
   })
 })
 

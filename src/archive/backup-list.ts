@@ -9,8 +9,8 @@
  */
 import { readdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { isError } from '../../errors.ts'
-import { type Manifest, manifestName, readManifest } from '../format/manifest.ts'
+import { type Manifest, manifestName, readManifest } from '../backup/format/manifest.ts'
+import { isError } from '../errors.ts'
 
 export interface ListedBackup {
   readonly path: string

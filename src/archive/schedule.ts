@@ -1,15 +1,16 @@
 import { mkdir, rm, statfs } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import type { Job } from '../../api/byte-progress.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
-import type { Logger } from '../../lib/logger.ts'
-import type { BackupRecord } from '../../metadata/metadata.ts'
-import { freeBytes } from '../../system/free-bytes.ts'
-import { bytesOf, type Manifest, readManifest, unfinishedName } from '../format/manifest.ts'
-import { jobReporter, ProgressMeter } from '../progress.ts'
-import { type BackupSource, backUp } from './backup.ts'
+import type { Job } from '../api/byte-progress.ts'
+import { type BackupSource, backUp } from '../backup/dump/backup.ts'
+import { sharingThread } from '../backup/dump/pace.ts'
+import { bytesOf, type Manifest, readManifest, unfinishedName } from '../backup/format/manifest.ts'
+import { jobReporter, ProgressMeter } from '../backup/progress.ts'
+import { hasCode, isTransient } from '../errors.ts'
+import { type Clock, pause, sleep } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
+import type { BackupRecord } from '../metadata/metadata.ts'
+import { freeBytes } from '../system/free-bytes.ts'
 import { archiveDirectory, backupName, backupPaths, type ListedBackup, listBackups } from './backup-list.ts'
-import { sharingThread } from './pace.ts'
 
 /**
  * Scheduled backups (`--backup-dir`, `backup --follow`). The leader of the meta shard takes them, so only one runs at a time.
@@ -47,6 +48,9 @@ export interface ScheduleOptions {
 
 const pollMs = 10_000
 const closeMsMax = 500
+const attemptsMax = 10
+/** The pause grows by this much after each attempt. */
+const attemptPauseMs = 250
 /** The longest wait before a failed backup is retried. */
 const retryMsMax = 600_000
 /** Storage that hangs blocks a thread for each shard, and one for the archive. The journal needs the fourth. */
@@ -164,7 +168,7 @@ export class BackupSchedule {
       await mkdir(directory, { recursive: true, mode: 0o700 })
       const previous = (await listBackups(directory, source.clusterId)).at(-1)
       await this.requireFreeSpace(previous?.manifest ?? null)
-      manifest = await backUp(source, {
+      const run = {
         directory: path,
         openState: null,
         signal: this.stop.signal,
@@ -174,10 +178,12 @@ export class BackupSchedule {
         since: previous?.path ?? null,
         archiveRun,
         shardsAtOnce,
-      })
+      }
+      manifest = await this.retrying(() => backUp(source, run))
       await this.removeOld(path, source.clusterId)
     } catch (cause) {
-      if (this.stop.signal.aborted) return null
+      // The next leader takes a backup of its own, and deletes this one.
+      if (this.stop.signal.aborted || !this.options.isResponsible()) return null
       error = (cause as Error).message.slice(0, 300)
     } finally {
       meter.stop()
@@ -189,6 +195,19 @@ export class BackupSchedule {
     else log.error('backup failed', { path, why: error })
     const times = { startedMs, finishedMs: Math.floor(clock.wall()) }
     return { directory: path, ...times, ...sums, error, ...(restoresEnded > 0 && { restoresEnded }) }
+  }
+
+  /** Leaders move, and a node that restarts loses the copies that it holds. Each attempt resumes from the complete shards. */
+  private async retrying(attempt: () => Promise<Manifest>): Promise<Manifest> {
+    for (let attempts = 1; ; attempts++)
+      try {
+        return await attempt()
+      } catch (error) {
+        const isRetriable = isTransient(error) || hasCode(error, 'NO_SUCH_TRANSFER')
+        if (!isRetriable || attempts === attemptsMax || !this.options.isResponsible()) throw error
+        await pause(attempts * attemptPauseMs, this.stop.signal)
+        this.stop.signal.throwIfAborted()
+      }
   }
 
   /** Throws unless the reserve would remain free after a backup 25% larger than the previous one. */

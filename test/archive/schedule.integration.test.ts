@@ -3,15 +3,16 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { BackupSchedule, type ScheduleOptions } from '../../../src/backup/dump/schedule.ts'
-import { sourceOf } from '../../../src/cli/backup/backup-source.ts'
-import { Nodes } from '../../../src/cli/core/connection.ts'
-import { type Client, connect } from '../../../src/client/entry.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
-import { silentLogger } from '../../../src/lib/logger.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { fakeShell } from '../../cli/fake-cluster.ts'
-import { until } from '../../wire/grpc/harness.ts'
+import { BackupSchedule, type ScheduleOptions } from '../../src/archive/schedule.ts'
+import { sourceOf } from '../../src/cli/backup/backup-source.ts'
+import { Nodes } from '../../src/cli/core/connection.ts'
+import { type Client, connect } from '../../src/client/entry.ts'
+import { RoundhouseError } from '../../src/errors.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { silentLogger } from '../../src/lib/logger.ts'
+import { type Cluster, startCluster } from '../../src/testing.ts'
+import { fakeShell } from '../cli/fake-cluster.ts'
+import { until } from '../wire/grpc/harness.ts'
 
 describe('scheduled backups', () => {
   let cluster: Cluster
@@ -102,7 +103,17 @@ describe('scheduled backups', () => {
   it('give each run of an archive a backup, without shortening the time that can be restored', async () => {
     const input = { options: { timeout: '60s' }, positionals: [], problems: [] }
     const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))
-    const source = await sourceOf(nodes)
+    const reliable = await sourceOf(nodes)
+    // A leader moves during the first backup, and a node restarts during its second attempt.
+    const failures = [
+      new RoundhouseError('NO_SUCH_TRANSFER', { id: 'x' }),
+      new RoundhouseError('NO_LEADER', { shard: 1 }),
+    ]
+    const source: typeof reliable = {
+      ...reliable,
+      copy: (shard, barrier) =>
+        shard === 1 && failures.length > 0 ? Promise.reject(failures.pop()) : reliable.copy(shard, barrier),
+    }
     const path = join(directory, 'continuous')
     const created: Parameters<ScheduleOptions['note']>[0][] = []
     const covered: string[] = []
