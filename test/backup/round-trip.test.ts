@@ -49,6 +49,13 @@ function compact(shard: Shard): void {
 }
 
 describe('a restored shard', () => {
+  it('has the later fields of a hash whose first line has only expired ones', async () => {
+    const line = (value: unknown, more: boolean) =>
+      JSON.stringify({ key: 'h', type: 'hash', value, more: more || undefined })
+    const shard = await restored([line([['old', '1', 500]], true), line([['new', '2']], false)], 1_000)
+    assert.deepEqual([shard.call('HLEN', 'h'), shard.call('HGET', 'h', 'new')], [1, '2'])
+  })
+
   it('produces the same backup after any history, and keeps working', async () => {
     for (let seed = 1; seed <= 25; seed++) {
       const random = new Prng(seed)

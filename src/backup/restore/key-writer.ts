@@ -158,7 +158,7 @@ export class KeyWriter {
         name,
         number,
         outcome: isRetained ? 'kept' : 'keys',
-        canExpire: staging !== undefined && part.type === 'hash',
+        canExpire: part.type === 'hash',
       }
     }
     const long = this.long!
@@ -198,7 +198,7 @@ interface LongKey {
   readonly name: Buffer
   readonly number: number
   outcome: KeyOutcome
-  /** The key is a staged hash whose fields so far all expire, so it may vanish although its later fields live on. */
+  /** The key is a hash whose fields so far all expire, so it may vanish although its later fields live on. */
   canExpire: boolean
 }
 
