@@ -58,6 +58,8 @@ export interface Difference {
 export interface Source {
   /** Identifies the source in messages and across restarts. It contains no secret. */
   readonly name: string
+  /** The other names that it has, such as those through the other nodes of a Redis Cluster. */
+  readonly aliases?: readonly string[]
   /** Null unless the source is a Roundhouse cluster. */
   readonly clusterId: string | null
   /** The databases that it may write to. */

@@ -58,7 +58,7 @@ export async function followOrCompare(
         why: 'the source is the destination; select the destination with --node',
       })
     if (isComparing) return await compare(source, nodes, input, shell)
-    const ledger = ledgerOf(source.name)
+    const ledger = await new Ledger(client, source.name, source.aliases).orEarlier()
     if (input.options.overwrite !== true) await requireUnused(source, ledger, nodes)
     return await follow(source, ledger, nodes, input, shell, log)
   }

@@ -3,18 +3,17 @@
  * the last database, where applications rarely see them:
  *
  * ```
- *  roundhouse:import:ID          hash: source, owner, position, drained
+ *  roundhouse:import:ID          hash: source, aliases, owner, position, drained
  *  roundhouse:import:ID:SPACE    set: the names that were copied into a database, or into a space of the source's choice
  * ```
  *
  * A name is added before its data is written and removed after its data is deleted. Nothing else is ever deleted.
  */
-import { randomBytes } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
 import { databaseCount } from '../../api/databases.ts'
 import type { Client } from '../../client/client.ts'
 import type { Page } from '../../client/commands/reply.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { sha256 } from '../../lib/digest.ts'
 
 export const ledgerDatabase = databaseCount - 1
 const prefix = 'roundhouse:import:'
@@ -30,14 +29,28 @@ type Space = number | string
 export class Ledger {
   private readonly client: Client<Buffer>
   private readonly source: string
+  private readonly aliases: readonly string[]
   private readonly key: string
   private readonly owner = randomBytes(8).toString('hex')
 
   /** `client` must use `ledgerDatabase`. */
-  constructor(client: Client<Buffer>, source: string) {
+  constructor(client: Client<Buffer>, source: string, aliases: readonly string[] = []) {
     this.client = client
+    this.aliases = aliases
     this.source = source
-    this.key = prefix + sha256(source).slice(0, 12)
+    // The key is also a pattern for SCAN, so it must have no special characters.
+    this.key = prefix + createHash('sha256').update(source).digest('hex').slice(0, 16)
+  }
+
+  /** Returns the ledger that the source has under another of its names, if any. The node that was named may have failed. */
+  async orEarlier(): Promise<Ledger> {
+    if ((await this.state()) !== 'none') return this
+    for (const key of (await this.keysWith(prefix)).filter(({ length }) => length === this.key.length)) {
+      const [source, aliases] = (await this.client.hmget(key, 'source', 'aliases')).map(String)
+      if (this.aliases.includes(source!) || aliases!.split('\n').includes(this.source))
+        return new Ledger(this.client, source!, this.aliases)
+    }
+    return this
   }
 
   async state(): Promise<'none' | 'interrupted' | 'drained'> {
@@ -57,7 +70,7 @@ export class Ledger {
     // After a drain, clients may have changed the destination, so everything must be copied again.
     const obsolete = (await this.state()) === 'drained' ? ['position'] : []
     await this.client.atomic([
-      ['HSET', this.key, 'source', this.source, 'owner', this.owner],
+      ['HSET', this.key, 'source', this.source, 'aliases', this.aliases.join('\n'), 'owner', this.owner],
       ['HDEL', this.key, 'drained', ...obsolete],
       ...(await this.keysWith(this.key)).map(key => ['PERSIST', key] as const),
     ])

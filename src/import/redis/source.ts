@@ -47,7 +47,16 @@ export class RedisSource implements Source {
     this.seed = seed
     this.isAll = into === null
     this.databases = into === null ? Array.from({ length: databaseCount }, (_, i) => i) : [into]
-    this.name = `redis://${addressOf(seed)}${into === null ? '' : `/${seed.database} (into database ${into})`}`
+    this.name = this.nameAt(seed)
+  }
+
+  get aliases(): readonly string[] {
+    return this.nodes.map(node => this.nameAt(node))
+  }
+
+  private nameAt(node: RedisEndpoint): string {
+    const selection = this.isAll ? '' : `/${this.seed.database} (into database ${this.databases[0]})`
+    return `redis://${addressOf(node)}${selection}`
   }
 
   /** Throws unless the source can be followed. It changes nothing. */

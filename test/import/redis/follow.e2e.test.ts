@@ -376,6 +376,8 @@ describe('an import that follows Redis', () => {
     await writes.more()
 
     await until(3, 'INFO replication', /master_link_status:up/)
+    // A replica takes over only the slots that it knows its master to have. It learns them from that master's next ping.
+    await until(3, 'CLUSTER NODES', / 0-5461\b/)
     // The first node's last write reaches the destination but not its replica, so the failover undoes it.
     await on(3, 'CONFIG SET masterauth wrong')
     await on(3, 'CLIENT KILL TYPE master')
@@ -385,8 +387,14 @@ describe('an import that follows Redis', () => {
     assert.equal(await on(3, 'CLUSTER FAILOVER TAKEOVER'), 'OK')
     await writes.more()
     await writes.stop()
-    await importer.drain()
-    assert.deepEqual(await target('MGET a b'), ['moved', null])
+    await arrives('GET b', null)
+    assert.equal(await target('GET a'), 'moved')
+
+    // The address of the first run no longer works.
+    await importer.kill('SIGKILL')
+    assert.equal(await on(1, 'DEL a'), '1')
+    await spawn(t, urlOf(nodes[2]!)).drain()
+    assert.deepEqual(await target('MGET a b'), [null, null])
     await assertSame(t, urlOf(nodes[1]!), [all.slice(1)])
   })
 })
