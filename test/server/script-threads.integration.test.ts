@@ -18,6 +18,7 @@ import { emptyBytes, fromLatin1, toLatin1 } from '../../src/lib/bytes.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
+import type { ThreadData } from '../../src/server/script-threads/messages.ts'
 import { poolLimits, ThreadPool } from '../../src/server/script-threads/pool.ts'
 import { threadLimits } from '../../src/server/script-threads/thread.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
@@ -225,17 +226,22 @@ describe('script threads', () => {
   })
 
   it('fail one call if it has a fault, if its thread dies, or if its thread must be terminated', async () => {
+    // LMDB can abort the process if its thread is terminated during a call. A run first measures its memory once it has opened its rows.
+    const spinning = script('while true do end')
+    const { usages } = (pool as unknown as { threads: { data: ThreadData }[] }).threads[0]!.data
+    const isSpinning = () =>
+      started().then(() => until('the script runs', () => usages.some(each => each > 0)))
     await assert.rejects(run(command('NO.SUCH.COMMAND')), /NO.SUCH.COMMAND stopped.*failed unexpectedly/)
     for (const retire of timersOf(threadLimits.idleMs)) retire()
 
     const worker = new Promise<Worker>(resolve => process.once('worker', resolve))
-    const dying = assert.rejects(run(endless), /script stopped.*failed unexpectedly/)
-    await started()
+    const dying = assert.rejects(run(spinning), /script stopped.*failed unexpectedly/)
+    await isSpinning()
     await (await worker).terminate()
     await dying
 
-    const cancel = start(jobOf(endless), () => assert.fail('a canceled run ended'))
-    await started()
+    const cancel = start(jobOf(spinning), () => assert.fail('a canceled run ended'))
+    await isSpinning()
     cancel()
     timersOf(threadLimits.stopMs).at(-1)!()
     await Promise.all([assertSameEffects(short), assertSameEffects(short), checkpoint()])
