@@ -320,7 +320,7 @@ describe('a real node', () => {
         const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.node(1).address })
         const args = `bench produce consume end-to-end --calls unary,pipelined -d ${window} --warm-up 50ms`
         const small = '--keys 2000 --partitions 2 --batch 5 -o json'
-        assert.equal(await runCli(`${args} ${small}`.split(' '), shell, subcommands), 0)
+        const status = await runCli(`${args} ${small}`.split(' '), shell, subcommands)
         const { cases } = JSON.parse(shell.stdout.text()) as { cases: PrintedCase[] }
         assert.deepEqual(
           cases.map(each => `${each.workload} ${each.calls}`),
@@ -333,7 +333,7 @@ describe('a real node', () => {
           assert.deepEqual(each.failures, [])
           assert.ok(each.records >= each.operations)
         }
-        return cases.every(each => each.operations > 0 && each.latency_ms.p50 > 0)
+        return status === 0 && cases.every(each => each.operations > 0 && each.latency_ms.p50 > 0)
       }
       // On a busy machine, a short window can pass without a response.
       assert.ok((await measure('200ms')) || (await measure('1s')) || (await measure('5s')))

@@ -31,7 +31,8 @@ function randomWrites(t: TestContext, to: () => readonly RedisConnection[]) {
     const words = randomCall(random, () => true).map(word =>
       word.replace('{k}', tag).replace(/^100$/, '9000'),
     )
-    return words.map(word => word.replace(/^[129]00000$/, '9000000'))
+    // A BITFIELD that fails can lengthen its string, which Redis reports to no client and no replica.
+    return words.map(word => word.replace(/^[129]00000$/, '9000000').replace(/^FAIL$/, 'SAT'))
   }
   const running = (async () => {
     for (; !isStopped; count += 50, await pause(10)) {
