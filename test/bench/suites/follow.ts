@@ -112,10 +112,15 @@ async function withTarget<T>(context: Context, kind: Kind, port: number, work: (
       return importers.at(-1)!
     }
     const nodesCpuS = () => cluster.nodes.reduce((sum, { process }) => sum + (process.cpuS() ?? 0), 0)
-    const timer = setInterval(
-      () => context.print(importers.at(-1)?.output.trimEnd().split('\n').at(-1) ?? 'filling'),
-      reportEveryMs,
-    )
+    const printed = new Set<string>()
+    const timer = setInterval(() => {
+      const lines = importers.at(-1)?.output.trimEnd().split('\n') ?? ['filling']
+      for (const line of lines.filter(each => each.startsWith('retrying') && !printed.has(each))) {
+        printed.add(line)
+        context.print(line)
+      }
+      context.print(lines.at(-1)!)
+    }, reportEveryMs)
     const abort = () => importers.map(importer => importer.kill())
     context.signal.addEventListener('abort', abort)
     try {
