@@ -1,11 +1,12 @@
 /** Turns a moment of an archive into a temporary physical backup, which `restore` and `export` read like any other. */
 import { installCopy } from '../backup/dump/pull.ts'
-import { copiesOf, type Manifest, type ShardEntry, streamEntryOf } from '../backup/format/manifest.ts'
+import { copiesOf, type Manifest, streamEntryOf } from '../backup/format/manifest.ts'
 import { copyIn, readerOf } from '../backup/restore/backup-reader.ts'
 import type { StreamsSource } from '../backup/restore/streams/ports.ts'
 import { type TemporaryShards, withTemporaryShards } from '../backup/restore/temporary-backup.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { pause } from '../lib/clock.ts'
+import { inParallel } from '../lib/in-parallel.ts'
 import { archivedClusters, readArchive } from './catalog.ts'
 import { chooseMoment, isEmpty, type Moment, type MomentRequest, timeText } from './moment.ts'
 import { RollForward } from './roll-forward.ts'
@@ -23,6 +24,8 @@ export interface RolledRequest extends MomentRequest {
 /** How long to wait for a running archive to reach the moment. */
 const catchUpMsMax = 10_000
 const pollMs = 250
+/** Saving a shard mostly waits for the disk and for other threads. */
+const savesAtOnce = 4
 /** Cluster time differs between nodes by far less. */
 const heldBackMsMax = 5_000
 
@@ -105,8 +108,7 @@ async function roll(
   await rolling.complete()
   const { streams: catalog, level } = rolling.metadata
   const streams = [...catalog.values()].map(streamEntryOf)
-  const shards: ShardEntry[] = []
-  for (const { shard } of manifest.shards) shards.push(await save(shard, streams))
+  const shards = await inParallel(manifest.shards, savesAtOnce, ({ shard }) => save(shard, streams))
   const { archive: _, start_revisions: __, ...facts } = manifest
   const time = timeText(atMs)
   const rolled = {

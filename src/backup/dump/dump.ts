@@ -67,6 +67,8 @@ function isDumped({ revision, expiresAtMs }: Header, nowMs: number, flushedBefor
 /** Selects the data of a partial export. */
 export interface DumpChoice {
   readonly hasKey: (name: Bytes, database: number) => boolean
+  /** Every chosen key starts with this, in Latin-1, so the others need not be read. */
+  readonly keyStart?: string
   readonly hasOthers: boolean
   /** Receives the error of each damaged key, which is then skipped. Without it, the dump throws DAMAGED_KEY. */
   readonly onDamaged?: (error: Error) => void
@@ -89,11 +91,12 @@ export function* dump(
   const keyspace = new Keyspace(rows)
   keyspace.startRead(0, nowMs, null)
   const isLive = (expiresAtMs: number | null) => expiresAtMs === null || expiresAtMs > nowMs
+  const firstRow = prefixes.header + (choice.keyStart ?? '')
 
   for (const { database, rows: own, keys } of keyspace.everyDatabase()) {
     const before = counts.keys
     const { flushedBefore } = keys
-    for (const [row, bytes] of own.range(prefixes.header, endOf(prefixes.header))) {
+    for (const [row, bytes] of own.range(firstRow, endOf(firstRow))) {
       const header = decodeHeader(bytes)
       const name = fromLatin1(row.slice(prefixes.header.length))
       if (!isDumped(header, nowMs, flushedBefore) || !choice.hasKey(name, database)) continue

@@ -121,6 +121,14 @@ function backupSource({ directory, manifest }: StreamsSource, signal: AbortSigna
   }
 }
 
+/** In Latin-1. It is cut to a length that any store can seek to. */
+function commonStartOf(prefixes: readonly Buffer[]): string {
+  const [first = '', ...others] = prefixes.map(prefix => prefix.toString('latin1', 0, 256))
+  let start = first
+  for (const other of others) while (!other.startsWith(start)) start = start.slice(0, -1)
+  return start
+}
+
 async function exportFrom(source: ExportSource, input: Input, shell: Shell): Promise<number> {
   let file: ExportFile | null = null
   let exitCode: number = exitCodes.done
@@ -135,6 +143,7 @@ async function exportFrom(source: ExportSource, input: Input, shell: Shell): Pro
         databases.length === 0
           ? isAll || hasPrefix(key)
           : databases.includes(database) && (prefixes.length === 0 || hasPrefix(key)),
+      keyStart: commonStartOf(prefixes),
       hasOthers: isAll,
       onDamaged: ({ message }) => {
         shell.stderr.write(`skipped: ${message}\n`)

@@ -280,6 +280,16 @@ describe('a restore', () => {
     const chosen = (await run(from, 'export', '--prefix', 'key:1')).trim().split('\n')
     assert.equal(chosen.length, 11)
     assert.ok(chosen.every(line => line.startsWith('{"key":"key:1')))
+    const all = (await readFile(file, 'utf8')).split('\n')
+    for (const prefixes of [
+      ['key:12', 'key:2'],
+      ['key:1', 'other'],
+      ['key:1', `key:1${'x'.repeat(5_000)}`],
+    ]) {
+      const printed = await run(from, 'export', ...prefixes.flatMap(prefix => ['--prefix', prefix]))
+      const expected = all.filter(line => prefixes.some(prefix => line.startsWith(`{"key":"${prefix}`)))
+      assert.deepEqual(printed.trim().split('\n'), expected)
+    }
     const lines = [
       { key: 'key:1', value: 'another' },
       { key: 'new', type: 'list', value: ['a', { base64: '/w==' }] },
