@@ -14,6 +14,7 @@ import { RoundhouseError } from '../errors.ts'
 import type { AwaitedLoad } from '../keyspace/rows/image.ts'
 import { Malformed } from '../lib/byte-reader.ts'
 import { emptyBytes } from '../lib/bytes.ts'
+import { inParallel } from '../lib/in-parallel.ts'
 import { MetadataReader, metaCommands } from '../metadata/commands.ts'
 import type { ClusterMetadata } from '../metadata/metadata.ts'
 import type { Entry } from '../raft/types.ts'
@@ -92,7 +93,7 @@ export class RollForward {
   private readonly shards: readonly Shard[]
   private readonly causality: Causality
   private readonly reader = new MetadataReader()
-  private checkpointing: Promise<void> = Promise.resolve()
+  private checkpointing: Promise<unknown> = Promise.resolve()
   private isCheckpointing = false
 
   constructor(options: RollForwardOptions) {
@@ -257,7 +258,8 @@ export class RollForward {
         const largest = this.shards.toSorted((a, b) => b.unwrittenBytes - a.unwrittenBytes)
         const some = largest.slice(0, Math.ceil(largest.length / 4)).filter(shard => shard.unwrittenBytes > 0)
         this.isCheckpointing = true
-        this.checkpointing = settleAll(some.map(shard => shard.checkpoint())).finally(() => {
+        // It rejects only once all have ended, so that the store can be closed.
+        this.checkpointing = inParallel(some, some.length, shard => shard.checkpoint()).finally(() => {
           this.isCheckpointing = false
         })
         this.checkpointing.catch(() => {})
@@ -289,10 +291,4 @@ export class RollForward {
       await shard.checkpoint()
     }
   }
-}
-
-/** Rejects only once all have ended, so that the store can be closed. */
-async function settleAll(promises: readonly Promise<void>[]): Promise<void> {
-  await Promise.allSettled(promises)
-  await Promise.all(promises)
 }
