@@ -88,7 +88,7 @@ export interface ConnectOptions extends CallOptions {
          * The maximum number of attempts per call; 1 disables retries. By default a call is retried until its timeout.
          */
         readonly attempts?: number | undefined
-        /** How long to wait for a node before trying another one, in ms. The default is 2,000. */
+        /** How long to wait before trying another node, in ms. It doubles after each timeout. The default is 2,000. */
         readonly attemptTimeout?: Duration | undefined
         /**
          * The pause between attempts starts at `minPause` and doubles up to `maxPause`. The defaults are 10 and 200 ms.

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Client } from '../../src/client/entry.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import { deferred } from '../../src/lib/deferred.ts'
@@ -159,6 +160,17 @@ describe('a retried write', () => {
       again.find(({ sequence }) => sequence === tried!.session!.sequence),
       tried!.session,
     )
+  })
+
+  it('finishes although every attempt takes longer than the attempt timeout', async () => {
+    for (const node of nodes) node.onExecute = () => sleep(300, count(2))
+    const client = await connected({ retry: { attemptTimeout: 50 } })
+    const other = ['a', 'b', 'c', 'd', 'e'].find(key => shardOf(key) !== shardOf('k'))!
+    assert.equal(await client.del('k', other), 2)
+    // This request is not a command, and has a retry loop of its own.
+    for (const node of nodes)
+      node.onExecute = () => sleep(300).then(() => Promise.reject(new RoundhouseError('WRONG_TYPE', 'late')))
+    assert.equal((await errorOf(client.atomic([['INCR', 'k']]))).code, 'WRONG_TYPE')
   })
 
   it('is not resent while it waits behind calls that are getting responses', async () => {

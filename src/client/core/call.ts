@@ -43,6 +43,8 @@ export interface Call extends CallSpec {
   isSettled: boolean
   isInFlight: boolean
   attempts: number
+  /** How long its next attempt may take. */
+  attemptMs: number
   /** Increases when an attempt starts or is abandoned, so that errors of earlier attempts can be ignored. */
   attemptId: number
   /** True while an attempt has been sent and has no response. */
@@ -84,6 +86,7 @@ const noBuffer = Buffer.alloc(0)
 export function newCall(
   spec: CallSpec,
   bytes: number,
+  attemptMs: number,
   resolve: (reply: EngineReply) => void,
   reject: (error: CallError) => void,
 ): Call {
@@ -107,6 +110,7 @@ export function newCall(
     isSettled: false,
     isInFlight: false,
     attempts: 0,
+    attemptMs,
     attemptId: 0,
     isSent: false,
     tries: 0,

@@ -42,7 +42,7 @@ import {
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
 import { longReads } from './long-reads.ts'
 import type { NodeLink } from './node-link.ts'
-import { mayRetry, recordFailure, retryPauseMs } from './retry.ts'
+import { mayRetry, nextAttemptMs, recordFailure, retryPauseMs } from './retry.ts'
 
 /** The number of redirects followed without a pause. More than this means that the nodes disagree. */
 const redirectsMax = 3
@@ -94,7 +94,7 @@ export class Engine {
         reject(rejection)
         return
       }
-      const call = newCall(spec, bytes, resolve, reject)
+      const call = newCall(spec, bytes, this.options.retry.attemptMs, resolve, reject)
       this.bytes += bytes
       this.calls.add(call)
       const { signal } = spec
@@ -280,7 +280,7 @@ export class Engine {
     const number = ++call.attemptId
     call.sentMs = performance.now()
     // A write that may be sent only once gets the whole timeout, because an election outlasts one attempt.
-    const waitMs = isOnce(call) ? Number.POSITIVE_INFINITY : this.options.retry.attemptMs
+    const waitMs = isOnce(call) ? Number.POSITIVE_INFINITY : call.attemptMs
     this.wait(call, Math.min(call.deadlineMs, call.sentMs + waitMs))
     const settle: Listener = attempt => this.onResponse(call, number, link.address, attempt)
     if (link.isReady) this.send(call, link, settle)
@@ -374,6 +374,7 @@ export class Engine {
 
   private failed(call: Call, address: string, failure: Failure): void {
     recordFailure(call, call.access, failure)
+    if (call.isSent) call.attemptMs = nextAttemptMs(call.attemptMs, call.sentMs)
     call.isSent = false
     // A single shard rejected the write only because of its session, so nothing was applied. It may be sent once
     // without a session.

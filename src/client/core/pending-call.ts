@@ -12,7 +12,7 @@ import type { Engine } from './engine.ts'
 import { type Attempt, type Failure, isOfSession, unreachable } from './failure.ts'
 import type { Stub, UnaryMethod } from './node-connection.ts'
 import type { NodeLink } from './node-link.ts'
-import { hasTimeForAttempt, mayRetry, recordFailure, retryPauseMs } from './retry.ts'
+import { hasTimeForAttempt, mayRetry, nextAttemptMs, recordFailure, retryPauseMs } from './retry.ts'
 
 type Send<Response> = (link: NodeLink, timeoutMs: number, signal: AbortSignal) => Promise<Attempt<Response>>
 
@@ -57,6 +57,7 @@ export async function deliver<Response>(
     undecided: null as Failure | null,
   }
   let address: string | null = null
+  let limitMs = attemptMs
   for (let tries = 1; ; tries++) {
     const link = await engine.nodes.nodeFor(key, address)
     const sentMs = performance.now()
@@ -67,13 +68,14 @@ export async function deliver<Response>(
       address = link.address
       tried.attempts++
       // A call that cannot be retried gets the whole timeout, because an election outlasts one attempt.
-      const waitMs = isRepeatable ? Math.min(attemptMs, leftMs) : leftMs
+      const waitMs = isRepeatable ? Math.min(limitMs, leftMs) : leftMs
       const attempt = await send(link, Math.max(1, waitMs), signal)
       if (attempt.ok) {
         link.noteContact()
         return attempt
       }
       failure = attempt.failure
+      limitMs = nextAttemptMs(limitMs, sentMs)
       if (failure.isFromNode) link.noteContact()
       else {
         link.timedOut(sentMs)

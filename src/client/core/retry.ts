@@ -44,6 +44,14 @@ export function retryPauseMs(
   return tries < policy.attemptsMax && hasTimeForAttempt(deadlineMs, pauseMs) ? pauseMs : null
 }
 
+/**
+ * Returns the time limit of the next attempt, given that of the attempt that has just failed. Abandoning an attempt cancels
+ * its work, so with a fixed limit, a call that needs longer would never finish, and its retries would only add load.
+ */
+export function nextAttemptMs(limitMs: number, sentMs: number): number {
+  return Math.max(limitMs, 2 * Math.min(limitMs, performance.now() - sentMs))
+}
+
 export function backoffMs({ min, max }: RetryPolicy['pauseMs'], doublings: number): number {
   return Math.min(max, min * 2 ** doublings)
 }
