@@ -84,7 +84,7 @@ const redis = (port: number): Side => ({
 
 export const areas: Suite = {
   name: 'areas',
-  summary: 'Things with a position, beside Redis',
+  summary: 'Geo queries, compared with Redis',
   spaceNeeded: ({ things: objects }) => spaceNeeded(3, objects, 200),
   async run(context) {
     const { things: objects, areaShards } = context.options
@@ -120,7 +120,7 @@ export const areas: Suite = {
     return {
       tables: [
         {
-          caption: `${count} things, spread evenly; writes with ${inFlight} in flight, areas one at a time, in ms`,
+          caption: `${count} geo objects, spread evenly; writes with ${inFlight} in flight, areas one at a time, in ms`,
           head: [
             ...['', 'shards', 'SET/s', 'saved/s', 'one by id p50'],
             ...hits.flatMap(each => [`${each.toLocaleString('en')} hits p50`, 'p99']),
@@ -156,7 +156,7 @@ async function fill(
     if (typeof response === 'string' && response.startsWith('-')) throw new Error(response)
   })
   const seconds = (performance.now() - startedMs) / 1_000
-  print(`${name}: ${options.things} things in ${seconds.toFixed(1)} s`)
+  print(`${name}: ${options.things} geo objects in ${seconds.toFixed(1)} s`)
 }
 
 /** Measures the sides alternately, so that other load on the machine affects them equally. */

@@ -40,7 +40,7 @@ const callMsMax = 10_000
 
 export const backup: Suite = {
   name: 'backup',
-  summary: 'Backups under load, beside snapshots of etcd',
+  summary: 'Backups under load, compared with etcd snapshots',
   spaceNeeded: () => 2 * spaceNeeded(3, keyCount, valueBytes + 16),
   async run(context) {
     const data: Measured[] = []

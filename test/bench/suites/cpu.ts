@@ -71,7 +71,7 @@ export const cpuParts = Object.keys(parts)
 
 export const cpu: Suite = {
   name: 'cpu',
-  summary: 'CPU time per SET, GET and BullMQ job, by thread, beside that of --baseline',
+  summary: 'CPU time per SET, GET and BullMQ job, by thread, compared with --baseline',
   spaceNeeded: () => spaceNeeded(3),
   limitMs: 4 * 3_600_000,
   async run(context) {

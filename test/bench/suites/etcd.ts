@@ -44,7 +44,7 @@ const mean = (values: readonly number[]) => (values.length === 0 ? null : sum(va
 
 export const etcd: Suite = {
   name: 'etcd',
-  summary: 'Beside etcd, in turn',
+  summary: 'Writes and reads, compared with etcd in alternating runs',
   spaceNeeded: () => 2 * spaceNeeded(3),
   async run(context) {
     const result = await run(context, planOf(context, { calls: ['set', 'get'] }))
@@ -117,7 +117,7 @@ export const etcd: Suite = {
         {
           name: 'etcd',
           chart: {
-            title: `Unary calls a second beside etcd (by ${byName(groups[0]?.caller ?? 'own')})`,
+            title: `Unary calls per second compared with etcd (by ${byName(groups[0]?.caller ?? 'own')})`,
             x: { label: 'call, requests in flight' },
             y: { label: 'operations/s' },
             isBars: true,
@@ -140,7 +140,7 @@ export const etcd: Suite = {
 
 export const failover: Suite = {
   name: 'failover',
-  summary: 'A leader is killed: time without writes',
+  summary: 'Time without writes after a leader is killed, compared with etcd',
   spaceNeeded: () => 2 * spaceNeeded(3),
   async run(context) {
     const result = await run(context, planOf(context, { kills: context.options.kills }))

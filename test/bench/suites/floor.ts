@@ -39,7 +39,7 @@ const floorStartMs = 4_000
 
 export const floor: Suite = {
   name: 'floor',
-  summary: 'Beside a minimal Node.js store (--floor), Redis Cluster and etcd, in turn',
+  summary: 'Comparison with a minimal Node.js store (--floor), Redis Cluster and etcd',
   spaceNeeded: () => 2 * spaceNeeded(3, 400_000, 150) + floorBytes,
   async run(context) {
     const { program, signal, options } = context

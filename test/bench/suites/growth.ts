@@ -79,7 +79,7 @@ const load = { inFlight: [64] }
 
 export const nodes: Suite = {
   name: 'nodes',
-  summary: 'Growth: nodes',
+  summary: 'Throughput by number of nodes',
   spaceNeeded: ({ nodes }) => spaceNeeded(Math.max(...nodes)),
   async run(context) {
     const grown: Grown[] = []
@@ -97,7 +97,7 @@ export const nodes: Suite = {
     return resultOf(
       {
         name: 'nodes',
-        title: 'Operations a second by nodes',
+        title: 'Operations per second by nodes',
         label: 'nodes',
         format: String,
         caption: 'All nodes on this machine, 64 shards, up to three replicas each, unary, 64 in flight',
@@ -110,7 +110,7 @@ export const nodes: Suite = {
 
 export const shards: Suite = {
   name: 'shards',
-  summary: 'Growth: shards',
+  summary: 'Throughput by number of shards',
   spaceNeeded: () => spaceNeeded(3),
   async run(context) {
     const grown: Grown[] = []
@@ -126,7 +126,7 @@ export const shards: Suite = {
     return resultOf(
       {
         name: 'shards',
-        title: 'Operations a second by shards',
+        title: 'Operations per second by shards',
         label: 'shards',
         format: countOf,
         caption: '3 nodes, unary, 64 in flight',
@@ -142,7 +142,7 @@ const valueBytesMax = 64 * 2 ** 20
 
 export const values: Suite = {
   name: 'values',
-  summary: 'Growth: the size of values',
+  summary: 'Throughput by value size',
   // Overwritten values leave free pages behind until later writes reuse them.
   spaceNeeded: () => spaceNeeded(3) + 3 * 8 * valueBytesMax,
   run: context =>
@@ -156,7 +156,7 @@ export const values: Suite = {
       return resultOf(
         {
           name: 'values',
-          title: 'Operations a second by the size of values',
+          title: 'Operations per second by the size of values',
           label: 'value',
           format: sizeText,
           caption: '3 nodes, 64 shards, unary, 16 in flight',
@@ -169,7 +169,7 @@ export const values: Suite = {
 
 export const keys: Suite = {
   name: 'keys',
-  summary: 'Growth: keys, and the memory of a node',
+  summary: 'Throughput and memory by number of keys',
   spaceNeeded: ({ keys }) => spaceNeeded(3, Math.max(...keys), filling.keyBytes + filling.valueBytes),
   run: context =>
     withCluster(context, {}, async cluster => {
@@ -193,7 +193,7 @@ export const keys: Suite = {
       const missing = await eachOf(context, context.options.keys, size => `${countOf(size)} keys`, work)
       const about = {
         name: 'keys',
-        title: 'Operations a second by keys',
+        title: 'Operations per second by keys',
         label: 'keys',
         format: countOf,
         caption: '3 nodes, 64 shards, values of 100 B, unary, 64 in flight',

@@ -31,7 +31,7 @@ const settleFactor = 6
 
 export const idle: Suite = {
   name: 'idle',
-  summary: 'Nothing to do',
+  summary: 'Resource use of an idle cluster',
   spaceNeeded: () => spaceNeeded(3),
   async run(context) {
     const { idleMs, idleShards } = context.options
@@ -40,7 +40,7 @@ export const idle: Suite = {
       withCluster(context, { shardCount: shards }, async cluster => {
         context.print(`${shards} shards: ${(settleFactor * idleMs) / 1_000} s to settle`)
         await pause(settleFactor * idleMs, context.signal)
-        context.print(`${shards} shards: looked at for ${idleMs / 1_000} s`)
+        context.print(`${shards} shards: measuring for ${idleMs / 1_000} s`)
         const cpu = () => cluster.nodes.map(({ process }) => process.cpuS() ?? Number.NaN)
         const [startedMs, before] = [performance.now(), cpu()]
         await pause(idleMs, context.signal)
@@ -52,7 +52,7 @@ export const idle: Suite = {
     return {
       tables: [
         {
-          caption: `3 nodes that nobody asks anything, over ${idleMs / 1_000} s, ${(settleFactor * idleMs) / 1_000} s after all was in place`,
+          caption: `3 idle nodes, measured for ${idleMs / 1_000} s, ${(settleFactor * idleMs) / 1_000} s after the cluster was ready`,
           head: ['shards', 'CPU of each node, % of a core', 'mean', 'private MiB', 'of files MiB'],
           rows: data.map(({ shards, cpuPercent, memory }) => [
             ...[shards, cpuPercent.map(each => each.toFixed(1)).join(' · ')],
@@ -85,7 +85,7 @@ const keysOf = (moveBytes: number) => Math.max(1, Math.ceil(dataOf(moveBytes) / 
 
 export const move: Suite = {
   name: 'move',
-  summary: 'A node joins and data moves while people write',
+  summary: 'Rebalancing to a new node while clients write',
   spaceNeeded: ({ moveBytes }) =>
     spaceNeeded(4, keysOf(moveBytes), movedKeyBytes + movedValueBytes) +
     // The new node's data plus the data in transit: copies on the senders and chunks on the receiver.

@@ -57,7 +57,7 @@ const latencyMsMax = 60_000
 
 export const large: Suite = {
   name: 'large',
-  summary: 'A join, a backup and a restore of much data, beside Redis and cp',
+  summary: 'A join, a backup and a restore of a large data set, compared with Redis and cp',
   limitMs: 4 * 3_600_000,
   // The loaded directory, its copy, and either a second node or a backup, each with its temporary files.
   spaceNeeded: ({ largeKeys, largeFrom, largeRecordBytes }) =>

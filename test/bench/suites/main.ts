@@ -133,9 +133,10 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-The areas, queues, follow, large, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
-The etcd, failover and backup
-suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
+The areas, queues, follow, large, redis and floor suites need redis-server in PATH, and the last two also need
+redis-benchmark.
+The etcd, failover and backup suites need etcd (Debian: etcd-server, etcd-client), and use h2load if it is installed
+(nghttp2-client).
 The cold suite needs Docker on Linux, and root to read the container's counters.
 The nats suite needs nats-server 2.10 or later.
 Run benchmarks on an otherwise idle machine.

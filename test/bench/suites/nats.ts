@@ -26,7 +26,7 @@ interface Run {
 
 export const nats: Suite = {
   name: 'nats',
-  summary: 'Appends beside NATS JetStream with sync_interval: always',
+  summary: 'Appends, compared with NATS JetStream with sync_interval: always',
   spaceNeeded: options => 2 * spaceForStreams(options),
   async run(context) {
     const theirs = await NatsCluster.start(context.signal)

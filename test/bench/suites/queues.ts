@@ -9,7 +9,7 @@ export const queueParts: readonly string[] = [...rateParts, ...failoverParts]
 
 export const queues: Suite = {
   name: 'queues',
-  summary: 'BullMQ beside Redis: jobs per second, and jobs lost in failovers',
+  summary: 'BullMQ compared with Redis: jobs per second, and jobs lost in failovers',
   spaceNeeded: () => spaceNeeded(5),
   async run(context) {
     const isChosen = (part: string) => context.options.queueParts.includes(part)

@@ -29,7 +29,7 @@ export const quick: Suite = {
           {
             name: 'in-flight',
             chart: {
-              title: 'Operations a second by requests in flight',
+              title: 'Operations per second by requests in flight',
               x: { label: 'in flight', isLog: true },
               y: { label: 'operations/s' },
               series,

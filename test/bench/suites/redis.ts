@@ -23,7 +23,7 @@ type Case = (typeof cases)[number]
 
 export const redis: Suite = {
   name: 'redis',
-  summary: 'Redis’s own benchmark, beside Redis Cluster',
+  summary: 'redis-benchmark, compared with Redis Cluster',
   spaceNeeded: () => 2 * spaceNeeded(3, 400_000, 150),
   async run(context) {
     const { program, signal } = context

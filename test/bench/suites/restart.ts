@@ -53,7 +53,7 @@ type Dataset = 'keys of three' | 'keys of one' | 'records of one'
 
 export const restart: Suite = {
   name: 'restart',
-  summary: 'A node comes back',
+  summary: 'Time to restart a node',
   spaceNeeded: ({ restartKeys, restartStreamBytes }) => {
     const ofRecords = restartStreamBytes === 0 ? 0 : spaceNeeded(1) + restartStreamBytes * 1.1
     return Math.max(spaceNeeded(3, restartKeys, filling.keyBytes + filling.valueBytes), ofRecords)

@@ -37,7 +37,7 @@ function timed<T>(work: () => T): [T, number] {
 
 export const simulated: Suite = {
   name: 'simulated',
-  summary: 'Growth: ring, placement and gossip of more nodes, simulated',
+  summary: 'Ring, placement and gossip in large simulated clusters',
   spaceNeeded: () => 0,
   async run({ options, print, signal }) {
     const { h64 } = await xxhash()

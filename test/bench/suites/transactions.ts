@@ -79,7 +79,7 @@ const multiKeyCases = (when: string): Case[] => [
 
 export const transactions: Suite = {
   name: 'transactions',
-  summary: 'Transfers across two shards beside SET; hot accounts; MSET and MGET',
+  summary: 'Transfers across two shards compared with SET; hot accounts; MSET and MGET',
   spaceNeeded: () => spaceNeeded(3),
   async run(context) {
     const after = await measureAll(
