@@ -411,7 +411,7 @@ export const table = {
   ),
   backupDir: path(
     'backup_dir',
-    'Directory for scheduled backups. The current cluster leader writes them, so use storage that all nodes share. A relative path is resolved against the working directory.',
+    'Directory for scheduled backups. The leader of the meta shard writes them, so use storage that all nodes share. A relative path is resolved against the working directory.',
     { fallbackText: 'no scheduled backups' },
   ),
   backupContinuous: setting(
