@@ -3,6 +3,7 @@
  * Each is read again after it was named, so its last copy has its last value, whatever the order of the changes.
  */
 import { setMaxListeners } from 'node:events'
+import { CallError } from '../../client/core/call-error.ts'
 import { pause } from '../../lib/clock.ts'
 import type { Changes, Source, Subscription } from '../source.ts'
 import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Round } from './backlog.ts'
@@ -55,6 +56,9 @@ export class Follower {
   private position: string | null = null
   private hasSubscribed = false
   private lastBatchMs = 0
+  /** When a drain that has failed stops retrying. */
+  private retryUntilMs = Number.POSITIVE_INFINITY
+  private lastRetry: { readonly message: string; readonly complete: Backlog['complete'] } | null = null
 
   constructor(source: Source, destination: Destination, options: FollowOptions, backlog = new Backlog()) {
     this.source = source
@@ -71,19 +75,40 @@ export class Follower {
 
   /** Resolves once the drain is complete. */
   async run(): Promise<void> {
-    const { stop, retryMs, temporary, log } = this.options
     this.position = await this.destination.ledger.claim()
-    let untilMs = Number.POSITIVE_INFINITY
-    for (let last = ''; ; await pause(retryPauseMs, new AbortController().signal)) {
-      const before = this.backlog.round
+    for (; ; await pause(retryPauseMs, new AbortController().signal)) {
       try {
         return await this.attempt()
       } catch (error) {
-        const message = temporary(error)
-        if (stop.aborted) untilMs = Math.min(untilMs, performance.now() + retryMs)
-        if (message === null || !this.hasSubscribed || performance.now() >= untilMs) throw error
-        if (message !== last || this.backlog.round !== before) log(`retrying: ${message}`)
-        last = message
+        if (!this.hasSubscribed || !this.mayRetry(error)) throw error
+      }
+    }
+  }
+
+  /** Logs the error if it is retried, unless that would repeat the last line without any progress since. */
+  private mayRetry(error: unknown): boolean {
+    const { stop, retryMs, temporary, log } = this.options
+    const message = temporary(error)
+    if (stop.aborted) this.retryUntilMs = Math.min(this.retryUntilMs, performance.now() + retryMs)
+    if (message === null || performance.now() >= this.retryUntilMs) return false
+    const { complete } = this.backlog
+    if (message !== this.lastRetry?.message || complete !== this.lastRetry.complete)
+      log(`retrying: ${message}`)
+    this.lastRetry = { message, complete }
+    return true
+  }
+
+  /**
+   * Repeats work in which a call to a cluster has failed. The client reconnects by itself, so the subscription is intact, and a
+   * new one could mean copying everything again.
+   */
+  private async repeat(signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+    for (; ; await pause(retryPauseMs, signal)) {
+      signal.throwIfAborted()
+      try {
+        return await work()
+      } catch (error) {
+        if (!(error instanceof CallError && this.mayRetry(error))) throw error
       }
     }
   }
@@ -142,7 +167,7 @@ export class Follower {
     for (let drained = 0; drained < drainRounds; ) {
       const isDraining = stop.aborted
       const startedMs = performance.now()
-      await this.destination.ledger.requireOwner()
+      await this.repeat(signal, () => this.destination.ledger.requireOwner())
       const sync = { startedMs, position: await from.sync() }
       signal.throwIfAborted()
       this.backlog.endRound(sync)
@@ -155,7 +180,7 @@ export class Follower {
       }
       if (!isDraining && performance.now() < savedMs + positionEveryMs) continue
       savedMs = performance.now()
-      await this.savePosition()
+      await this.repeat(signal, () => this.savePosition())
     }
   }
 
@@ -228,7 +253,7 @@ export class Follower {
       if (lane === 'small') this.lastBatchMs = startedMs
       try {
         for (const database of new Set(entries.map(({ id }) => databaseOf(id))))
-          await this.copy(lane, from, database, entries)
+          await this.repeat(signal, () => this.copy(lane, from, database, entries))
       } catch (error) {
         for (const entry of entries) backlog.add(entry, lane)
         throw error

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { CallError } from '../../../src/client/core/call-error.ts'
 import { Backlog } from '../../../src/import/follow/backlog.ts'
 import type { Destination } from '../../../src/import/follow/copy-keys.ts'
 import { Follower } from '../../../src/import/follow/follower.ts'
@@ -21,12 +22,14 @@ class World {
   readonly follower: Follower
   isDrained = false
   version = 0
+  subscriptions = 0
   beforeLoad: (key: string) => unknown = () => {}
   beforeRead: (key: string) => void = () => {}
   private changes: Changes | null = null
 
   constructor(backlog?: Backlog, retryMs = 60_000) {
-    const temporary = (error: unknown) => (error instanceof Temporary ? error.message : null)
+    const temporary = (error: unknown) =>
+      error instanceof Temporary || error instanceof CallError ? error.message : null
     const options = {
       stop: this.stop.signal,
       retryMs,
@@ -59,6 +62,7 @@ class World {
     const subscribe: Source['subscribe'] = async changes => {
       if (this.changes === null) changes.everything([0], null)
       this.changes = changes
+      this.subscriptions++
       return {
         async *scan() {
           yield [...source.keys()].map(key => Buffer.from(key))
@@ -168,6 +172,19 @@ describe('an import that follows its source', () => {
     world.set('key', '1')
     await drain()
     assert.deepEqual([world.destination, world.lines], [world.source, ['retrying: no leader']])
+  })
+
+  it('keeps its subscription while the destination is unavailable', async () => {
+    const world = new World()
+    const drain = await world.start()
+    let failures = 2
+    world.beforeLoad = () => {
+      if (failures-- > 0) throw new CallError({ code: 'DEADLINE', message: 'late', outcome: 'unknown' })
+    }
+    world.set('a', '1')
+    await drain()
+    assert.deepEqual([[...world.destination], world.subscriptions], [[['a', '1']], 1])
+    assert.deepEqual(new Set(world.lines), new Set(['retrying: late']))
   })
 
   it('fails a drain that cannot write', async () => {
