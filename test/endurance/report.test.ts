@@ -47,11 +47,12 @@ describe('the verdict of the endurance run', () => {
 
   it('shows how much of the planned load has run', () => {
     const traffic = {
+      elapsedMs: 60_000,
       steps: new Map([['SET', 300]]),
       plannedPerSecond: new Map([['SET', 20]]),
       errors: new Map(),
     }
-    assert.match(reportOf({ ...findingsOf(60_000, steady), traffic }, 60_000).text, /300 {2}SET \(25%\)/)
+    assert.match(reportOf({ ...findingsOf(60_000, steady), traffic }, 7_200_000).text, /300 {2}SET \(25%\)/)
   })
 
   it('names each difference of a restored cluster', () => {

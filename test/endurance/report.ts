@@ -2,6 +2,7 @@
 import { formatDuration } from '../../src/lib/units.ts'
 import { growthOf, type Point, type Tolerance } from './growth.ts'
 import type { Reading } from './measures.ts'
+import type { Traffic } from './traffic.ts'
 
 export interface Findings {
   readonly samples: { readonly atMs: number; readonly readings: readonly Reading[] }[]
@@ -11,7 +12,7 @@ export interface Findings {
   readonly failures: string[]
   /** The end of each node's log. */
   readonly logs: string[]
-  traffic: { readonly steps: Counts; readonly plannedPerSecond: Counts; readonly errors: Counts } | null
+  traffic: Pick<Traffic, 'steps' | 'plannedPerSecond' | 'errors' | 'elapsedMs'> | null
 }
 
 type Counts = ReadonlyMap<string, number>
@@ -34,7 +35,7 @@ export function reportOf(findings: Findings, durationMs: number): { text: string
   }
   const { steps = new Map(), plannedPerSecond, errors = new Map() } = findings.traffic ?? {}
   const withShares = [...steps].map(([name, count]) => {
-    const planned = (plannedPerSecond!.get(name)! * durationMs) / 1_000
+    const planned = (plannedPerSecond!.get(name)! * findings.traffic!.elapsedMs) / 1_000
     return [`${name} (${Math.round((100 * count) / planned)}%)`, count] as const
   })
   const warnings = findings.logs.flatMap(log =>

@@ -38,9 +38,12 @@ export class Traffic {
   readonly plannedPerSecond = new Map<string, number>()
   /** The errors after which a client has tried again. */
   readonly errors = new Map<string, number>()
+  /** The time from `run` to `stop`. */
+  elapsedMs = 0
   private readonly stopping = new AbortController()
   private readonly latenciesMs: number[] = []
   private latenciesSinceMs = 0
+  private startMs = 0
 
   constructor(client: Client, address: string) {
     this.client = client
@@ -60,10 +63,12 @@ export class Traffic {
   async run(tasks: readonly Task[], load: number): Promise<void> {
     for (const { name, perSecond } of tasks)
       this.plannedPerSecond.set(name, (this.plannedPerSecond.get(name) ?? 0) + perSecond * load)
+    this.startMs = performance.now()
     await Promise.all(tasks.map(task => this.loop(task, 1_000 / (task.perSecond * load))))
   }
 
   stop(): void {
+    if (!this.isStopped) this.elapsedMs = performance.now() - this.startMs
     this.stopping.abort()
   }
 
