@@ -47,7 +47,7 @@ export interface LoggedCall {
   readonly subject: Subject | null
   readonly error: unknown
   /** Only SLOWLOG GET shows these. They are in latin1, so that an entry does not keep its request's buffer alive. */
-  readonly redis?: { readonly words: readonly string[]; readonly clientName: string }
+  readonly redis?: { readonly words: readonly string[]; readonly clientName: string } | undefined
 }
 
 export interface SlowEntry extends LoggedCall {
@@ -165,8 +165,13 @@ export class SlowLog {
     const [shard = null, other] = trace.shards
     const only = other === undefined ? shard : null
     const isCutOff = !trace.shards.every(this.options.hasQuorum)
+    // No spread, which is slow: an overloaded node logs every call.
     this.entries.push({
-      ...call,
+      protocol: call.protocol,
+      client: call.client,
+      command: call.command,
+      subject: call.subject,
+      redis: call.redis,
       id: this.nextId++,
       timeMs,
       durationUs,
