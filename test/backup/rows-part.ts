@@ -1,4 +1,9 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { FrameEncoder } from '../../src/backup/format/frames.ts'
+import type { PartEntry, ShardEntry } from '../../src/backup/format/manifest.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
+import { crc32 } from '../../src/lib/crc.ts'
 import { packedBytes, packRow, RowDigest } from '../../src/storage/state/row-codec.ts'
 import { SnapshotWriter } from '../../src/storage/state/snapshots/snapshot-format.ts'
 
@@ -13,6 +18,18 @@ export function rowsPartOf(rows: readonly (readonly [string, Bytes])[], rowsPerB
   for (let from = 0; from < rows.length; from += rowsPerBlock)
     writer.addBlock(packedRows(rows.slice(from, from + rowsPerBlock)))
   return Buffer.concat(chunks)
+}
+
+/** Writes the file of one shard of a physical backup. */
+export async function writeShard(directory: string, rowsParts: readonly Buffer[]): Promise<ShardEntry> {
+  const chunks: Bytes[] = []
+  const parts: PartEntry[] = []
+  for (const [i, part] of rowsParts.entries()) {
+    parts.push({ name: `rows.${i}`, bytes: part.length, crc: crc32(part), at: Buffer.concat(chunks).length })
+    chunks.push(...(await new FrameEncoder().encode(part, crc32(part))))
+  }
+  await writeFile(join(directory, 'shard'), chunks)
+  return { file: 'shard', snapshot: { term: 1, parts } } as unknown as ShardEntry
 }
 
 /** A null value is a tombstone. */

@@ -1,5 +1,11 @@
 /** Reads the partitions and consumer groups of a physical backup, and passes over the other rows without decoding them. */
-import { decodeGroup, decodeOffset, groupKeys, readPartitionKey } from '../../../keyspace/groups/rows.ts'
+import {
+  decodeGroup,
+  decodeOffset,
+  groupKeys,
+  isOffsetRow,
+  readPartitionKey,
+} from '../../../keyspace/groups/rows.ts'
 import { endOf, numberKey, prefixes } from '../../../keyspace/rows/rows.ts'
 import { itemHeadBytes } from '../../../keyspace/streams/partition-loads.ts'
 import {
@@ -68,6 +74,8 @@ export async function catalogOf(
   const offsets: SavedOffset[] = []
   for await (const rows of readRowsIn(directory, shard, [...groups.keys()].sort().map(rangeOf), signal))
     for (const [row, value] of rows) {
+      // The others belong to a damaged key that shares the group's rows (keyspace/damage.ts).
+      if (!isOffsetRow(row)) continue
       const at = row.length - 2 * itemHeadBytes
       const saved = {
         group: groups.get(row.slice(0, at))!,
