@@ -1,4 +1,4 @@
-import { LimitError, RoundhouseError } from '../errors.ts'
+import { invalid, LimitError, RoundhouseError } from '../errors.ts'
 import { commandLimits, largeLimits, limits } from '../keyspace/limits.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { nearest } from '../lib/nearest.ts'
@@ -141,15 +141,12 @@ function parseOperations(
     const call = parsed ?? parseSpanningCall(name, args, table, false, database)
     const { command, keys } = call
     if (keys.length === 0 || command.operations !== undefined || command.mayBeAtomic === false)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `${name} in an atomic entry`,
-        accepted: 'commands on keys, STREAM.APPEND or STREAM.TRIM',
-      })
+      throw invalid(`${name} in an atomic entry`, 'commands on keys, STREAM.APPEND or STREAM.TRIM')
     if (database !== 0 && !usesDatabase(command))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `${name} in an atomic entry of database ${database}`,
-        accepted: 'commands on keys; use database 0 to combine them with streams or geo objects',
-      })
+      throw invalid(
+        `${name} in an atomic entry of database ${database}`,
+        'commands on keys; use database 0 to combine them with streams or geo objects',
+      )
     return call
   })
 }

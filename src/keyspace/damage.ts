@@ -6,7 +6,7 @@
  * stopping would stop them all. A command that meets such rows is therefore rejected like any other: it changes nothing, and
  * every replica decides alike. Removing a key never decodes its elements.
  */
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { fromLatin1, quote } from '../lib/bytes.ts'
 
@@ -15,10 +15,7 @@ export function damagedKey(name: string, why: string, level = Number.POSITIVE_IN
   const key = quote(fromLatin1(name))
   if (level >= featureLevels.damagedKeys) return new RoundhouseError('DAMAGED_KEY', { key, why })
   // A session stores the error, and an earlier release cannot read a code that it does not know.
-  return new RoundhouseError('INVALID_ARGUMENT', {
-    what: `damaged key ${key} (${why})`,
-    accepted: 'DEL or SET',
-  })
+  return invalid(`damaged key ${key} (${why})`, 'DEL or SET')
 }
 
 export const countText = (found: number, expected: number, what: string) =>

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { limits } from './limits.ts'
@@ -127,10 +127,10 @@ export class SessionTable {
     // This rejection is definite: at every earlier log time, the ID was even further ahead.
     if (aheadMs > limits.sessionAheadMs)
       return rejection(
-        new RoundhouseError('INVALID_ARGUMENT', {
-          what: 'session',
-          accepted: `16 bytes that start with the current time in ms (6 bytes, big-endian); this ID is ${aheadMs} ms ahead of the cluster's clock`,
-        }),
+        invalid(
+          'session',
+          `16 bytes that start with the current time in ms (6 bytes, big-endian); this ID is ${aheadMs} ms ahead of the cluster's clock`,
+        ),
       )
     // Receipts are consulted at every level, because a leader with stale metadata still records level 3 in its entries.
     const mayBeReceipted = mayHaveReceipt(use)

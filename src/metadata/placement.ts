@@ -4,7 +4,7 @@
  */
 import { type PinRole, pinRoles, replicationFactorMax } from '../api/placement.ts'
 import type { Command } from '../commands/command.ts'
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { amount } from '../lib/plural.ts'
@@ -60,10 +60,7 @@ export function rejection(what: string, why: string): RoundhouseError {
 
 export function checkFactor(factor: number): void {
   if (!Number.isInteger(factor) || factor < 1 || factor > replicationFactorMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `replication factor ${factor}`,
-      accepted: `an integer from 1 to ${replicationFactorMax}`,
-    })
+    throw invalid(`replication factor ${factor}`, `an integer from 1 to ${replicationFactorMax}`)
 }
 
 export function pinsOf(pins: readonly PinRecord[], shard: number): ShardPin[] {

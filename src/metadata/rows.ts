@@ -1,5 +1,5 @@
 import type { Command, Reply } from '../commands/command.ts'
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { fits, type Shape } from '../lib/shape.ts'
@@ -112,5 +112,5 @@ function parse<Request>(name: string, shape: Shape<Request>, bytes: Bytes | unde
     if (!(error instanceof SyntaxError)) throw error
   }
   const accepted = `a JSON object with ${Object.keys(shape).join(', ')}`
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: `request ${name}`, accepted })
+  throw invalid(`request ${name}`, accepted)
 }

@@ -5,7 +5,7 @@
 import { replicationFactorMax } from '../api/placement.ts'
 import { shardCountMax } from '../api/slot.ts'
 import type { Command } from '../commands/command.ts'
-import { RoundhouseError } from '../errors.ts'
+import { invalid } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { SizesRecord, TargetMove, TargetRecord } from './metadata.ts'
 import {
@@ -40,10 +40,7 @@ const recordSizes = define<SizesRequest>(
     const cluster = loadCluster(keyspace)
     const { shardCount } = cluster.settings
     if (sizes !== null && sizes.shardBytes.length !== shardCount)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'request META.SIZES',
-        accepted: `${shardCount} sizes`,
-      })
+      throw invalid('request META.SIZES', `${shardCount} sizes`)
     if (sizes === null) keyspace.deleteKey(sizesKey)
     else store(keyspace, sizesKey, sizes)
     keyspace.deleteKey(targetKey)

@@ -6,7 +6,7 @@ import {
   partitioners,
 } from '../api/streams/partitioner.ts'
 import type { Command, Reply } from '../commands/command.ts'
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { rejectIfFenced } from './fences.ts'
@@ -106,17 +106,17 @@ export function checkStreamName(name: string): void {
   const bytes = fromUtf8(name)
   const isText = toUtf8(bytes) === name && !/\p{Cc}/u.test(name)
   if (isText && bytes.length >= 1 && bytes.length <= streamLimits.nameBytesMax) return
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `stream name ${JSON.stringify(name.slice(0, 64))}`,
-    accepted: `1 to ${streamLimits.nameBytesMax} bytes of UTF-8 without control characters`,
-  })
+  throw invalid(
+    `stream name ${JSON.stringify(name.slice(0, 64))}`,
+    `1 to ${streamLimits.nameBytesMax} bytes of UTF-8 without control characters`,
+  )
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function checkPartitions(partitions: number): void {
   const max = streamLimits.partitionsMax
   if (Number.isInteger(partitions) && partitions >= 1 && partitions <= max) return
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: `partitions ${partitions}`, accepted: `1 to ${max}` })
+  throw invalid(`partitions ${partitions}`, `1 to ${max}`)
 }
 
 /** Throws INVALID_ARGUMENT. */
@@ -133,10 +133,7 @@ export function checkCompactAfter(compactAfterMs: number | null | undefined): vo
 /** Returns the setting to store for a requested partitioner. Throws INVALID_ARGUMENT. */
 export function checkedPartitioner(name: string | undefined): { readonly partitioner?: Partitioner } {
   if (name === undefined || isPartitioner(name)) return partitionerField(name)
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `partitioner ${JSON.stringify(name.slice(0, 64))}`,
-    accepted: partitioners.join(' or '),
-  })
+  throw invalid(`partitioner ${JSON.stringify(name.slice(0, 64))}`, partitioners.join(' or '))
 }
 
 function checkAtLeast(
@@ -146,10 +143,7 @@ function checkAtLeast(
   unit: string,
 ): void {
   if (value === null || value === undefined || (Number.isSafeInteger(value) && value >= min)) return
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `${description} ${value} ${unit}`,
-    accepted: `${min} ${unit} or more, or none`,
-  })
+  throw invalid(`${description} ${value} ${unit}`, `${min} ${unit} or more, or none`)
 }
 
 export const isRetention = (value: unknown) => value === null || id(value)
@@ -203,10 +197,7 @@ export function checkPlacement(request: {
   checkCompactAfter(compactAfterMs)
   checkConfigs(request.configs)
   if (slots.length !== partitions)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${slots.length} slots`,
-      accepted: `one for each of ${partitions} partitions`,
-    })
+    throw invalid(`${slots.length} slots`, `one for each of ${partitions} partitions`)
 }
 
 function addStream(

@@ -3,7 +3,7 @@
  * has as settings of its own, such as the retention, take effect through these (wire/kafka/topics/configs.ts).
  */
 import { type Compression, compressions, isCompression } from '../api/streams/compression.ts'
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 
 export type TopicConfigs = Readonly<Record<string, string>>
@@ -59,10 +59,7 @@ export function compressionOf({ configs }: Configured): Compression {
 /** Returns the configs with this compression, which is the stream's setting of that name. Throws INVALID_ARGUMENT. */
 export function withCompression({ configs = {} }: Configured, name: string): TopicConfigs {
   if (!isCompression(name))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `compression ${JSON.stringify(name.slice(0, 64))}`,
-      accepted: compressions.join(', '),
-    })
+    throw invalid(`compression ${JSON.stringify(name.slice(0, 64))}`, compressions.join(', '))
   const { [compressionConfig]: _, ...others } = configs
   return name === 'producer' ? others : { ...others, [compressionConfig]: name }
 }

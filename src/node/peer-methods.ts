@@ -6,7 +6,7 @@
  * release rejects a method that it does not know with UNKNOWN_COMMAND.
  */
 
-import { RoundhouseError } from '../errors.ts'
+import { invalid } from '../errors.ts'
 import { type Image, isImageKind } from '../keyspace/rows/image.ts'
 import type { JoinRequest } from '../metadata/commands.ts'
 import type { NodeRecord } from '../metadata/metadata.ts'
@@ -273,10 +273,9 @@ export function isPeerMethod(name: string): name is PeerMethod {
 export function parsePeerRequest<Name extends PeerMethod>(name: Name, body: string): PeerRequest<Name> {
   const request = parseObject(body)
   const what = `peer request ${name}`
-  if (request === null) throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted: 'a JSON object' })
+  if (request === null) throw invalid(what, 'a JSON object')
   for (const [field, isValid] of Object.entries<Check>(peerMethods[name].fields))
-    if (!isValid(request[field]))
-      throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted: `a valid field "${field}"` })
+    if (!isValid(request[field])) throw invalid(what, `a valid field "${field}"`)
   return request as PeerRequest<Name>
 }
 

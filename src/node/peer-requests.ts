@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 import { type JoinRequest, metaCommands } from '../metadata/commands.ts'
 import { levelOfNode } from '../metadata/feature-level.ts'
 import { expectedOf, type NodeRecord } from '../metadata/metadata.ts'
@@ -137,11 +137,7 @@ export class PeerRequests {
     const { controller, membership } = this.parts
     const { nodeId, storeId, peerAddress, clientAddress, zone } = request
     // A certificate is valid for one node only.
-    if (nodeId !== from.nodeId)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'join request',
-        accepted: 'the caller’s own node ID',
-      })
+    if (nodeId !== from.nodeId) throw invalid('join request', 'the caller’s own node ID')
     requireJoined(membership.clusterId)
     const expected = expectedOf(request.expected)
     const level = levelOfNode(request)

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../errors.ts'
+import { invalid, RoundhouseError } from '../errors.ts'
 
 /** Unwraps a value that is available once the node has joined a cluster. Throws NOT_READY. */
 export function requireJoined<Known>(known: Known | null | undefined): Known {
@@ -17,5 +17,5 @@ export function requireAddress(node: string, address: string | null): string {
 /** Throws INVALID_ARGUMENT unless a cluster of `count` shards has this one. */
 export function requireShard(shard: number, count: number): void {
   if (!(Number.isInteger(shard) && shard >= 0 && shard < count))
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: `shard ${shard}`, accepted: `0 to ${count - 1}` })
+    throw invalid(`shard ${shard}`, `0 to ${count - 1}`)
 }

@@ -3,7 +3,7 @@ import { bytesOfJson, type JsonBytes } from '../../api/json/bytes.ts'
 import { keepJsonText, type Numbering, type OnIgnoredField } from '../../api/json/fields.ts'
 import { recordFields } from '../../api/json/record.ts'
 import { isPartitioner, type Partitioner, partitioners } from '../../api/streams/partitioner.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { parseItem } from '../../keyspace/redis-streams/items.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { isTopicConfigs, type TopicConfigs } from '../../metadata/topic-configs.ts'
@@ -233,7 +233,7 @@ export function lineOf(
   numbering: Numbering = 'line',
 ): BackupLine {
   const reject = (accepted: string, detail = ''): never => {
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: `${numbering} ${number}${detail}`, accepted })
+    throw invalid(`${numbering} ${number}${detail}`, accepted)
   }
   let line: Record<string, unknown>
   try {

@@ -2,7 +2,7 @@
 
 import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { hasCode, invalid } from '../../errors.ts'
 import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
 import type { TopicConfigs } from '../../metadata/topic-configs.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
@@ -150,10 +150,10 @@ export async function restoreGroup(
       String(await target.run('GROUP.KAFKA.COMMIT', [name, JSON.stringify(commit)])),
     )
     if (outcome.kind !== 'done')
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `group ${JSON.stringify(group)}, which has active members`,
-        accepted: 'a group without members; stop its consumers and repeat the command',
-      })
+      throw invalid(
+        `group ${JSON.stringify(group)}, which has active members`,
+        'a group without members; stop its consumers and repeat the command',
+      )
   }
   return lowered
 }

@@ -1,7 +1,7 @@
 import { bytesOfJson, type JsonBytes, jsonOf } from '../../api/json/bytes.ts'
 import type { Numbering, OnIgnoredField } from '../../api/json/fields.ts'
 import { type GivenRecord, NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { pack } from '../../lib/packed.ts'
 import {
@@ -206,21 +206,17 @@ export class WriteBack {
 
   private async openWriter(database: number, number: number): Promise<KeyWriter> {
     const target = await this.target.inDatabase?.(database)
-    if (target === undefined)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `${this.numbering} ${number}`,
-        accepted: 'a key in database 0',
-      })
+    if (target === undefined) throw invalid(`${this.numbering} ${number}`, 'a key in database 0')
     const writer = new KeyWriter(target, this.existing, this.counts, this.calls)
     this.writers.set(database, writer)
     return writer
   }
 
   private missingRest(number: number): RoundhouseError {
-    return new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${this.numbering} ${number}`,
-      accepted: `the rest of the key ${JSON.stringify(jsonOf(this.openKey!))}`,
-    })
+    return invalid(
+      `${this.numbering} ${number}`,
+      `the rest of the key ${JSON.stringify(jsonOf(this.openKey!))}`,
+    )
   }
 
   private async saveObject(line: GeoObjectLine, number: number, bytes: number): Promise<void> {
@@ -274,10 +270,10 @@ export class WriteBack {
     const { offset, timestamp } = line
     if (offset !== undefined) {
       if (partition === null && !this.isPassedOver)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `${this.numbering} ${number}`,
-          accepted: 'a partition line before a record with an offset; remove the offset to append the record',
-        })
+        throw invalid(
+          `${this.numbering} ${number}`,
+          'a partition line before a record with an offset; remove the offset to append the record',
+        )
       if (partition === null) return
       // A partition raises a timestamp to that of the record before it.
       partition.latestMs = Math.max(partition.latestMs, Date.parse(timestamp!))
@@ -301,10 +297,10 @@ export class WriteBack {
     if (partition === null) return
     const due = (partition.offsets.at(-1) ?? partition.next - 1) + 1
     if (offset < due || (offset > due && !partition.hasGaps))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `${this.numbering} ${number}`,
-        accepted: `the record at offset ${due} of ${partition.name}/${partition.partition}`,
-      })
+      throw invalid(
+        `${this.numbering} ${number}`,
+        `the record at offset ${due} of ${partition.name}/${partition.partition}`,
+      )
     const record = { ...given, timestampMs: partition.latestMs }
     const bytes = record.value.length + (record.key?.length ?? 0) + recordBytes
     if (partition.waiting.length >= recordsMax || partition.bytes + bytes > appendBytesMax)
@@ -322,10 +318,7 @@ export class WriteBack {
       return recordOf(line)
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `${this.numbering} ${number} (${error.reason})`,
-        accepted: recordForm,
-      })
+      throw invalid(`${this.numbering} ${number} (${error.reason})`, recordForm)
     }
   }
 
@@ -403,8 +396,5 @@ const argumentsOf = {
 function bytesOf(given: JsonBytes): Buffer {
   const bytes = bytesOfJson(given)
   if (bytes !== null) return bytes
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `value ${JSON.stringify(given)?.slice(0, 100)}`,
-    accepted: 'a string or {"base64": "…"}',
-  })
+  throw invalid(`value ${JSON.stringify(given)?.slice(0, 100)}`, 'a string or {"base64": "…"}')
 }

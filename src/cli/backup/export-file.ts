@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 import { type FileHandle, open, readFile, rename, rm, writeFile } from 'node:fs/promises'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 
 export interface ExportProgress {
   /** The next shard to export. */
@@ -35,11 +35,7 @@ export class ExportFile {
    * created.
    */
   static async open(path: string, subject: string): Promise<ExportFile> {
-    const reject = (reason: string) =>
-      new RoundhouseError('INVALID_ARGUMENT', {
-        what: `file ${path} (${reason})`,
-        accepted: 'the path of a new file',
-      })
+    const reject = (reason: string) => invalid(`file ${path} (${reason})`, 'the path of a new file')
     if (existsSync(path)) throw reject('it exists')
     const file = await open(`${path}.part`, 'a', 0o600).catch((error: Error) => {
       throw reject(error.message)

@@ -5,7 +5,7 @@ import { restoreGroup } from '../../backup/restore/by-commands.ts'
 import { restoreFences } from '../../backup/restore/fences.ts'
 import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { recognize } from '../../import/redis/rdb-file.ts'
 import { obstacleIn, ReplacedStreams } from '../../import/replaced-streams.ts'
 import {
@@ -144,10 +144,10 @@ async function importLines(
     key: name => name,
     stream: name => {
       if (created.has(name)) return name
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `partition of ${name}`,
-        accepted: 'an earlier line that defines the stream, {"stream": …, "partitions": …}',
-      })
+      throw invalid(
+        `partition of ${name}`,
+        'an earlier line that defines the stream, {"stream": …, "partitions": …}',
+      )
     },
     createStream: async (
       { stream: name, partitions, partitioner, compact_after_ms = null, kafka_configs },

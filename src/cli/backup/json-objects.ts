@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer'
 import type { Numbering } from '../../api/json/fields.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { opened, type Source, textLinesOf, UnreadableText, utf8ChunksOf } from '../../lib/saved-text.ts'
 
 export interface JsonTexts {
@@ -32,8 +32,7 @@ const [quote, backslash, openBrace, closeBrace] = Buffer.from('"\\{}')
 
 async function* objectsOf(chunks: AsyncIterable<Buffer>, bytesMax: number): AsyncGenerator<string> {
   let number = 1
-  const reject = (problem: string, accepted: string) =>
-    new RoundhouseError('INVALID_ARGUMENT', { what: `object ${number} (${problem})`, accepted })
+  const reject = (problem: string, accepted: string) => invalid(`object ${number} (${problem})`, accepted)
   let isInArray = false
   let depth = 0
   let isInString = false

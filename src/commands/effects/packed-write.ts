@@ -5,7 +5,7 @@
  *  varint count · each argument sized
  * ```
  */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
@@ -57,5 +57,5 @@ export function unpackWrite(packed: Operation, table: CommandTable, database: nu
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
   }
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'packed write', accepted: 'Redis commands on keys' })
+  throw invalid('packed write', 'Redis commands on keys')
 }

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
 import type { Position } from '../../geometry/cells.ts'
 import type { FoundObject } from '../../keyspace/geo/objects.ts'
@@ -18,8 +18,7 @@ const objectsMax = 1_000_000
 
 /** Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function checkNamespace({ length }: Bytes): void {
-  if (length === 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'empty namespace', accepted: 'a name' })
+  if (length === 0) throw invalid('empty namespace', 'a name')
   if (length > limits.namespaceBytesMax)
     throw new RoundhouseError('TOO_LARGE', {
       what: 'namespace',
@@ -39,32 +38,21 @@ export function readPosition(latitude: Bytes, longitude: Bytes): Position {
 function readDegrees(description: string, text: Bytes, max: number): number {
   const degrees = parseScore(text)
   if (degrees === undefined || Math.abs(degrees) > max)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${description} ${quote(text)}`,
-      accepted: `degrees from -${max} to ${max}`,
-    })
+    throw invalid(`${description} ${quote(text)}`, `degrees from -${max} to ${max}`)
   return degrees
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function readMeters(text: Bytes): number {
   const meters = parseScore(text)
-  if (meters === undefined || meters < 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `distance ${quote(text)}`,
-      accepted: 'a number of meters',
-    })
+  if (meters === undefined || meters < 0) throw invalid(`distance ${quote(text)}`, 'a number of meters')
   return meters
 }
 
 /** Parses a count of at least 1. Throws INVALID_ARGUMENT. */
 export function readObjectsMax(text: Bytes): number {
   const count = parseSafeInteger(text)
-  if (count === undefined || count < 1)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `number of things ${quote(text)}`,
-      accepted: 'a positive integer',
-    })
+  if (count === undefined || count < 1) throw invalid(`number of things ${quote(text)}`, 'a positive integer')
   return Math.min(count, objectsMax)
 }
 

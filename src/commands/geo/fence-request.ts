@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import type { Shape } from '../../geometry/area.ts'
 import { type FenceEvent, fenceEvents } from '../../keyspace/geo/fences.ts'
 import { type Bytes, equalBytes, fromUtf8, quote, toLatin1, toUtf8 } from '../../lib/bytes.ts'
@@ -25,10 +25,7 @@ export const catalogCommand = {
   since: 3,
   mayBeAtomic: false,
   run: (): never => {
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'fence in an entry',
-      accepted: 'a call of its own',
-    })
+    throw invalid('fence in an entry', 'a call of its own')
   },
 } satisfies Partial<Command>
 
@@ -38,10 +35,10 @@ export function readFenceName(namespace: Bytes, name: Bytes): Pick<FenceRequest,
   const text = toUtf8(name)
   const isText = equalBytes(fromUtf8(text), name) && !/\p{Cc}/u.test(text)
   if (!isText || name.length === 0 || name.length > nameBytesMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `name of a fence ${quote(name)}`,
-      accepted: `1 to ${nameBytesMax} bytes of UTF-8 without control characters`,
-    })
+    throw invalid(
+      `name of a fence ${quote(name)}`,
+      `1 to ${nameBytesMax} bytes of UTF-8 without control characters`,
+    )
   return { namespace: toLatin1(namespace), name: text }
 }
 

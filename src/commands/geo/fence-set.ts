@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { type Fence, fenceEvents, fenceLimits } from '../../keyspace/geo/fences.ts'
 import { type Bytes, toUtf8 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
@@ -35,10 +35,7 @@ function fencesOf([version, json]: readonly Bytes[]): { version: number; fences:
     fences = JSON.parse(toUtf8(json!))
   } catch {}
   if (!Array.isArray(fences) || !fences.every(isFence))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'fences',
-      accepted: 'the fences of the catalog as JSON',
-    })
+    throw invalid('fences', 'the fences of the catalog as JSON')
   return { version: amountOf(version!, 'version', 1), fences }
 }
 

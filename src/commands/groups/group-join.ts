@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { strategies } from '../../keyspace/groups/assignment.ts'
 import type { Joining } from '../../keyspace/groups/groups.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -34,21 +34,13 @@ function parse(args: readonly Bytes[]): Joining {
   checkMember(groupJoin, member!)
   const timeoutMs = parseNumber('timeout in ms', timeout!, limits.groupTimeoutMsMin, limits.groupTimeoutMsMax)
   const strategy = strategies.find(name => isWord(strategyText, name.toUpperCase()))
-  if (strategy === undefined)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `assignment ${quote(strategyText!)}`,
-      accepted: strategies.join(', '),
-    })
+  if (strategy === undefined) throw invalid(`assignment ${quote(strategyText!)}`, strategies.join(', '))
   if (args.length % 2 !== 0)
     throw new RoundhouseError('WRONG_ARITY', { command: 'GROUP.JOIN', usage: `GROUP.JOIN ${usage}` })
   const reads = new Map<number, number>()
   for (let i = 4; i < args.length; i += 2) {
     const stream = parseStream(args[i]!)
-    if (reads.has(stream))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `second number of partitions of stream ${stream}`,
-        accepted: 'one per stream',
-      })
+    if (reads.has(stream)) throw invalid(`second number of partitions of stream ${stream}`, 'one per stream')
     reads.set(stream, parseNumber('number of partitions', args[i + 1]!, 1, limits.groupPartitionsMax))
   }
   return {

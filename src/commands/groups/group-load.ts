@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, toUtf8 } from '../../lib/bytes.ts'
@@ -41,8 +41,5 @@ function offsetsOf(args: readonly Bytes[]) {
 function epochOf(text: string): number | undefined {
   if (text === '-1') return undefined
   if (/^\d{1,10}$/.test(text) && Number(text) < 2 ** 31) return Number(text)
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: 'leader epoch',
-    accepted: '0 to 2147483647, or -1 for none',
-  })
+  throw invalid('leader epoch', '0 to 2147483647, or -1 for none')
 }

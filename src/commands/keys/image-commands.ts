@@ -2,7 +2,7 @@
  * The commands with which a restore adds keys and geo objects to a shard (docs/internals/images.md). The first argument of
  * each only selects the shard. A *slice* is a part of an image's packed rows, small enough for one entry.
  */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { findOpenImage, type OpenImage, openImageIdleMs, storeOpenImage } from '../../keyspace/open-image.ts'
@@ -124,7 +124,7 @@ function requireOpen({ rows, nowMs }: Keyspace, revisionText: Bytes): OpenImage 
 function overwrites(rule: Bytes): boolean {
   const text = toLatin1(rule).toUpperCase()
   if (text === 'KEEP' || text === 'OVERWRITE') return text === 'OVERWRITE'
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'rule', accepted: 'KEEP or OVERWRITE' })
+  throw invalid('rule', 'KEEP or OVERWRITE')
 }
 
 type WholeRow = Exclude<SliceRow, { kind: 'element' }>

@@ -1,5 +1,5 @@
 /** Decodes and validates the packed rows (storage/state/row-codec.ts) that IMAGE.MERGE carries. */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import type { Position } from '../../geometry/cells.ts'
 import { decode } from '../../keyspace/geo/object-rows.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -47,10 +47,7 @@ export function decodeSlice(slice: Bytes, revision: number | null): SliceRow[] {
     const isComplete = end <= slice.length && keyEnd - keyAt <= rowKeyBytesMax
     const row = isComplete && decodeRow(latin1Of(slice, keyAt, keyEnd), slice.subarray(keyEnd + 4, end), own)
     if (!row)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `row at byte ${at} of a slice`,
-        accepted: 'a key, an element or a geo object of the open image',
-      })
+      throw invalid(`row at byte ${at} of a slice`, 'a key, an element or a geo object of the open image')
     rows.push(row)
     at = end
   }

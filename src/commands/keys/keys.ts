@@ -1,7 +1,7 @@
 /** Commands that work on a key of any type. */
 
 import { isDatabase } from '../../api/databases.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { type Bytes, equalBytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
 import { hasWord, readFirstWriteOthers, readOnly, writeOnly } from '../rights.ts'
@@ -196,7 +196,7 @@ const raise = write({
 function parseRevision(text: Bytes): number {
   const revision = parseSafeInteger(text)
   if (revision !== undefined && revision >= 0 && revision <= revisionMax) return revision
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'revision', accepted: `0 to ${revisionMax}` })
+  throw invalid('revision', `0 to ${revisionMax}`)
 }
 
 /** The same as DEL, which also leaves the elements of a collection to the sweep. */

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { addItems, parseItem } from '../../keyspace/redis-streams/items.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
@@ -109,9 +109,6 @@ function wholeOf(value: Bytes): WholeValue {
     return whole
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `value of ${value.length} bytes: ${error.message}`,
-      accepted: 'an encoded key as written by a backup',
-    })
+    throw invalid(`value of ${value.length} bytes: ${error.message}`, 'an encoded key as written by a backup')
   }
 }

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { type CheckCursor, type CheckPage, checkPage, type Owner } from '../../keyspace/check.ts'
 import { type Bytes, fromUtf8, quote, toUtf8 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
@@ -23,11 +23,7 @@ export const checkShard = read({
   },
   plan(args, shardCount) {
     const shard = amountOf(args[0]!, 'shard')
-    if (shard >= shardCount)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `shard ${shard}`,
-        accepted: `0 to ${shardCount - 1}`,
-      })
+    if (shard >= shardCount) throw invalid(`shard ${shard}`, `0 to ${shardCount - 1}`)
     return { request: [{ shard, args }], next: ([reply]) => reply! }
   },
   run: ({ root }, [, cursor]) => ({
@@ -52,8 +48,5 @@ function cursorOf(bytes: Bytes | undefined): CheckCursor {
   } catch {
     // It is not JSON, or not an object.
   }
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `cursor ${quote(bytes)}`,
-    accepted: 'that of the previous reply',
-  })
+  throw invalid(`cursor ${quote(bytes)}`, 'that of the previous reply')
 }

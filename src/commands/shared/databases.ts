@@ -1,5 +1,5 @@
 import { databaseCount, isDatabase, isOutsideDatabases } from '../../api/databases.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import type { Command } from '../command.ts'
 
 const coverEveryDatabase: readonly string[] = ['FLUSHALL', 'DATABASE.SIZES', 'SCRIPT', 'SHARD.CHECK']
@@ -13,9 +13,5 @@ export function usesDatabase({ name, keys }: Command): boolean {
 
 /** Throws INVALID_ARGUMENT. */
 export function checkDatabase(database: number): void {
-  if (!isDatabase(database))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `database ${database}`,
-      accepted: `0 to ${databaseCount - 1}`,
-    })
+  if (!isDatabase(database)) throw invalid(`database ${database}`, `0 to ${databaseCount - 1}`)
 }

@@ -1,4 +1,4 @@
-import { LimitError, RoundhouseError } from '../../errors.ts'
+import { invalid, LimitError, RoundhouseError } from '../../errors.ts'
 import { type Bytes, quote } from '../../lib/bytes.ts'
 
 /** Errors that several commands share. */
@@ -40,10 +40,7 @@ export function rejectHashValue(text: Bytes): never {
 }
 
 export function rejectCursor(text: Bytes): never {
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: 'cursor',
-    accepted: `0 or the cursor of the previous page, not ${quote(text)}`,
-  })
+  throw invalid('cursor', `0 or the cursor of the previous page, not ${quote(text)}`)
 }
 
 export function rejectSyntax(detail: string): never {

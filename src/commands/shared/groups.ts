@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import type { Membership } from '../../keyspace/groups/groups.ts'
 import type { Partition } from '../../keyspace/groups/rows.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -80,10 +80,7 @@ function checkName({ name }: Pick<Command, 'name'>, what: string, text: Bytes): 
   if (text.length > limits.groupNameBytesMax)
     throw new RoundhouseError('TOO_LARGE', { what, bytes: text.length, max: limits.groupNameBytesMax })
   if (text.some(byte => byte < 0x20 || byte === 0x7f))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${what} ${quote(text)}`,
-      accepted: 'text without control characters',
-    })
+    throw invalid(`${what} ${quote(text)}`, 'text without control characters')
 }
 
 /** Parses a safe integer from `min` to `max`. Throws INVALID_ARGUMENT. */
@@ -95,13 +92,10 @@ export function parseNumber(
 ): number {
   const number = parseSafeInteger(text)
   if (number === undefined || number < min || number > max)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${description} ${quote(text)}`,
-      accepted:
-        max === Number.MAX_SAFE_INTEGER
-          ? `an integer of at least ${min}`
-          : `an integer from ${min} to ${max}`,
-    })
+    throw invalid(
+      `${description} ${quote(text)}`,
+      max === Number.MAX_SAFE_INTEGER ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`,
+    )
   return number
 }
 
@@ -121,20 +115,14 @@ export function parseOffsets<Offset>(
   if (args.length === 0 || args.length % 3 !== 0)
     throw new RoundhouseError('WRONG_ARITY', { command: name, usage: `${name} ${usage}` })
   if (args.length > 3 * limits.groupPartitionsMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `number of offsets ${args.length / 3}`,
-      accepted: `at most ${limits.groupPartitionsMax}`,
-    })
+    throw invalid(`number of offsets ${args.length / 3}`, `at most ${limits.groupPartitionsMax}`)
   const seen = new Set<string>()
   return Array.from({ length: args.length / 3 }, (_, i) => {
     const stream = parseStream(args[3 * i]!)
     const partition = parseNumber('partition', args[3 * i + 1]!, 0)
     const offset = parseOffset(args[3 * i + 2]!)
     if (seen.size === seen.add(`${stream}/${partition}`).size)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `second offset of partition ${partition} of stream ${stream}`,
-        accepted: 'one per partition',
-      })
+      throw invalid(`second offset of partition ${partition} of stream ${stream}`, 'one per partition')
     return { stream, partition, offset }
   })
 }

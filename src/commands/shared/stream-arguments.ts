@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { PartitionId } from '../../keyspace/streams/partitions.ts'
 import { validateRecord } from '../../keyspace/streams/record.ts'
@@ -22,10 +22,7 @@ export function partitionOf([, stream, partition]: readonly Bytes[]): PartitionI
 export function amountOf(bytes: Bytes, description: string, min = 0): number {
   const amount = parseSafeInteger(bytes)
   if (amount === undefined || amount < min)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${description} ${quote(bytes)}`,
-      accepted: `an integer of at least ${min}`,
-    })
+    throw invalid(`${description} ${quote(bytes)}`, `an integer of at least ${min}`)
   return amount
 }
 
@@ -41,10 +38,7 @@ export function checkRecord(bytes: Bytes, from = 0, to = bytes.length): void {
   try {
     validateRecord(bytes, from, to)
   } catch {
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `record of ${to - from} bytes`,
-      accepted: 'a record with its checksum',
-    })
+    throw invalid(`record of ${to - from} bytes`, 'a record with its checksum')
   }
 }
 

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { asPackedRecords, batchAt, isBatchAt } from '../../keyspace/streams/compressed-batch.ts'
@@ -69,10 +69,10 @@ interface PackedRules {
 export function checkPacked(packed: Bytes, recordsMax: number, options: PackedRules): number {
   const { earlier = 0, recordBytesMax = limits.valueBytesMax, allowsBatches = false } = options
   const notPacked = (reason: string) =>
-    new RoundhouseError('INVALID_ARGUMENT', {
-      what: `records of ${packed.length} bytes: ${reason}`,
-      accepted: `1 to ${recordsMax} records, each prefixed with its length`,
-    })
+    invalid(
+      `records of ${packed.length} bytes: ${reason}`,
+      `1 to ${recordsMax} records, each prefixed with its length`,
+    )
   let records = 0
   try {
     for (const walk = new PackedWalk(packed); walk.next(); ) {

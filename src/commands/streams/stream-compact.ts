@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
@@ -37,11 +37,7 @@ export function checkStep(command: string, usage: string, args: readonly Bytes[]
   const { from, to, offsets, records } = retainedOf(args)
   let min = from
   for (const offset of [...offsets, to]) {
-    if (offset < min)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `offset ${offset}`,
-        accepted: `ascending offsets from ${from} to ${to}`,
-      })
+    if (offset < min) throw invalid(`offset ${offset}`, `ascending offsets from ${from} to ${to}`)
     min = offset + 1
   }
   records.forEach(checkStored)
@@ -66,9 +62,6 @@ function checkStored(record: Bytes): void {
   try {
     decodeStored(record)
   } catch {
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `record of ${record.length} bytes`,
-      accepted: 'a stored record',
-    })
+    throw invalid(`record of ${record.length} bytes`, 'a stored record')
   }
 }

@@ -1,5 +1,5 @@
 /** The commands with which a restore fills and checks the partitions of a staged stream (partition-loads.ts). */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { readNumber } from '../../keyspace/rows/rows.ts'
 import { itemHeadBytes, PartitionLoads } from '../../keyspace/streams/partition-loads.ts'
@@ -46,7 +46,7 @@ function checkItems(what: string, packed: Bytes, isValid: (value: Bytes) => bool
   } catch {
     // The packing or a record is malformed.
   }
-  throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted: `at most ${loadedItemsMax} packed rows` })
+  throw invalid(what, `at most ${loadedItemsMax} packed rows`)
 }
 
 export const streamLoaded = read({

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import type { CopiedRecord } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
@@ -29,11 +29,7 @@ export const streamPlace = write({
     partitionOf(args)
     let min = amountOf(args[3]!, 'offset')
     for (const { offset, record } of recordsOf(args)) {
-      if (offset < min)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `offset ${offset}`,
-          accepted: `an integer of at least ${min}`,
-        })
+      if (offset < min) throw invalid(`offset ${offset}`, `an integer of at least ${min}`)
       min = offset + 1
       checkRecord(record)
     }

@@ -2,7 +2,7 @@
  * The requests and responses of the internal transaction commands. A request is one argument: the transaction's ID, a
  * byte of flags, and the fields in the order in which its interface lists them. Requests are in the Raft log.
  */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, type RoundhouseError } from '../../errors.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import {
   type KeyLocks,
@@ -114,10 +114,7 @@ function decode<Request>(args: readonly Bytes[], read: (reader: ByteReader) => R
     return request
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'step of a transaction',
-      accepted: 'a request as a coordinator encodes it',
-    })
+    throw invalid('step of a transaction', 'a request as a coordinator encodes it')
   }
 }
 

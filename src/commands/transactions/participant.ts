@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { readLimits } from '../../keyspace/limits.ts'
@@ -43,10 +43,7 @@ const participants = new WeakMap<Keyspace, Participant>()
 export function participantOf(keyspace: Keyspace): Participant {
   const participant = participants.get(keyspace)
   if (participant !== undefined) return participant
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: 'step of a transaction',
-    accepted: 'it alone, in database 0',
-  })
+  throw invalid('step of a transaction', 'it alone, in database 0')
 }
 
 const headerCode = prefixes.header.charCodeAt(0)

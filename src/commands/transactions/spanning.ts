@@ -2,7 +2,7 @@
  * Runs a command whose keys are in several shards as a sequence of commands that each stay in one. An interactive
  * transaction makes the sequence atomic. Each sequence checks everything that can fail before its first write.
  */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { GatherPart, Plan, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
@@ -70,7 +70,7 @@ export function* readOwnRevision(key: Bytes, hasValue: boolean): Sequence {
 
 function rejectSpan(keys: readonly Bytes[]): never {
   for (const key of keys) checkOneSlot(keys[0]!, key)
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'keys', accepted: 'keys with one hash tag' })
+  throw invalid('keys', 'keys with one hash tag')
 }
 
 const isWord = (word: string) => (arg: Bytes) => toLatin1(arg).toUpperCase() === word

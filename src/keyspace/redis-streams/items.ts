@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
@@ -163,7 +163,7 @@ export function addItems(stream: Stream, items: Iterable<StreamItem>): void {
 }
 
 function rejectOrder(accepted: string): never {
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'order of stream items', accepted })
+  throw invalid('order of stream items', accepted)
 }
 
 /** Copies a stream with its groups. Throws INVALID_ARGUMENT if it is more than one command may move. */

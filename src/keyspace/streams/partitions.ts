@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, fromLatin1, readUint32, toLatin1, toUtf8, writeUint32 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
@@ -455,11 +455,7 @@ function offsetsOf({ from, items }: StoredRun): number[] {
 }
 
 function checkCopiedOffset(offset: number): void {
-  if (offset > copyOffsetMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `offset ${offset} of a copy`,
-      accepted: `at most ${copyOffsetMax}`,
-    })
+  if (offset > copyOffsetMax) throw invalid(`offset ${offset} of a copy`, `at most ${copyOffsetMax}`)
 }
 
 const empty: Partition = {

@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { hasCode, invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { type Image, imageKinds, isImageKind } from '../../keyspace/rows/image.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -81,11 +81,7 @@ export class ImageInstalls implements ImageService {
   /** A node of an earlier release would ignore the kind, and apply the entry as one of level 6. */
   private kindOf({ kind }: InstallRequest): Pick<Image, 'kind'> {
     if (kind === undefined) return {}
-    if (!isImageKind(kind))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'kind of image',
-        accepted: imageKinds.join(' or '),
-      })
+    if (!isImageKind(kind)) throw invalid('kind of image', imageKinds.join(' or '))
     requireLevel(this.options.metadata(), `installing an image of ${kind}`, featureLevels.imageKinds)
     return { kind }
   }
@@ -158,5 +154,5 @@ export class ImageInstalls implements ImageService {
 
 function checkedId(id: string): string {
   if (isTransferId(id)) return id
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'image ID', accepted: '32 hexadecimal digits' })
+  throw invalid('image ID', '32 hexadecimal digits')
 }

@@ -1,4 +1,4 @@
-import { isError, RoundhouseError } from '../../errors.ts'
+import { invalid, isError, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -177,10 +177,7 @@ export class ShardCopies implements CopyService {
   async read(node: string, { snapshot, part, position, length }: Omit<Transfer, 'shard'>): Promise<Bytes> {
     const { nodeId, host, peers, timeoutMsMax } = this.options
     if (!(length > 0 && length <= copyReadBytesMax && Number.isSafeInteger(position)))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `length ${length}`,
-        accepted: `1 to ${copyReadBytesMax} bytes of a part`,
-      })
+      throw invalid(`length ${length}`, `1 to ${copyReadBytesMax} bytes of a part`)
     const transfer = { shard: 0, snapshot, part, position, length }
     if (node === nodeId)
       return host.images.read(0, snapshot, part, position, length) ?? this.readLocally(transfer)
@@ -207,10 +204,10 @@ export class ShardCopies implements CopyService {
     const snapshot = this.held.use(id)
     const known = snapshot.manifest.parts.find(({ name }) => name === part)
     if (known === undefined || position + length > known.bytes)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `part ${JSON.stringify(part)} from ${position}`,
-        accepted: 'a range within a part listed in the manifest',
-      })
+      throw invalid(
+        `part ${JSON.stringify(part)} from ${position}`,
+        'a range within a part listed in the manifest',
+      )
     this.marked.noteUse()
     await snapshot.load?.(part, position, length)
     // The copy may have been dropped meanwhile.

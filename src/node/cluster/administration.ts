@@ -1,4 +1,4 @@
-import { isTransient, RoundhouseError } from '../../errors.ts'
+import { invalid, isTransient, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { ReplaceRequest, StateRequest } from '../../metadata/commands.ts'
@@ -142,10 +142,7 @@ export class Administration {
   async verify(shard: number): Promise<VerifyResult> {
     const { shardCount } = requireJoined(this.parts.controller.metadata).settings
     if (shard !== metaGroup && !(Number.isInteger(shard) && shard >= 0 && shard < shardCount))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `shard ${shard}`,
-        accepted: `0 to ${shardCount - 1}, or ${metaGroup} for the meta shard`,
-      })
+      throw invalid(`shard ${shard}`, `0 to ${shardCount - 1}, or ${metaGroup} for the meta shard`)
     return this.retry(() => this.parts.verifier.verify(shard))
   }
 

@@ -1,5 +1,5 @@
 /** Turns an operator's move into the pins of its shard, and reports what has become of each pin. */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { listText } from '../../lib/plural.ts'
 import { type ClusterMetadata, membersOf, type PinRecord } from '../../metadata/metadata.ts'
 import { pinnedNodes, pinsOf, rejection, type ShardPin } from '../../metadata/placement.ts'
@@ -78,10 +78,10 @@ export function pinsAfterMove(input: Input, request: MoveRequest): ShardPin[] {
 function checkRequest(metadata: ClusterMetadata, { shard, role, to, from }: MoveRequest): void {
   requireShard(shard, metadata.settings.shardCount)
   if (from !== null && (role === 'leader' || from === to))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `from '${from}'`,
-      accepted: role === 'leader' ? 'none for a leader' : 'a node other than the destination',
-    })
+    throw invalid(
+      `from '${from}'`,
+      role === 'leader' ? 'none for a leader' : 'a node other than the destination',
+    )
   const known = metadata.nodes.filter(({ state }) => state !== 'left').map(({ nodeId }) => nodeId)
   for (const node of from === null ? [to] : [to, from])
     if (!known.includes(node)) throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })

@@ -12,7 +12,7 @@ import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { slotOf } from '../../api/slot.ts'
 import { checkOneSlot } from '../../commands/shared/one-slot.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
@@ -34,7 +34,7 @@ export function executeOnNode(service: Ports, call: Call): Promise<CallResult> |
   if (!subscribeCommands.test(name)) return null
   const accepted =
     'a streaming call: client.subscribe, "roundhouse subscribe", PubSub.Subscribe or GET /subscribe'
-  return Promise.reject(new RoundhouseError('INVALID_ARGUMENT', { what: `use of ${name}`, accepted }))
+  return Promise.reject(invalid(`use of ${name}`, accepted))
 }
 
 /** Parses a blocking pop and validates all of its arguments, so that errors do not wait for an element. */
@@ -159,5 +159,5 @@ async function publish(service: Ports, name: string, call: Call): Promise<CallRe
 function rejectSession(name: string, { session }: Call, hint: string): void {
   if (session === null) return
   const accepted = `no session or idempotency key; ${hint}`
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: `${name} request`, accepted })
+  throw invalid(`${name} request`, accepted)
 }

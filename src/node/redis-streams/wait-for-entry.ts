@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { parseId } from '../../keyspace/redis-streams/ids.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { plainCall } from '../ports.ts'
@@ -38,8 +38,5 @@ function readerOf({ keys, afterIds, group, count }: EntryWait): StreamReader {
   if (group !== undefined) return { group, count: count || Number.POSITIVE_INFINITY }
   const after = afterIds.flatMap(id => parseId(id) ?? [])
   if (after.length === keys.length && afterIds.length === keys.length) return { group: null, after }
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: 'wait for a stream entry',
-    accepted: 'a group, or one ID such as 1700000000000-0 for each key',
-  })
+  throw invalid('wait for a stream entry', 'a group, or one ID such as 1700000000000-0 for each key')
 }

@@ -13,7 +13,7 @@ import type { Meter } from '../../commands/scripts/redis-library.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
 import { isRejection } from '../../commands/transactions/piece.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, type RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Trial } from '../transactions/trial.ts'
 import type { ScriptAccess } from './ports.ts'
@@ -126,11 +126,10 @@ class TrialBackend implements Backend {
 function rejectionOf(command: Command, args: readonly Bytes[]): RoundhouseError | null {
   // Locks cover keys, so they cannot keep a listing of all keys valid until the commit.
   if (command.keys === 'every-shard' || command.plan !== undefined)
-    return new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${command.name} in a script in database 0`,
-      accepted:
-        'commands that name their keys; call it outside the script, or select a database from 1 to 15',
-    })
+    return invalid(
+      `${command.name} in a script in database 0`,
+      'commands that name their keys; call it outside the script, or select a database from 1 to 15',
+    )
   try {
     command.redis?.check?.(args)
     return null

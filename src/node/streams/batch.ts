@@ -1,6 +1,6 @@
 import { partitionOfKey } from '../../api/streams/partitioner.ts'
 import { producedRecordsMax } from '../../commands/streams/stream-produce.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { encodeRecords, sumAt } from '../../keyspace/streams/record.ts'
 import {
@@ -57,10 +57,7 @@ export function encodeBatch(
 export function packBatch(records: readonly ProducedRecord[], allowed: BatchLimits = produceLimits): Packed {
   const { batchBytesMax, recordsMax } = allowed
   if (records.length < 1 || records.length > recordsMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `batch of ${records.length} records`,
-      accepted: `1 to ${recordsMax}`,
-    })
+    throw invalid(`batch of ${records.length} records`, `1 to ${recordsMax}`)
   for (const record of records) checkRecord(record, allowed)
   const packed = encodeRecords(records)
   const walk = new PackedWalk(packed.bytes)
@@ -80,16 +77,13 @@ function checkRecord(
   const { key, headers, producerTimestampMs = 0 } = record
   if (key !== null && key.length > keyBytesMax) tooLarge('key', key.length, keyBytesMax)
   if (producerTimestampMs > producerTimestampMsMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `producer timestamp ${producerTimestampMs}`,
-      accepted: `milliseconds since 1970, at most ${producerTimestampMsMax}`,
-    })
+    throw invalid(
+      `producer timestamp ${producerTimestampMs}`,
+      `milliseconds since 1970, at most ${producerTimestampMsMax}`,
+    )
   checkNull(record, 'value')
   if (headers.length > headersMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${headers.length} headers of a record`,
-      accepted: `at most ${headersMax}`,
-    })
+    throw invalid(`${headers.length} headers of a record`, `at most ${headersMax}`)
   for (const header of headers) {
     checkNull(header, 'header value')
     const bytes = fromUtf8(header.name).length
@@ -99,10 +93,7 @@ function checkRecord(
 
 function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, description: string): void {
   if (isNull === true && value.length > 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `null ${description} of ${value.length} bytes`,
-      accepted: 'no bytes',
-    })
+    throw invalid(`null ${description} of ${value.length} bytes`, 'no bytes')
 }
 
 const positions = new RecordPositions()
@@ -118,11 +109,7 @@ function checkEncoded(
   if (crc === undefined) return
   const record = bytes.subarray(from, to)
   const seen = hasExtensionsAt(record, 0) ? positions.ofRecord(record).baseChecksum(record) : sumAt(record, 0)
-  if (crc !== seen)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `record crc ${crc}`,
-      accepted: `${seen}, the checksum of the received record`,
-    })
+  if (crc !== seen) throw invalid(`record crc ${crc}`, `${seen}, the checksum of the received record`)
 }
 
 function tooLarge(what: string, bytes: number, max: number): never {
@@ -143,10 +130,10 @@ export function partitionOfKeys(
     if (key === null) continue
     const partition = partitionOfKey(hash64, key, stream)
     if (found !== null && found !== partition)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `batch with keys in partitions ${found} and ${partition} of ${stream.name}`,
-        accepted: 'records of one partition, or an explicit partition number',
-      })
+      throw invalid(
+        `batch with keys in partitions ${found} and ${partition} of ${stream.name}`,
+        'records of one partition, or an explicit partition number',
+      )
     found = partition
   }
   return found
@@ -158,10 +145,7 @@ export const hasKeys = (records: readonly ProducedRecord[]): boolean =>
 /** Throws INVALID_ARGUMENT for a record without a key in a compacted stream, which would retain it forever. */
 export function checkKeys({ name, compactAfterMs }: StreamRecord, hasKeys: boolean): void {
   if (compactAfterMs === undefined || hasKeys) return
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `record for ${name}`,
-    accepted: 'a record with a key, because the stream is compacted',
-  })
+  throw invalid(`record for ${name}`, 'a record with a key, because the stream is compacted')
 }
 
 export function repeatsKey(records: readonly ProducedRecord[]): boolean {

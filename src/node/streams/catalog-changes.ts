@@ -2,7 +2,7 @@
 
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { hasCode, invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { fromUtf8 } from '../../lib/bytes.ts'
 import { awaitsRestore, restoreHold } from '../../metadata/backups.ts'
@@ -119,11 +119,10 @@ export class CatalogChanges {
       const slots = missing.map(shard => all[shard]!)
       return meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
     }
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `stream ${name}, which lacks a partition in some shards`,
-      accepted:
-        'the stream of another fence, an unused name for a new stream, or SPREAD to add partitions to this one',
-    })
+    throw invalid(
+      `stream ${name}, which lacks a partition in some shards`,
+      'the stream of another fence, an unused name for a new stream, or SPREAD to add partitions to this one',
+    )
   }
 
   /** Returns null below the feature level that stores placements; the stream's name then determines its slots. */
@@ -206,10 +205,10 @@ export class CatalogChanges {
     for (let seen = stream; seen.partitions !== wanted; ) {
       const { name, id, partitions } = seen
       if (partitions > wanted)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `partitions ${wanted}`,
-          accepted: `at least the ${partitions} that ${name} has, because partitions cannot be removed`,
-        })
+        throw invalid(
+          `partitions ${wanted}`,
+          `at least the ${partitions} that ${name} has, because partitions cannot be removed`,
+        )
       this.requireAlteration('adding partitions')
       const existing = seen.slots ?? slotsByName(name, partitions)
       const slots = this.slotsFor(name, wanted, existing) ?? slotsByName(name, wanted).slice(partitions)

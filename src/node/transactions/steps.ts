@@ -22,7 +22,7 @@ import {
   readResponse,
 } from '../../commands/transactions/messages.ts'
 import { dumpKey, putKey } from '../../commands/transactions/transfer.ts'
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { hasCode, invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { decodeOutcome, type Outcome } from '../../keyspace/transactions/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -184,10 +184,7 @@ export class Steps {
       args.length !== 1 ||
       call.read === 'stale'
     )
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: command.name,
-        accepted: 'one request for one data shard',
-      })
+      throw invalid(command.name, 'one request for one data shard')
     if (command === finish) decodeFinish(args)
     const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
     const isLarge = args[0]!.length > unpausedBytesMax
@@ -203,9 +200,6 @@ export class Steps {
     if ((name === dumpKey.name && args.length === 1) || (name === putKey.name && args.length >= 2)) return
     const { command } = parseSpanningCall(name, args, this.options.commands)
     if (command.name !== name || command.operations !== undefined || command.mayBeAtomic === false)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `${name} in a transaction`,
-        accepted: 'commands on keys',
-      })
+      throw invalid(`${name} in a transaction`, 'commands on keys')
   }
 }

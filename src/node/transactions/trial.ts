@@ -24,7 +24,7 @@ import {
   sequenceOf,
 } from '../../commands/transactions/spanning.ts'
 import { keysByShard, type Statement } from '../../commands/transactions/split.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import type { RowMeter } from '../../keyspace/rows/overlay.ts'
@@ -214,10 +214,7 @@ export class TrialRun implements Trial {
   private record(piece: TrialPiece, operation: PieceOperation, reply: Bytes): void {
     const { operationsMax, pieceBytesMax: max } = transactionLimits
     if (this.positions > operationsMax)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'number of commands in a transaction across shards',
-        accepted: `at most ${operationsMax}`,
-      })
+      throw invalid('number of commands in a transaction across shards', `at most ${operationsMax}`)
     const bytes = operation.args.reduce(
       (sum, { length }) => sum + length + 2,
       piece.bytes + reply.length + 24,
@@ -305,10 +302,7 @@ function checkAllowed({ command, keys }: Statement): void {
   const isPlain = command.operations === undefined && command.mayBeAtomic !== false && !command.touchesAnyKey
   if (keys.length > 0 && isPlain && maySpanShards(command)) return
   for (const key of keys) checkOneSlot(keys[0]!, key)
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `${command.name} in a transaction across shards`,
-    accepted: 'commands on keys, or STREAM.APPEND',
-  })
+  throw invalid(`${command.name} in a transaction across shards`, 'commands on keys, or STREAM.APPEND')
 }
 
 function then(

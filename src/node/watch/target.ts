@@ -1,5 +1,5 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Target } from '../../keyspace/watch/changes.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
@@ -13,8 +13,7 @@ const braceClose = 0x7d
 /** Throws INVALID_ARGUMENT, EMPTY_KEY, TOO_LARGE. */
 export function targetOf(key: Bytes | null, prefix: Bytes | null): Target {
   const given = key ?? prefix
-  if (given === null || (key !== null && prefix !== null))
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'watch', accepted: 'a key or a prefix' })
+  if (given === null || (key !== null && prefix !== null)) throw invalid('watch', 'a key or a prefix')
   if (key !== null && key.length === 0) throw new RoundhouseError('EMPTY_KEY', { command: 'WATCH' })
   if (given.length > limits.keyBytesMax)
     throw new RoundhouseError('TOO_LARGE', {
@@ -43,21 +42,15 @@ export function positionsFrom(
   shards: readonly number[],
   shardCount: number,
 ): Map<number, number> {
-  const reject = (what: string, accepted: string): never => {
-    throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
-  }
   if (typeof from === 'number') {
     if (shards.length > 1)
-      reject('revision of a prefix', 'a cursor, because each shard has its own revisions')
+      throw invalid('revision of a prefix', 'a cursor, because each shard has its own revisions')
     return new Map([[shards[0]!, from]])
   }
   for (const shard of from.keys())
-    if (shard >= shardCount) reject(`cursor: shard ${shard}`, `shards 0 to ${shardCount - 1}`)
-  const positions = new Map<number, number>()
-  for (const shard of shards)
-    positions.set(
-      shard,
-      from.get(shard) ?? reject(`cursor without shard ${shard}`, 'a position for every shard of the watch'),
-    )
-  return positions
+    if (shard >= shardCount) throw invalid(`cursor: shard ${shard}`, `shards 0 to ${shardCount - 1}`)
+  const missing = shards.find(shard => !from.has(shard))
+  if (missing !== undefined)
+    throw invalid(`cursor without shard ${missing}`, 'a position for every shard of the watch')
+  return new Map(shards.map(shard => [shard, from.get(shard)!]))
 }

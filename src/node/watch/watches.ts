@@ -1,6 +1,6 @@
 import { shardOfDatabase } from '../../api/databases.ts'
 import { checkDatabase } from '../../commands/shared/databases.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { ChangeRing, changeLimits, type Target } from '../../keyspace/watch/changes.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
@@ -250,10 +250,10 @@ export class Watches implements WatchService, WatchOwner {
     for (const [shard, position] of unknown) {
       const end = now.get(shard)!
       if (position > end)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `cursor: ${position} of shard ${shard}`,
-          accepted: `at most ${end}, the shard's current position; this cursor is from another cluster`,
-        })
+        throw invalid(
+          `cursor: ${position} of shard ${shard}`,
+          `at most ${end}, the shard's current position; this cursor is from another cluster`,
+        )
     }
     return positions
   }

@@ -4,7 +4,7 @@ import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import type { AtomicRequest, Append as ProtoAppend } from '../../gen/clusterpb/cluster.ts'
 import { AtomicResponse } from '../../gen/clusterpb/cluster.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
@@ -35,10 +35,7 @@ export async function readAtomic(
 ): Promise<RequestedAtomic> {
   const { length } = request.operations
   if (length === 0 || length > commandLimits.operationsMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${length} operations`,
-      accepted: `1 to ${commandLimits.operationsMax}`,
-    })
+    throw invalid(`${length} operations`, `1 to ${commandLimits.operationsMax}`)
   const { database = 0 } = request
   const operations: Operation[] = []
   const positions: number[] = []
@@ -61,24 +58,19 @@ export async function readAtomic(
         hops > 0 ||
         (own ?? database) !== database
       )
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `${command} with its own session, database, read, no_forward or hops in an atomic entry`,
-          accepted: 'no options on an operation; set the session and the database on the atomic request',
-        })
+        throw invalid(
+          `${command} with its own session, database, read, no_forward or hops in an atomic entry`,
+          'no options on an operation; set the session and the database on the atomic request',
+        )
       operations.push({ command, args })
     } else if (operation?.$case === 'append')
       operations.push(...(await appendOf(operation.value, service, readSession(request))))
-    else
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: 'operation', accepted: 'a command or an append' })
+    else throw invalid('operation', 'a command or an append')
   }
   const { command, args } = operations[0]!
   const checked = withoutLongKeys(command, args, commands)
   const [key] = keysOf(parseSpanningCall(command, checked, commands, false, database).command, args)
-  if (key === undefined)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${command} in an atomic entry`,
-      accepted: 'commands on keys',
-    })
+  if (key === undefined) throw invalid(`${command} in an atomic entry`, 'commands on keys')
   return {
     command: 'ATOMIC',
     args: atomicArgs(key, operations),

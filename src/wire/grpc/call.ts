@@ -6,7 +6,7 @@ import { EventEmitter } from 'node:events'
 import { gunzip, inflate } from 'node:zlib'
 import { Metadata, status } from '@grpc/grpc-js'
 import type { Principal } from '../../auth/principal.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { dispose, isDisposable } from '../../lib/disposable.ts'
 import { BulkReader } from '../../net/grpc/bulk-reader.ts'
 import { framePrefixBytes, writeMessage } from '../../net/grpc/frame.ts'
@@ -240,7 +240,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
         return
       }
       const accepted = `${this.encoding} data of at most ${max} bytes`
-      this.fail(statusOf(new RoundhouseError('INVALID_ARGUMENT', { what: 'compressed request', accepted })))
+      this.fail(statusOf(invalid('compressed request', accepted)))
     })
   }
 
@@ -261,7 +261,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
       return this.method.requestDeserialize(message)
     } catch {
       const accepted = `the protobuf message of ${this.method.path}`
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: 'request', accepted })
+      throw invalid('request', accepted)
     }
   }
 

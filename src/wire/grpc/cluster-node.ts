@@ -9,7 +9,7 @@ import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { type Caller, requireIdentity, requireNode } from '../../auth/caller.ts'
 import type { Principal } from '../../auth/principal.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import {
   AtomicRequest,
   AtomicResponse,
@@ -314,10 +314,7 @@ function requireForwarder(caller: Caller | null, { hops, shard }: RequestedCall)
 }
 
 function misplacedTransfer(): RoundhouseError {
-  return new RoundhouseError('INVALID_ARGUMENT', {
-    what: 'transfer',
-    accepted: 'a dedicated stream that starts with the transfer request',
-  })
+  return invalid('transfer', 'a dedicated stream that starts with the transfer request')
 }
 
 /**

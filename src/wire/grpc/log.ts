@@ -4,7 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import {
   ConsumeRequest,
   From,
@@ -131,10 +131,7 @@ export class LogHandlers {
   private batchOf(message: ArrivedBatch, call: Call<unknown>, signal: AbortSignal, order?: CallOrder): Batch {
     const { stream, partition, records, acks } = message
     if (acks !== 0)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `acks ${acks}`,
-        accepted: '0 (ALL), which acknowledges a record once it is durable on a majority',
-      })
+      throw invalid(`acks ${acks}`, '0 (ALL), which acknowledges a record once it is durable on a majority')
     const timeoutMs = this.timeoutMs(call)
     const trace = new Trace('grpc', call.connection.from)
     const batch = { stream, partition, records, session: readSession(message), timeoutMs, signal, trace }
@@ -297,11 +294,8 @@ const noResponse = Buffer.alloc(0)
 function readSession({ session: id, sequence, ackedBelow }: ArrivedBatch): Session | null {
   if (id.length === 0) return null
   const { sessionBytes } = callLimits
-  const reject = (what: string, accepted: string): never => {
-    throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
-  }
-  if (id.length !== sessionBytes) reject(`session of ${id.length} bytes`, `${sessionBytes} bytes`)
-  if (sequence === 0n) reject('sequence 0', 'an integer of at least 1')
+  if (id.length !== sessionBytes) throw invalid(`session of ${id.length} bytes`, `${sessionBytes} bytes`)
+  if (sequence === 0n) throw invalid('sequence 0', 'an integer of at least 1')
   return {
     id,
     sequence: toSafeInteger(sequence, 'sequence'),
@@ -320,10 +314,7 @@ function positionOf({ from, offset, timestampMs }: ConsumeRequest): Position {
     case From.TIMESTAMP:
       return { kind: 'time', timestampMs: toSafeInteger(timestampMs, 'timestamp_ms') }
     default:
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `from ${from}`,
-        accepted: '0 (OFFSET), 1 (EARLIEST), 2 (LATEST) or 3 (TIMESTAMP)',
-      })
+      throw invalid(`from ${from}`, '0 (OFFSET), 1 (EARLIEST), 2 (LATEST) or 3 (TIMESTAMP)')
   }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { Principal } from '../../auth/principal.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Decoder, decodeMessage, hasMoreFields } from '../../net/grpc/proto-io.ts'
 import type { Respond, ServerMethod } from '../../net/grpc/server-call.ts'
@@ -58,17 +58,14 @@ function arrive<Message>(
   }
   if (hasMoreFields(bytes, fieldsMax)) {
     const accepted = `at most ${fieldsMax} fields`
-    const error = new RoundhouseError('INVALID_ARGUMENT', { what: 'request', accepted })
+    const error = invalid('request', accepted)
     return { message: null, error, bytes: bytes.length }
   }
   try {
     const message = decode(bytes)
     return { message, error: null, bytes: bytes.length + sizeOf(message) }
   } catch {
-    const error = new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'request',
-      accepted: `the protobuf message of ${path}, with valid UTF-8 strings`,
-    })
+    const error = invalid('request', `the protobuf message of ${path}, with valid UTF-8 strings`)
     return { message: null, error, bytes: bytes.length }
   }
 }

@@ -1,7 +1,7 @@
 /** roundhouse.v1.PubSub: channels, and the waiting half of a blocking pop. */
 import { waitMsMax } from '../../api/pubsub/blocking-pops.ts'
 import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import {
   PublishRequest,
   PublishResponse,
@@ -111,7 +111,7 @@ export class PubSubHandlers {
   ) => {
     if (keys.length === 0 || keys.length > waitKeysMax || waitMs > waitMsMax) {
       const accepted = `1 to ${waitKeysMax} keys and a wait_ms of at most ${waitMsMax}`
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: 'wait for an element', accepted })
+      throw invalid('wait for an element', accepted)
     }
     const { clock, messageTimeoutMs } = this.options
     let cancelKeepAlive = () => {}

@@ -2,7 +2,7 @@
 
 import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import {
   ChangeStreamRequest,
   ChangeStreamResponse,
@@ -126,10 +126,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
         timestampMs: toSafeInteger(record.timestampMs, 'timestamp_ms'),
       }))
       if (offsets.length > 0 && offsets.length !== records.length)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `${offsets.length} offsets`,
-          accepted: `one for each of ${records.length} records, or none`,
-        })
+        throw invalid(`${offsets.length} offsets`, `one for each of ${records.length} records, or none`)
       const positions = offsets.length === 0 ? null : offsets.map(each => toSafeInteger(each, 'offsets'))
       const end = await streams.copy(name, partition, toSafeInteger(offset, 'offset'), copied, positions)
       return encodeMessage(CopyStreamResponse, { endOffset: BigInt(end) })

@@ -1,10 +1,10 @@
 /** The errors for bytes that are not a gRPC request. */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import type { Unreadable } from '../../net/grpc/reader.ts'
 
 export function notOneMessage(): RoundhouseError {
   const accepted = 'one gRPC message: a zero byte, a 4-byte length and the payload'
-  return new RoundhouseError('INVALID_ARGUMENT', { what: 'request', accepted })
+  return invalid('request', accepted)
 }
 
 export function unreadable(reason: Unreadable): RoundhouseError {

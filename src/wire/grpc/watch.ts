@@ -6,7 +6,7 @@
  * unread messages when a status arrives. Such a client uses the cursor in the status or starts a new watch.
  */
 import { setMaxListeners } from 'node:events'
-import { isError, RoundhouseError } from '../../errors.ts'
+import { invalid, isError, RoundhouseError } from '../../errors.ts'
 import {
   type WatchChange,
   WatchChange_Kind,
@@ -209,10 +209,7 @@ function progressOf({ progressMs }: WatchRequest): number {
   const { progressMs: byDefault, progressMsMin: min, progressMsMax: max } = watchStreamLimits
   if (progressMs === 0) return byDefault
   if (progressMs >= min && progressMs <= max) return progressMs
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `progress_ms ${progressMs}`,
-    accepted: `${min} to ${max}, or 0 for ${byDefault}`,
-  })
+  throw invalid(`progress_ms ${progressMs}`, `${min} to ${max}, or 0 for ${byDefault}`)
 }
 
 const everywhere = ['BOX', '-90', '-180', '90', '180'].map(word => Buffer.from(word))
@@ -223,8 +220,7 @@ function open(service: Service, message: WatchRequest, signal: AbortSignal): Pro
   const isPrompt = progressOf(message) < watchStreamLimits.promptBelowMs
   if (target?.$case !== 'things')
     return service.watches.open({ ...requested, database: message.database, isPrompt, signal })
-  if (typeof requested.from === 'number')
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'geo watch', accepted: 'a cursor' })
+  if (typeof requested.from === 'number') throw invalid('geo watch', 'a cursor')
   return service.geoWatches.open({
     namespace: target.value,
     area: area.length === 0 ? everywhere : area,
@@ -236,8 +232,7 @@ function open(service: Service, message: WatchRequest, signal: AbortSignal): Pro
 
 function optionsOf({ target, cursor, revision }: WatchRequest): Omit<WatchOptions, 'signal'> {
   const positions = Object.entries(cursor)
-  if (revision !== undefined && positions.length > 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'watch', accepted: 'a cursor or a revision' })
+  if (revision !== undefined && positions.length > 0) throw invalid('watch', 'a cursor or a revision')
   const from =
     revision !== undefined
       ? toSafeInteger(revision, 'revision')

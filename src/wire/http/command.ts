@@ -2,7 +2,7 @@
 
 import { bytesOfJson } from '../../api/json/bytes.ts'
 import { replyJson } from '../../api/json/reply.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { splitWords, UnfinishedLine } from '../../lib/words.ts'
@@ -31,7 +31,7 @@ export function commandRoute(run: Run): Route {
     async serve(request) {
       const { command, read } = parse(await request.body(commandBodyBytesMax))
       const [name, ...args] = wordsOf(command)
-      if (name === undefined) throw invalidArgument('command')
+      if (name === undefined) throw invalid('command', accepted)
       const result = await run(request, Buffer.from(name).toString(), args, read)
       // Convert through the gRPC message, so that both protocols return the same result.
       const reply = replyJson(CommandResponse.decode(encodeResponse(result, 0n)))
@@ -42,43 +42,31 @@ export function commandRoute(run: Run): Route {
 
 function parse(body: Buffer): { readonly command: unknown; readonly read: 'linearizable' | 'stale' } {
   const given = jsonOfBody(body)
-  if (given === undefined) throw invalidArgument('body')
+  if (given === undefined) throw invalid('body', accepted)
   const {
     command,
     read = 'linearizable',
     database = 0,
   } = fieldsOf(given, ['command', 'read'], 'the body', ['database'])
   // Ignoring it would run the command in database 0.
-  if (database !== 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'database in the body',
-      accepted: '/command?database=N',
-    })
-  if (read !== 'linearizable' && read !== 'stale')
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'read', accepted: '"linearizable" or "stale"' })
+  if (database !== 0) throw invalid('database in the body', '/command?database=N')
+  if (read !== 'linearizable' && read !== 'stale') throw invalid('read', '"linearizable" or "stale"')
   return { command, read }
 }
 
 /** Converts a command that is given as a line or as a list of words. */
-export function wordsOf(command: unknown, invalid = () => invalidArgument('command')): Bytes[] {
+export function wordsOf(command: unknown, malformed = () => invalid('command', accepted)): Bytes[] {
   try {
     if (typeof command === 'string') return splitWords(command).map(word => Buffer.from(word))
   } catch (error) {
     if (error instanceof UnfinishedLine)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'command',
-        accepted: `a complete line, but it has ${error.message}`,
-      })
+      throw invalid('command', `a complete line, but it has ${error.message}`)
     throw error
   }
-  if (!Array.isArray(command)) throw invalid()
+  if (!Array.isArray(command)) throw malformed()
   return command.map(word => {
     const bytes = bytesOfJson(typeof word === 'number' ? String(word) : word)
-    if (bytes === null) throw invalid()
+    if (bytes === null) throw malformed()
     return bytes
   })
-}
-
-function invalidArgument(what: string): RoundhouseError {
-  return new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
 }

@@ -7,7 +7,7 @@ import { setMaxListeners } from 'node:events'
 import { readHeaders, recordJson } from '../../api/json/record.ts'
 import { parseStartPosition } from '../../api/streams/start-position.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { pause } from '../../lib/clock.ts'
@@ -206,9 +206,8 @@ async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: 
 function positionOf(text: string, nowMs: number): Position {
   const position = parseStartPosition(text, nowMs, false)
   if (position !== null) return position
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: 'from',
-    accepted:
-      'earliest, latest, an offset, a time such as 2026-11-20T10:00:00Z, an age such as 15m, or the id of an event',
-  })
+  throw invalid(
+    'from',
+    'earliest, latest, an offset, a time such as 2026-11-20T10:00:00Z, an age such as 15m, or the id of an event',
+  )
 }

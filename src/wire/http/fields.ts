@@ -1,5 +1,5 @@
 /** Rejects parts of a request that no route reads, if ignoring them could silently change the request's effect. */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, type RoundhouseError } from '../../errors.ts'
 import { nearest } from '../../lib/nearest.ts'
 import type { IncomingRequest } from './exchange.ts'
 
@@ -19,8 +19,7 @@ export function isLikeOption(name: string, known: readonly string[]): boolean {
 }
 
 export function unknownField(name: string, where: string, accepted: string): RoundhouseError {
-  const what = `field ${JSON.stringify(name.slice(0, nameCharsMax))} in ${where}`
-  return new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
+  return invalid(`field ${JSON.stringify(name.slice(0, nameCharsMax))} in ${where}`, accepted)
 }
 
 /** Returns the fields of a JSON object, and none for any other value. Throws if one is neither `known` nor `tolerated`. */
@@ -52,10 +51,10 @@ export function checkQuery({ query }: IncomingRequest, isRead: boolean, known: o
     if (Object.hasOwn(known, name)) continue
     const names = Object.keys(known)
     if ((isRead && names.length === 0) || !isLikeOption(name, names)) continue
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `query parameter ${JSON.stringify(name.slice(0, nameCharsMax))}`,
-      accepted: names.length === 0 ? 'none' : `only ${names.join(', ')}`,
-    })
+    throw invalid(
+      `query parameter ${JSON.stringify(name.slice(0, nameCharsMax))}`,
+      names.length === 0 ? 'none' : `only ${names.join(', ')}`,
+    )
   }
 }
 

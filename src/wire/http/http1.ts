@@ -1,6 +1,6 @@
 /** HTTP/1.1, implemented by node:http on connections that the listener hands over. */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { Protocol, Session } from '../shared/listener.ts'
@@ -211,10 +211,7 @@ class Http1Exchange implements IncomingRequest {
       if (this.hasResponded) throw new Error('the request has timed out')
     } catch (error) {
       if (error instanceof RoundhouseError) throw error
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'request',
-        accepted: 'a complete body, but this one was truncated',
-      })
+      throw invalid('request', 'a complete body, but this one was truncated')
     } finally {
       if (timer !== null) clearTimeout(timer)
     }

@@ -2,7 +2,7 @@
  * Serves the HTTP routes over HTTP/2, which browsers, curl and Prometheus negotiate with TLS. They share connections
  * with gRPC and receive every request that gRPC does not claim.
  */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { errorCodes } from '../../net/http2/frame.ts'
 import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
 import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
@@ -106,11 +106,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
       const bytes = Math.max(declared, this.bytes)
       if (bytes > bytesMax) throw new RoundhouseError('TOO_LARGE', { what: 'body', bytes, max: bytesMax })
       if (this.isComplete) return Buffer.concat(this.parts.splice(0))
-      if (this.isClosed)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: 'request',
-          accepted: 'a complete body, but this one was truncated',
-        })
+      if (this.isClosed) throw invalid('request', 'a complete body, but this one was truncated')
       await new Promise<void>(resolve => {
         this.changed = resolve
       })

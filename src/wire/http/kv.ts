@@ -2,7 +2,7 @@
 
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
-import { isError, RemoteError, RoundhouseError } from '../../errors.ts'
+import { invalid, isError, RemoteError } from '../../errors.ts'
 import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../../node/ports.ts'
@@ -182,7 +182,7 @@ function isOn(query: URLSearchParams, name: string): boolean {
   const value = query.get(name)
   if (value === null || /^(0|false|no|off)$/i.test(value)) return false
   if (/^(|1|true|yes|on)$/i.test(value)) return true
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: name, accepted: 'true, false or no value' })
+  throw invalid(name, 'true, false or no value')
 }
 
 const noSuchKey = (): HttpResponse => errorResponse(404, 'NO_SUCH_KEY', 'there is no such key')

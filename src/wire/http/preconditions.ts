@@ -2,7 +2,7 @@
  * Conditional requests (RFC 9110, section 13). Keys have entity tags; no resource has a modification date or supports ranges,
  * so If-Modified-Since, If-Unmodified-Since and If-Range are ignored, as sections 13.1.3 to 13.1.5 require.
  */
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { errorResponse } from './failure.ts'
 
@@ -32,8 +32,7 @@ function parseTags(name: 'If-Match' | 'If-None-Match', text: string): Tags {
   const tags: string[] = []
   while (element.lastIndex < text.length) {
     const found = element.exec(text)
-    if (found === null)
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: name, accepted: '* or a list of quoted ETags' })
+    if (found === null) throw invalid(name, '* or a list of quoted ETags')
     const [, weak, quoted, bare] = found
     const tag = quoted ?? bare
     if (tag !== undefined && (weak === undefined || name === 'If-None-Match')) tags.push(tag)

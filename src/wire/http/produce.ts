@@ -5,7 +5,7 @@
  */
 import { type GivenRecord, NoRecord, recordFields, recordForm, recordOfJson } from '../../api/json/record.ts'
 import { groupByPartition } from '../../api/streams/partitioner.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import { isBlank } from '../../lib/saved-text.ts'
 import type { Session } from '../../node/ports.ts'
 import { packBatch, produceLimits } from '../../node/streams/batch.ts'
@@ -131,18 +131,12 @@ function linesOf(body: Buffer): GivenRecord[] {
     number++
     if (isBlank(line)) continue
     if (records.length >= produceLimits.recordsMax)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'body',
-        accepted: `at most ${produceLimits.recordsMax} records in a request`,
-      })
+      throw invalid('body', `at most ${produceLimits.recordsMax} records in a request`)
     try {
       records.push(recordAt(line, number))
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `line ${number} (${error.reason})`,
-        accepted: recordForm,
-      })
+      throw invalid(`line ${number} (${error.reason})`, recordForm)
     }
   }
   return records

@@ -1,6 +1,6 @@
 /** Parses numbers in a query string. */
 import { databaseCount } from '../../api/databases.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 
 /** Throws INVALID_ARGUMENT. */
 export function integerOf<Absent>(
@@ -14,7 +14,7 @@ export function integerOf<Absent>(
   if (text === null) return fallback
   const value = Number(text)
   if (/^\d+$/.test(text) && value >= min && value <= max) return value
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: name, accepted: `an integer from ${min} to ${max}` })
+  throw invalid(name, `an integer from ${min} to ${max}`)
 }
 
 /** The query parameter of routes that work on keys. */

@@ -1,7 +1,7 @@
 /** Runs commands on behalf of routes. */
 
 import { viewHeader } from '../../api/slow-calls.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../node/ports.ts'
 import { Trace } from '../../node/slow-log/trace.ts'
@@ -74,9 +74,6 @@ export function sessionOf(request: HttpRequest): Session | null {
   if (key === undefined) return null
   const digits = key.replace(/["\s-]/g, '')
   if (!/^[0-9a-f]{12}7[0-9a-f]{19}$/i.test(digits))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'Idempotency-Key',
-      accepted: 'a UUIDv7 that is unique to the request and reused for its retries',
-    })
+    throw invalid('Idempotency-Key', 'a UUIDv7 that is unique to the request and reused for its retries')
   return { id: Buffer.from(digits, 'hex'), sequence: 1, ackedBelow: 1 }
 }

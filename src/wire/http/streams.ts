@@ -1,7 +1,7 @@
 /** `/streams`: the stream catalog. Responses match `stream … -o json`. */
 
 import { partitionJson, streamJson } from '../../api/json/stream.ts'
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { hasCode, invalid } from '../../errors.ts'
 import { parseAge, parseSize } from '../../lib/units.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import { checkedPartitioner, streamLimits } from '../../metadata/streams.ts'
@@ -98,10 +98,10 @@ export function streamRoutes(): readonly Route[] {
           ...(query.has('retention_bytes') ? { retentionBytes: retentionBytesOf(query) } : {}),
         }
         if (Object.keys(changes).length === 0)
-          throw new RoundhouseError('INVALID_ARGUMENT', {
-            what: 'change of a stream',
-            accepted: 'partitions, compression, retention or retention_bytes in the query',
-          })
+          throw invalid(
+            'change of a stream',
+            'partitions, compression, retention or retention_bytes in the query',
+          )
         return json({
           outcome: 'applied',
           ...jsonOf(await principal.service.streams.change(nameOf(part!), changes)),
@@ -153,7 +153,7 @@ export function nameOf(part: string): string {
   const bytes = bytesOfPart(part)
   const name = bytes.toString()
   if (Buffer.from(name).equals(bytes)) return name
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'stream name', accepted: 'UTF-8' })
+  throw invalid('stream name', 'UTF-8')
 }
 
 const retentionMsOf = (query: HttpRequest['query']) =>
@@ -171,7 +171,6 @@ function amountOf(
   const text = query.get(name)
   if (text === null || text === 'none') return null
   const amount = parse(text)
-  if (amount === undefined || amount === 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: name, accepted })
+  if (amount === undefined || amount === 0) throw invalid(name, accepted)
   return amount
 }

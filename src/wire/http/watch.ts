@@ -2,7 +2,7 @@
 
 import { changeJson } from '../../api/json/change.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
-import { isError, RoundhouseError } from '../../errors.ts'
+import { invalid, isError } from '../../errors.ts'
 import { fromLatin1, fromUtf8 } from '../../lib/bytes.ts'
 import type { WatchOptions } from '../../node/watch/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -68,14 +68,10 @@ function optionsOf(request: HttpRequest): WatchOptions {
   const { query, signal } = request
   const [key, prefix] = [query.get('key'), query.get('prefix')]
   if ((key === null) === (prefix === null))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'query',
-      accepted: '?key=KEY or ?prefix=PREFIX; an empty prefix matches every key',
-    })
+    throw invalid('query', '?key=KEY or ?prefix=PREFIX; an empty prefix matches every key')
   const text = resumedFrom(request)
   const cursor = text === null ? undefined : parseCursor(text)
-  if (cursor === null)
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'cursor', accepted: 'the id of an event' })
+  if (cursor === null) throw invalid('cursor', 'the id of an event')
   return {
     key: key === null ? null : fromUtf8(key),
     prefix: prefix === null ? null : fromUtf8(prefix),

@@ -3,7 +3,7 @@
  * subscriber: one that falls too far behind is ended with SLOW_SUBSCRIBER, so it never misses a message without an error.
  */
 import type { PublishedMessage } from '../../api/json/message.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { Fifo } from '../../lib/fifo.ts'
@@ -58,7 +58,7 @@ export class Subscription {
     const count = channels.length + patterns.length
     if (count === 0 || count > subscriptionLimits.namesMax) {
       const accepted = `1 to ${subscriptionLimits.namesMax} channels and patterns`
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: 'subscription', accepted })
+      throw invalid('subscription', accepted)
     }
     memory.add(count * overheadBytes)
     const subscription = new Subscription(options)

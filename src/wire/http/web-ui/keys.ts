@@ -1,7 +1,7 @@
 /** The types and expiries for the web UI's list of keys. */
 import { bytesOfJson } from '../../../api/json/bytes.ts'
 import { type KeyFacts, keyFactsMax } from '../../../api/json/key-facts.ts'
-import { hasCode, RoundhouseError } from '../../../errors.ts'
+import { hasCode, invalid } from '../../../errors.ts'
 import { type Bytes, toUtf8 } from '../../../lib/bytes.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import { type HttpRequest, json } from '../exchange.ts'
@@ -46,16 +46,12 @@ export function keyFactsRoute(options: ProtocolOptions): Route {
 }
 
 function parseKeys(body: Buffer): Bytes[] {
-  const invalid = () =>
-    new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'body',
-      accepted: `a JSON list of up to ${keyFactsMax} keys`,
-    })
+  const malformed = () => invalid('body', `a JSON list of up to ${keyFactsMax} keys`)
   const given = jsonOfBody(body)
-  if (!Array.isArray(given) || given.length > keyFactsMax) throw invalid()
+  if (!Array.isArray(given) || given.length > keyFactsMax) throw malformed()
   return given.map(each => {
     const key = bytesOfJson(each)
-    if (key === null) throw invalid()
+    if (key === null) throw malformed()
     return key
   })
 }
