@@ -1,6 +1,6 @@
 import { type Api, defineApi } from './api.ts'
 import { type ApiSchema, apiVersionsKey, defineSchema } from './codec/message.ts'
-import { array, int16, int32, string, struct } from './codec/schema.ts'
+import { int16, int32, string, struct, structs } from './codec/schema.ts'
 
 export const apiVersionsSchema = defineSchema({
   name: 'ApiVersions',
@@ -13,7 +13,7 @@ export const apiVersionsSchema = defineSchema({
   }),
   response: struct({
     errorCode: int16.default(0),
-    apiKeys: array(struct({ apiKey: int16, minVersion: int16, maxVersion: int16 })),
+    apiKeys: structs({ apiKey: int16, minVersion: int16, maxVersion: int16 }),
     throttleTimeMs: int32.since(1).default(0),
   }),
 })

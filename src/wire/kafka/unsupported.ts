@@ -18,8 +18,10 @@ import {
   int64,
   nullableArray,
   nullableString,
+  nullableStructs,
   string,
   struct,
+  structs,
 } from './codec/schema.ts'
 import { errorCodes, KafkaError } from './errors.ts'
 import { noTransactions } from './records/init-producer-id.ts'
@@ -66,9 +68,7 @@ const placedByCluster = () =>
     'the cluster places replicas and leaders itself, so single partitions cannot be moved',
   )
 const topic = struct({ name: string, partitions: array(int32) })
-const topicFailures = array(
-  struct({ name: string, partitions: array(struct({ partition: int32, ...failureFields })) }),
-)
+const topicFailures = structs({ name: string, partitions: structs({ partition: int32, ...failureFields }) })
 
 /** A Kafka broker without an authorizer returns the same code, so tools know to continue without ACLs. */
 const noAcls = () =>
@@ -87,7 +87,7 @@ const acl = struct({
   operation: int8,
   permissionType: int8,
 })
-const entity = array(struct({ entityType: string, entityName: nullableString }))
+const entity = structs({ entityType: string, entityName: nullableString })
 const scramMessage = 'SCRAM is not supported: add users to --users-file, and log in with SASL/PLAIN'
 const noTokens = () => new KafkaError('DELEGATION_TOKEN_AUTH_DISABLED', 'delegation tokens are not supported')
 const principal = struct({ type: string, name: string })
@@ -107,9 +107,7 @@ const changeToken = (name: string, key: number) =>
 
 const producer = { transactionalId: string, producerId: int64, producerEpoch: int16 }
 const topics = array(topic)
-const topicErrors = array(
-  struct({ name: string, partitions: array(struct({ partition: int32, errorCode: int16 })) }),
-)
+const topicErrors = structs({ name: string, partitions: structs({ partition: int32, errorCode: int16 }) })
 
 export const unsupportedApis: readonly Api[] = [
   // Moving the replicas and leaders of single partitions. The cluster places whole shards, and does so by itself.
@@ -118,7 +116,7 @@ export const unsupportedApis: readonly Api[] = [
     key: 34,
     versions: [0, 2],
     flexibleSince: 2,
-    request: struct({ dirs: array(struct({ path: string, topics: array(topic) })) }),
+    request: struct({ dirs: structs({ path: string, topics: array(topic) }) }),
     response: struct({ throttleTimeMs, topics: topicErrors }),
     cause: placedByCluster,
     respond: ({ dirs }, failure) => ({
@@ -150,12 +148,10 @@ export const unsupportedApis: readonly Api[] = [
     request: struct({
       timeoutMs: int32,
       allowReplicationFactorChange: boolean.since(1),
-      topics: array(
-        struct({
-          name: string,
-          partitions: array(struct({ partition: int32, replicas: nullableArray(int32) })),
-        }),
-      ),
+      topics: structs({
+        name: string,
+        partitions: structs({ partition: int32, replicas: nullableArray(int32) }),
+      }),
     }),
     response: struct({
       throttleTimeMs,
@@ -194,7 +190,7 @@ export const unsupportedApis: readonly Api[] = [
     key: 30,
     ...aclVersions,
     request: struct({ creations: array(acl) }),
-    response: struct({ throttleTimeMs, results: array(struct(failureFields)) }),
+    response: struct({ throttleTimeMs, results: structs(failureFields) }),
     cause: noAcls,
     respond: ({ creations }, failure) => ({ results: creations.map(() => failure) }),
   }),
@@ -205,7 +201,7 @@ export const unsupportedApis: readonly Api[] = [
     request: struct({ filters: array(acl) }),
     response: struct({
       throttleTimeMs,
-      results: array(struct({ ...failureFields, matchingAcls: emptyList })),
+      results: structs({ ...failureFields, matchingAcls: emptyList }),
     }),
     cause: noAcls,
     respond: ({ filters }, failure) => ({ results: filters.map(() => failure) }),
@@ -216,7 +212,7 @@ export const unsupportedApis: readonly Api[] = [
     versions: [0, 1],
     flexibleSince: 1,
     request: struct({
-      components: array(struct({ entityType: string, matchType: int8, match: nullableString })),
+      components: structs({ entityType: string, matchType: int8, match: nullableString }),
       strict: boolean,
     }),
     response: struct({ throttleTimeMs, ...failureFields, entries: emptyList }),
@@ -229,12 +225,10 @@ export const unsupportedApis: readonly Api[] = [
     flexibleSince: 1,
     request: struct({
       // The value is a double, which is never read.
-      entries: array(
-        struct({ entity, operations: array(struct({ key: string, value: bigint64, remove: boolean })) }),
-      ),
+      entries: structs({ entity, operations: structs({ key: string, value: bigint64, remove: boolean }) }),
       validateOnly: boolean,
     }),
-    response: struct({ throttleTimeMs, entries: array(struct({ ...failureFields, entity })) }),
+    response: struct({ throttleTimeMs, entries: structs({ ...failureFields, entity }) }),
     cause: () => new KafkaError('INVALID_REQUEST', 'client quotas are not supported'),
     respond: ({ entries }, failure) => ({ entries: entries.map(entry => ({ ...entry, ...failure })) }),
   }),
@@ -243,11 +237,11 @@ export const unsupportedApis: readonly Api[] = [
     key: 50,
     versions: [0, 0],
     flexibleSince: 0,
-    request: struct({ users: nullableArray(struct({ name: string })) }),
+    request: struct({ users: nullableStructs({ name: string }) }),
     response: struct({
       throttleTimeMs,
       ...failureFields,
-      results: array(struct({ name: string, ...failureFields, credentials: emptyList })),
+      results: structs({ name: string, ...failureFields, credentials: emptyList }),
     }),
     respond: ({ users }, outcome) => ({
       ...outcome,
@@ -264,12 +258,10 @@ export const unsupportedApis: readonly Api[] = [
     versions: [0, 0],
     flexibleSince: 0,
     request: struct({
-      deletions: array(struct({ name: string, mechanism: int8 })),
-      upsertions: array(
-        struct({ name: string, mechanism: int8, iterations: int32, salt: bytes, password: bytes }),
-      ),
+      deletions: structs({ name: string, mechanism: int8 }),
+      upsertions: structs({ name: string, mechanism: int8, iterations: int32, salt: bytes, password: bytes }),
     }),
-    response: struct({ throttleTimeMs, results: array(struct({ name: string, ...failureFields })) }),
+    response: struct({ throttleTimeMs, results: structs({ name: string, ...failureFields }) }),
     cause: () => new KafkaError('UNSUPPORTED_SASL_MECHANISM', scramMessage),
     respond: ({ deletions, upsertions }, failure) => ({
       results: Array.from(new Set([...deletions, ...upsertions].map(({ name }) => name)), name => ({
@@ -370,19 +362,15 @@ export const unsupportedApis: readonly Api[] = [
       generationId: int32.since(3),
       memberId: string.since(3),
       groupInstanceId: nullableString.since(3),
-      topics: array(
-        struct({
-          name: string,
-          partitions: array(
-            struct({
-              partition: int32,
-              offset: int64,
-              leaderEpoch: int32.since(2),
-              metadata: nullableString,
-            }),
-          ),
+      topics: structs({
+        name: string,
+        partitions: structs({
+          partition: int32,
+          offset: int64,
+          leaderEpoch: int32.since(2),
+          metadata: nullableString,
         }),
-      ),
+      }),
     }),
     response: struct({ throttleTimeMs, topics: topicErrors }),
     cause: noTransactions,
@@ -398,12 +386,10 @@ export const unsupportedApis: readonly Api[] = [
     request: struct({ topics }),
     response: struct({
       throttleTimeMs,
-      topics: array(
-        struct({
-          name: string,
-          partitions: array(struct({ partition: int32, ...failureFields, producers: emptyList })),
-        }),
-      ),
+      topics: structs({
+        name: string,
+        partitions: structs({ partition: int32, ...failureFields, producers: emptyList }),
+      }),
     }),
     cause: () =>
       new KafkaError(
@@ -422,18 +408,16 @@ export const unsupportedApis: readonly Api[] = [
     request: struct({ transactionalIds: array(string) }),
     response: struct({
       throttleTimeMs,
-      states: array(
-        struct({
-          errorCode: int16,
-          transactionalId: string,
-          state: string.default(''),
-          timeoutMs: int32.default(0),
-          startTimeMs: int64.default(-1),
-          producerId: int64.default(-1),
-          producerEpoch: int16.default(-1),
-          topics: emptyList,
-        }),
-      ),
+      states: structs({
+        errorCode: int16,
+        transactionalId: string,
+        state: string.default(''),
+        timeoutMs: int32.default(0),
+        startTimeMs: int64.default(-1),
+        producerId: int64.default(-1),
+        producerEpoch: int16.default(-1),
+        topics: emptyList,
+      }),
     }),
     respond: ({ transactionalIds }, { errorCode }) => ({
       states: transactionalIds.map(transactionalId => ({

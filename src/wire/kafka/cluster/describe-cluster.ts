@@ -1,7 +1,7 @@
 import { defineApi } from '../api.ts'
 import { clusterOperations, operationsOmitted } from '../authorized-operations.ts'
 import { defineSchema } from '../codec/message.ts'
-import { array, boolean, int8, int16, int32, nullableString, string, struct } from '../codec/schema.ts'
+import { boolean, int8, int16, int32, nullableString, string, struct, structs } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
 
 const brokerEndpoints = 1
@@ -23,15 +23,13 @@ export const describeClusterSchema = defineSchema({
     endpointType: int8.since(1).default(brokerEndpoints),
     clusterId: string.default(''),
     controllerId: int32.default(-1),
-    brokers: array(
-      struct({
-        nodeId: int32,
-        host: string,
-        port: int32,
-        rack: nullableString,
-        isFenced: boolean.since(2).default(false),
-      }),
-    ).default([]),
+    brokers: structs({
+      nodeId: int32,
+      host: string,
+      port: int32,
+      rack: nullableString,
+      isFenced: boolean.since(2).default(false),
+    }).default([]),
     clusterAuthorizedOperations: int32.default(operationsOmitted),
   }),
 })

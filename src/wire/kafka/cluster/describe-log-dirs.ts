@@ -1,7 +1,17 @@
 import { hasCode } from '../../../errors.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
-import { array, boolean, int16, int32, int64, nullableArray, string, struct } from '../codec/schema.ts'
+import {
+  array,
+  boolean,
+  int16,
+  int32,
+  int64,
+  nullableStructs,
+  string,
+  struct,
+  structs,
+} from '../codec/schema.ts'
 import { mapTopics } from '../topics/lookup.ts'
 
 export const describeLogDirsSchema = defineSchema({
@@ -10,34 +20,28 @@ export const describeLogDirsSchema = defineSchema({
   versions: [0, 5],
   flexibleSince: 2,
   request: struct({
-    topics: nullableArray(struct({ name: string, partitions: array(int32) })).default(null),
+    topics: nullableStructs({ name: string, partitions: array(int32) }).default(null),
   }),
   response: struct({
     throttleTimeMs: int32.default(0),
     errorCode: int16.since(3).default(0),
-    results: array(
-      struct({
-        errorCode: int16.default(0),
-        // The real path is not for every client to know.
-        logDir: string.default('/data'),
-        topics: array(
-          struct({
-            name: string,
-            partitions: array(
-              struct({
-                partition: int32,
-                bytes: int64,
-                offsetLag: int64.default(0),
-                isFutureKey: boolean.default(false),
-              }),
-            ),
-          }),
-        ),
-        totalBytes: int64.since(4).default(-1),
-        usableBytes: int64.since(4).default(-1),
-        isCordoned: boolean.since(5).default(false),
+    results: structs({
+      errorCode: int16.default(0),
+      // The real path is not for every client to know.
+      logDir: string.default('/data'),
+      topics: structs({
+        name: string,
+        partitions: structs({
+          partition: int32,
+          bytes: int64,
+          offsetLag: int64.default(0),
+          isFutureKey: boolean.default(false),
+        }),
       }),
-    ),
+      totalBytes: int64.since(4).default(-1),
+      usableBytes: int64.since(4).default(-1),
+      isCordoned: boolean.since(5).default(false),
+    }),
   }),
 })
 

@@ -2,7 +2,7 @@
  * The codec for all Kafka messages. One table describes every version of a message, and its TypeScript types are inferred:
  *
  *   const request = struct({
- *     topics: array(struct({ name: string })),
+ *     topics: structs({ name: string }),
  *     allowCreation: boolean.since(4).default(true),
  *   })
  *
@@ -209,6 +209,9 @@ export function struct<T extends Table>(table: T): Field<DecodedTable<T>, Encoda
     },
   )
 }
+
+export const structs = <T extends Table>(table: T) => array(struct(table))
+export const nullableStructs = <T extends Table>(table: T) => nullableArray(struct(table))
 
 function isIn({ versionMin, versionMax }: AnyField, { version }: Format): boolean {
   return version >= versionMin && version <= versionMax

@@ -11,6 +11,7 @@ import {
   int32,
   nullableArray,
   nullableString,
+  nullableStructs,
   string,
   struct,
   uuid,
@@ -32,7 +33,7 @@ const schema = defineSchema({
     subscribedTopicNames: nullableArray(string),
     subscribedTopicRegex: nullableString.since(1),
     serverAssignor: nullableString,
-    topicPartitions: nullableArray(struct({ topicId: uuid, partitions: array(int32) })),
+    topicPartitions: nullableStructs({ topicId: uuid, partitions: array(int32) }),
   }),
   response: struct({
     throttleTimeMs: int32.default(0),

@@ -14,6 +14,7 @@ import {
   nullableBytes,
   string,
   struct,
+  structs,
 } from '../codec/schema.ts'
 import { KafkaWriter } from '../codec/writer.ts'
 
@@ -23,7 +24,7 @@ const format = { version: 0, isFlexible: false }
 const subscription = struct({ version: int16, topics: array(string) })
 const assignment = struct({
   version: int16,
-  topics: array(struct({ topic: string, partitions: array(int32) })),
+  topics: structs({ topic: string, partitions: array(int32) }),
 })
 
 export type TopicPartitions = Decoded<typeof assignment>['topics'][number]

@@ -8,10 +8,11 @@ import {
   int16,
   int32,
   int64,
-  nullableArray,
   nullableString,
+  nullableStructs,
   string,
   struct,
+  structs,
   uuid,
 } from '../codec/schema.ts'
 import { noTopicId } from '../topics/lookup.ts'
@@ -44,16 +45,14 @@ export const findCoordinatorSchema = defineSchema({
     nodeId: int32.until(3).default(-1),
     host: string.until(3).default(''),
     port: int32.until(3).default(-1),
-    coordinators: array(
-      struct({
-        key: string,
-        nodeId: int32.default(-1),
-        host: string.default(''),
-        port: int32.default(-1),
-        errorCode,
-        errorMessage: nullableString.default(null),
-      }),
-    ).since(4),
+    coordinators: structs({
+      key: string,
+      nodeId: int32.default(-1),
+      host: string.default(''),
+      port: int32.default(-1),
+      errorCode,
+      errorMessage: nullableString.default(null),
+    }).since(4),
   }),
 })
 
@@ -69,7 +68,7 @@ export const joinGroupSchema = defineSchema({
     memberId: string,
     groupInstanceId: textSince(5),
     protocolType: string,
-    protocols: array(struct({ name: string, metadata: bytes })),
+    protocols: structs({ name: string, metadata: bytes }),
     reason: textSince(8),
   }),
   response: struct({
@@ -81,7 +80,7 @@ export const joinGroupSchema = defineSchema({
     leader: string.default(''),
     skipAssignment: boolean.since(9).default(false),
     memberId: string,
-    members: array(struct({ memberId: string, groupInstanceId: textSince(5), metadata: bytes })).default([]),
+    members: structs({ memberId: string, groupInstanceId: textSince(5), metadata: bytes }).default([]),
   }),
 })
 
@@ -97,7 +96,7 @@ export const syncGroupSchema = defineSchema({
     groupInstanceId: textSince(3),
     protocolType: textSince(5),
     protocolName: textSince(5),
-    assignments: array(struct({ memberId: string, assignment: bytes })),
+    assignments: structs({ memberId: string, assignment: bytes }),
   }),
   response: struct({
     throttleTimeMs: throttleTimeSince(1),
@@ -130,14 +129,14 @@ export const leaveGroupSchema = defineSchema({
   request: struct({
     groupId: string,
     memberId: string.until(2).default(''),
-    members: array(struct({ memberId: string, groupInstanceId: textSince(3), reason: textSince(5) }))
+    members: structs({ memberId: string, groupInstanceId: textSince(3), reason: textSince(5) })
       .since(3)
       .default([]),
   }),
   response: struct({
     throttleTimeMs: throttleTimeSince(1),
     errorCode,
-    members: array(struct({ memberId: string, groupInstanceId: textSince(3), errorCode }))
+    members: structs({ memberId: string, groupInstanceId: textSince(3), errorCode })
       .since(3)
       .default([]),
   }),
@@ -154,42 +153,34 @@ export const offsetCommitSchema = defineSchema({
     memberId: string.since(1).default(''),
     groupInstanceId: textSince(7),
     retentionTimeMs: int64.since(2).until(4).default(-1),
-    topics: array(
-      struct({
-        ...topic,
-        partitions: array(
-          struct({
-            partitionIndex: int32,
-            committedOffset: int64,
-            committedLeaderEpoch: int32.since(6).default(-1),
-            commitTimestampMs: int64.since(1).until(1).default(-1),
-            committedMetadata: nullableString.default(null),
-          }),
-        ),
+    topics: structs({
+      ...topic,
+      partitions: structs({
+        partitionIndex: int32,
+        committedOffset: int64,
+        committedLeaderEpoch: int32.since(6).default(-1),
+        commitTimestampMs: int64.since(1).until(1).default(-1),
+        committedMetadata: nullableString.default(null),
       }),
-    ),
+    }),
   }),
   response: struct({
     throttleTimeMs: throttleTimeSince(3),
-    topics: array(struct({ ...topic, partitions: array(struct({ partitionIndex: int32, errorCode })) })),
+    topics: structs({ ...topic, partitions: structs({ partitionIndex: int32, errorCode }) }),
   }),
 })
 
-const requestedTopics = nullableArray(struct({ ...topic, partitionIndexes: array(int32) })).default(null)
-const fetchedTopics = array(
-  struct({
-    ...topic,
-    partitions: array(
-      struct({
-        partitionIndex: int32,
-        committedOffset: int64.default(-1),
-        committedLeaderEpoch: int32.since(5).default(-1),
-        metadata: nullableString.default(''),
-        errorCode,
-      }),
-    ),
+const requestedTopics = nullableStructs({ ...topic, partitionIndexes: array(int32) }).default(null)
+const fetchedTopics = structs({
+  ...topic,
+  partitions: structs({
+    partitionIndex: int32,
+    committedOffset: int64.default(-1),
+    committedLeaderEpoch: int32.since(5).default(-1),
+    metadata: nullableString.default(''),
+    errorCode,
   }),
-)
+})
 
 export const offsetFetchSchema = defineSchema({
   name: 'OffsetFetch',
@@ -199,14 +190,12 @@ export const offsetFetchSchema = defineSchema({
   request: struct({
     groupId: string.until(7).default(''),
     topics: requestedTopics.until(7),
-    groups: array(
-      struct({
-        groupId: string,
-        memberId: textSince(9),
-        memberEpoch: int32.since(9).default(-1),
-        topics: requestedTopics,
-      }),
-    )
+    groups: structs({
+      groupId: string,
+      memberId: textSince(9),
+      memberEpoch: int32.since(9).default(-1),
+      topics: requestedTopics,
+    })
       .since(8)
       .default([]),
     requireStable: boolean.since(7).default(false),
@@ -215,7 +204,7 @@ export const offsetFetchSchema = defineSchema({
     throttleTimeMs: throttleTimeSince(3),
     topics: fetchedTopics.until(7).default([]),
     errorCode: errorCode.since(2).until(7),
-    groups: array(struct({ groupId: string, topics: fetchedTopics, errorCode })).since(8),
+    groups: structs({ groupId: string, topics: fetchedTopics, errorCode }).since(8),
   }),
 })
 
@@ -227,27 +216,23 @@ export const describeGroupsSchema = defineSchema({
   request: struct({ groups: array(string), includeAuthorizedOperations: boolean.since(3).default(false) }),
   response: struct({
     throttleTimeMs: throttleTimeSince(1),
-    groups: array(
-      struct({
-        errorCode,
-        errorMessage: textSince(6),
-        groupId: string,
-        groupState: string.default(''),
-        protocolType: string.default(''),
-        protocolData: string.default(''),
-        members: array(
-          struct({
-            memberId: string,
-            groupInstanceId: textSince(4),
-            clientId: string,
-            clientHost: string,
-            memberMetadata: bytes,
-            memberAssignment: bytes,
-          }),
-        ).default([]),
-        authorizedOperations: int32.since(3).default(-(2 ** 31)),
-      }),
-    ),
+    groups: structs({
+      errorCode,
+      errorMessage: textSince(6),
+      groupId: string,
+      groupState: string.default(''),
+      protocolType: string.default(''),
+      protocolData: string.default(''),
+      members: structs({
+        memberId: string,
+        groupInstanceId: textSince(4),
+        clientId: string,
+        clientHost: string,
+        memberMetadata: bytes,
+        memberAssignment: bytes,
+      }).default([]),
+      authorizedOperations: int32.since(3).default(-(2 ** 31)),
+    }),
   }),
 })
 
@@ -263,14 +248,12 @@ export const listGroupsSchema = defineSchema({
   response: struct({
     throttleTimeMs: throttleTimeSince(1),
     errorCode,
-    groups: array(
-      struct({
-        groupId: string,
-        protocolType: string,
-        groupState: string.since(4),
-        groupType: string.since(5).default('classic'),
-      }),
-    ),
+    groups: structs({
+      groupId: string,
+      protocolType: string,
+      groupState: string.since(4),
+      groupType: string.since(5).default('classic'),
+    }),
   }),
 })
 
@@ -282,7 +265,7 @@ export const deleteGroupsSchema = defineSchema({
   request: struct({ groupsNames: array(string) }),
   response: struct({
     throttleTimeMs: throttleTimeSince(0),
-    results: array(struct({ groupId: string, errorCode })),
+    results: structs({ groupId: string, errorCode }),
   }),
 })
 
@@ -292,13 +275,11 @@ export const offsetDeleteSchema = defineSchema({
   versions: [0, 0],
   request: struct({
     groupId: string,
-    topics: array(struct({ name: string, partitions: array(struct({ partitionIndex: int32 })) })),
+    topics: structs({ name: string, partitions: structs({ partitionIndex: int32 }) }),
   }),
   response: struct({
     errorCode,
     throttleTimeMs: throttleTimeSince(0),
-    topics: array(
-      struct({ name: string, partitions: array(struct({ partitionIndex: int32, errorCode })) }),
-    ).default([]),
+    topics: structs({ name: string, partitions: structs({ partitionIndex: int32, errorCode }) }).default([]),
   }),
 })

@@ -1,6 +1,6 @@
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
-import { array, int16, int32, int64, string, struct } from '../codec/schema.ts'
+import { int16, int32, int64, string, struct, structs } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
 import { policiesOf, setConfigsOf } from '../topics/configs.ts'
 import { currentTopic } from '../topics/lookup.ts'
@@ -12,19 +12,15 @@ export const deleteRecordsSchema = defineSchema({
   versions: [0, 2],
   flexibleSince: 2,
   request: struct({
-    topics: array(struct({ name: string, partitions: array(struct({ partition: int32, offset: int64 })) })),
+    topics: structs({ name: string, partitions: structs({ partition: int32, offset: int64 }) }),
     timeoutMs: int32.default(30_000),
   }),
   response: struct({
     throttleTimeMs: int32.default(0),
-    topics: array(
-      struct({
-        name: string,
-        partitions: array(
-          struct({ partition: int32, lowWatermark: int64.default(-1), errorCode: int16.default(0) }),
-        ),
-      }),
-    ),
+    topics: structs({
+      name: string,
+      partitions: structs({ partition: int32, lowWatermark: int64.default(-1), errorCode: int16.default(0) }),
+    }),
   }),
 })
 

@@ -7,10 +7,11 @@ import {
   int16,
   int32,
   int64,
-  nullableArray,
   nullableBytes,
+  nullableStructs,
   string,
   struct,
+  structs,
 } from '../codec/schema.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
 import { type FetchCursor, FetchSession, type SessionTopic } from './fetch-session.ts'
@@ -30,22 +31,18 @@ export const fetchSchema = defineSchema({
     isolationLevel: int8.since(4).default(0),
     sessionId: int32.since(7).default(0),
     sessionEpoch: int32.since(7).default(-1),
-    topics: array(
-      struct({
-        ...topicFields,
-        partitions: array(
-          struct({
-            partition: int32,
-            currentLeaderEpoch: int32.since(9).default(-1),
-            fetchOffset: int64,
-            lastFetchedEpoch: int32.since(12).default(-1),
-            logStartOffset: int64.since(5).default(-1),
-            partitionMaxBytes: int32.default(1024 * 1024),
-          }),
-        ),
+    topics: structs({
+      ...topicFields,
+      partitions: structs({
+        partition: int32,
+        currentLeaderEpoch: int32.since(9).default(-1),
+        fetchOffset: int64,
+        lastFetchedEpoch: int32.since(12).default(-1),
+        logStartOffset: int64.since(5).default(-1),
+        partitionMaxBytes: int32.default(1024 * 1024),
       }),
-    ),
-    forgottenTopics: array(struct({ ...topicFields, partitions: array(int32) }))
+    }),
+    forgottenTopics: structs({ ...topicFields, partitions: array(int32) })
       .since(7)
       .default([]),
     rackId: string.since(11).default(''),
@@ -54,25 +51,19 @@ export const fetchSchema = defineSchema({
     throttleTimeMs: int32.since(1).default(0),
     errorCode: int16.since(7).default(0),
     sessionId: int32.since(7).default(0),
-    topics: array(
-      struct({
-        ...topicFields,
-        partitions: array(
-          struct({
-            partition: int32,
-            errorCode: int16.default(0),
-            highWatermark: int64.default(-1),
-            lastStableOffset: int64.since(4).default(-1),
-            logStartOffset: int64.since(5).default(-1),
-            abortedTransactions: nullableArray(struct({ producerId: int64, firstOffset: int64 }))
-              .since(4)
-              .default([]),
-            preferredReadReplica: int32.since(11).default(-1),
-            records: nullableBytes.default(Buffer.alloc(0)),
-          }),
-        ),
+    topics: structs({
+      ...topicFields,
+      partitions: structs({
+        partition: int32,
+        errorCode: int16.default(0),
+        highWatermark: int64.default(-1),
+        lastStableOffset: int64.since(4).default(-1),
+        logStartOffset: int64.since(5).default(-1),
+        abortedTransactions: nullableStructs({ producerId: int64, firstOffset: int64 }).since(4).default([]),
+        preferredReadReplica: int32.since(11).default(-1),
+        records: nullableBytes.default(Buffer.alloc(0)),
       }),
-    ),
+    }),
   }),
 })
 

@@ -2,7 +2,7 @@ import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
 import type { FoundTime, StreamService } from '../../../node/streams/ports.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
-import { array, int8, int16, int32, int64, string, struct } from '../codec/schema.ts'
+import { array, int8, int16, int32, int64, string, struct, structs } from '../codec/schema.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
 import { locate, mapPartitions, respondToPartitions } from './partitions.ts'
 
@@ -14,38 +14,30 @@ export const listOffsetsSchema = defineSchema({
   request: struct({
     replicaId: int32.default(-1),
     isolationLevel: int8.since(2).default(0),
-    topics: array(
-      struct({
-        name: string,
-        partitions: array(
-          struct({
-            partition: int32,
-            currentLeaderEpoch: int32.since(4).default(-1),
-            timestampMs: int64,
-            maxNumOffsets: int32.until(0).default(1),
-          }),
-        ),
+    topics: structs({
+      name: string,
+      partitions: structs({
+        partition: int32,
+        currentLeaderEpoch: int32.since(4).default(-1),
+        timestampMs: int64,
+        maxNumOffsets: int32.until(0).default(1),
       }),
-    ),
+    }),
     timeoutMs: int32.since(10).default(30_000),
   }),
   response: struct({
     throttleTimeMs: int32.since(2).default(0),
-    topics: array(
-      struct({
-        name: string,
-        partitions: array(
-          struct({
-            partition: int32,
-            errorCode: int16.default(0),
-            oldStyleOffsets: array(int64).until(0).default([]),
-            timestampMs: int64.since(1).default(-1),
-            offset: int64.since(1).default(-1),
-            leaderEpoch: int32.since(4).default(-1),
-          }),
-        ),
+    topics: structs({
+      name: string,
+      partitions: structs({
+        partition: int32,
+        errorCode: int16.default(0),
+        oldStyleOffsets: array(int64).until(0).default([]),
+        timestampMs: int64.since(1).default(-1),
+        offset: int64.since(1).default(-1),
+        leaderEpoch: int32.since(4).default(-1),
       }),
-    ),
+    }),
   }),
 })
 

@@ -1,6 +1,6 @@
 import { defineApi } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
-import { array, int16, int32, int64, string, struct } from '../codec/schema.ts'
+import { int16, int32, int64, string, struct, structs } from '../codec/schema.ts'
 import { locate, mapPartitions, respondToPartitions } from './partitions.ts'
 
 export const offsetForLeaderEpochSchema = defineSchema({
@@ -10,30 +10,26 @@ export const offsetForLeaderEpochSchema = defineSchema({
   flexibleSince: 4,
   request: struct({
     replicaId: int32.since(3).default(-2),
-    topics: array(
-      struct({
-        name: string,
-        partitions: array(
-          struct({ partition: int32, currentLeaderEpoch: int32.since(2).default(-1), leaderEpoch: int32 }),
-        ),
+    topics: structs({
+      name: string,
+      partitions: structs({
+        partition: int32,
+        currentLeaderEpoch: int32.since(2).default(-1),
+        leaderEpoch: int32,
       }),
-    ),
+    }),
   }),
   response: struct({
     throttleTimeMs: int32.since(2).default(0),
-    topics: array(
-      struct({
-        name: string,
-        partitions: array(
-          struct({
-            errorCode: int16.default(0),
-            partition: int32,
-            leaderEpoch: int32.since(1).default(-1),
-            endOffset: int64.default(-1),
-          }),
-        ),
+    topics: structs({
+      name: string,
+      partitions: structs({
+        errorCode: int16.default(0),
+        partition: int32,
+        leaderEpoch: int32.since(1).default(-1),
+        endOffset: int64.default(-1),
       }),
-    ),
+    }),
   }),
 })
 

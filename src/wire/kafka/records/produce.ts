@@ -2,7 +2,7 @@
 import { objectOf } from '../../../auth/rules/rights.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
-import { array, int16, int32, int64, nullableBytes, nullableString, struct } from '../codec/schema.ts'
+import { int16, int32, int64, nullableBytes, nullableString, struct, structs } from '../codec/schema.ts'
 import { errorCodes, type Failure, InvalidRecords, KafkaError } from '../errors.ts'
 import { AppendLine } from './append-line.ts'
 import { recordErrorsMax } from './decode-batch.ts'
@@ -26,29 +26,21 @@ export const produceSchema = defineSchema({
     transactionalId: nullableString.since(3).default(null),
     acks: int16.default(-1),
     timeoutMs: int32.default(30_000),
-    topics: array(
-      struct({ ...topicFields, partitions: array(struct({ partition: int32, records: nullableBytes })) }),
-    ),
+    topics: structs({ ...topicFields, partitions: structs({ partition: int32, records: nullableBytes }) }),
   }),
   response: struct({
-    topics: array(
-      struct({
-        ...topicFields,
-        partitions: array(
-          struct({
-            partition: int32,
-            errorCode: int16.default(0),
-            baseOffset: int64.default(-1),
-            logAppendTimeMs: int64.since(2).default(-1),
-            logStartOffset: int64.since(5).default(-1),
-            recordErrors: array(struct({ batchIndex: int32, errorMessage: nullableString }))
-              .since(8)
-              .default([]),
-            errorMessage: nullableString.since(8).default(null),
-          }),
-        ),
+    topics: structs({
+      ...topicFields,
+      partitions: structs({
+        partition: int32,
+        errorCode: int16.default(0),
+        baseOffset: int64.default(-1),
+        logAppendTimeMs: int64.since(2).default(-1),
+        logStartOffset: int64.since(5).default(-1),
+        recordErrors: structs({ batchIndex: int32, errorMessage: nullableString }).since(8).default([]),
+        errorMessage: nullableString.since(8).default(null),
       }),
-    ),
+    }),
     throttleTimeMs: int32.since(1).default(0),
   }),
 })

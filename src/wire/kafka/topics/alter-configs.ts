@@ -4,7 +4,7 @@ import { revisionOf } from '../../../metadata/streams.ts'
 import type { TopicConfigs } from '../../../metadata/topic-configs.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
-import { array, boolean, int8, int16, int32, nullableString, string, struct } from '../codec/schema.ts'
+import { boolean, int8, int16, int32, nullableString, string, struct, structs } from '../codec/schema.ts'
 import { type Failure, KafkaError } from '../errors.ts'
 import { changeTopics } from './administration.ts'
 import { configTypes, itemsOf } from './config-table.ts'
@@ -14,14 +14,12 @@ import { currentTopic, requireAdministration } from './lookup.ts'
 
 const response = struct({
   throttleTimeMs: int32.default(0),
-  responses: array(
-    struct({
-      errorCode: int16.default(0),
-      errorMessage: nullableString.default(null),
-      resourceType: int8,
-      resourceName: string,
-    }),
-  ),
+  responses: structs({
+    errorCode: int16.default(0),
+    errorMessage: nullableString.default(null),
+    resourceType: int8,
+    resourceName: string,
+  }),
 })
 
 export const alterConfigsSchema = defineSchema({
@@ -30,13 +28,11 @@ export const alterConfigsSchema = defineSchema({
   versions: [0, 2],
   flexibleSince: 2,
   request: struct({
-    resources: array(
-      struct({
-        resourceType: int8,
-        resourceName: string,
-        configs: array(struct({ name: string, value: nullableString })),
-      }),
-    ),
+    resources: structs({
+      resourceType: int8,
+      resourceName: string,
+      configs: structs({ name: string, value: nullableString }),
+    }),
     validateOnly: boolean.default(false),
   }),
   response,
@@ -48,13 +44,11 @@ export const incrementalAlterConfigsSchema = defineSchema({
   versions: [0, 1],
   flexibleSince: 1,
   request: struct({
-    resources: array(
-      struct({
-        resourceType: int8,
-        resourceName: string,
-        configs: array(struct({ name: string, operation: int8, value: nullableString })),
-      }),
-    ),
+    resources: structs({
+      resourceType: int8,
+      resourceName: string,
+      configs: structs({ name: string, operation: int8, value: nullableString }),
+    }),
     validateOnly: boolean.default(false),
   }),
   response,

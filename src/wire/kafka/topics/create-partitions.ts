@@ -6,10 +6,11 @@ import {
   boolean,
   int16,
   int32,
-  nullableArray,
   nullableString,
+  nullableStructs,
   string,
   struct,
+  structs,
 } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
 import { changeTopics, noAssignments } from './administration.ts'
@@ -21,21 +22,21 @@ export const createPartitionsSchema = defineSchema({
   versions: [0, 3],
   flexibleSince: 2,
   request: struct({
-    topics: array(
-      struct({
-        name: string,
-        count: int32,
-        assignments: nullableArray(struct({ brokerIds: array(int32) })).default(null),
-      }),
-    ),
+    topics: structs({
+      name: string,
+      count: int32,
+      assignments: nullableStructs({ brokerIds: array(int32) }).default(null),
+    }),
     timeoutMs: int32.default(60_000),
     validateOnly: boolean.default(false),
   }),
   response: struct({
     throttleTimeMs: int32.default(0),
-    results: array(
-      struct({ name: string, errorCode: int16.default(0), errorMessage: nullableString.default(null) }),
-    ),
+    results: structs({
+      name: string,
+      errorCode: int16.default(0),
+      errorMessage: nullableString.default(null),
+    }),
   }),
 })
 

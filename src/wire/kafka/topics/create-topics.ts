@@ -11,10 +11,11 @@ import {
   int8,
   int16,
   int32,
-  nullableArray,
   nullableString,
+  nullableStructs,
   string,
   struct,
+  structs,
   uuid,
 } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
@@ -35,41 +36,35 @@ export const createTopicsSchema = defineSchema({
   versions: [0, 7],
   flexibleSince: 5,
   request: struct({
-    topics: array(
-      struct({
-        name: string,
-        numPartitions: int32.default(-1),
-        replicationFactor: int16.default(-1),
-        assignments: array(struct({ partitionIndex: int32, brokerIds: array(int32) })).default([]),
-        configs: array(struct({ name: string, value: nullableString })).default([]),
-      }),
-    ),
+    topics: structs({
+      name: string,
+      numPartitions: int32.default(-1),
+      replicationFactor: int16.default(-1),
+      assignments: structs({ partitionIndex: int32, brokerIds: array(int32) }).default([]),
+      configs: structs({ name: string, value: nullableString }).default([]),
+    }),
     timeoutMs: int32.default(60_000),
     validateOnly: boolean.since(1).default(false),
   }),
   response: struct({
     throttleTimeMs: int32.since(2).default(0),
-    topics: array(
-      struct({
+    topics: structs({
+      name: string,
+      topicId: uuid.since(7).default(noTopicId),
+      errorCode: int16.default(0),
+      errorMessage: nullableString.since(1).default(null),
+      numPartitions: int32.since(5).default(-1),
+      replicationFactor: int16.since(5).default(-1),
+      configs: nullableStructs({
         name: string,
-        topicId: uuid.since(7).default(noTopicId),
-        errorCode: int16.default(0),
-        errorMessage: nullableString.since(1).default(null),
-        numPartitions: int32.since(5).default(-1),
-        replicationFactor: int16.since(5).default(-1),
-        configs: nullableArray(
-          struct({
-            name: string,
-            value: nullableString,
-            readOnly: boolean,
-            configSource: int8,
-            isSensitive: boolean.default(false),
-          }),
-        )
-          .since(5)
-          .default([]),
-      }),
-    ),
+        value: nullableString,
+        readOnly: boolean,
+        configSource: int8,
+        isSensitive: boolean.default(false),
+      })
+        .since(5)
+        .default([]),
+    }),
   }),
 })
 

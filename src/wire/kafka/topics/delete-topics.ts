@@ -1,7 +1,7 @@
 import { hasCode } from '../../../errors.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
-import { array, int16, int32, nullableString, string, struct, uuid } from '../codec/schema.ts'
+import { array, int16, int32, nullableString, string, struct, structs, uuid } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
 import { changeTopics } from './administration.ts'
 import { currentTopic, knownTopicWithId, noTopicId, topicIdOf, unknownTopicId } from './lookup.ts'
@@ -12,7 +12,7 @@ export const deleteTopicsSchema = defineSchema({
   versions: [0, 6],
   flexibleSince: 4,
   request: struct({
-    topics: array(struct({ name: nullableString, topicId: uuid.default(noTopicId) }))
+    topics: structs({ name: nullableString, topicId: uuid.default(noTopicId) })
       .since(6)
       .default([]),
     topicNames: array(string).until(5).default([]),
@@ -20,14 +20,12 @@ export const deleteTopicsSchema = defineSchema({
   }),
   response: struct({
     throttleTimeMs: int32.since(1).default(0),
-    responses: array(
-      struct({
-        name: nullableString,
-        topicId: uuid.since(6),
-        errorCode: int16.default(0),
-        errorMessage: nullableString.since(5).default(null),
-      }),
-    ),
+    responses: structs({
+      name: nullableString,
+      topicId: uuid.since(6),
+      errorCode: int16.default(0),
+      errorMessage: nullableString.since(5).default(null),
+    }),
   }),
 })
 

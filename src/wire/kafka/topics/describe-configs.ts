@@ -3,7 +3,6 @@ import { defineApi, type RequestContext } from '../api.ts'
 import type { BrokerView } from '../brokers.ts'
 import { defineSchema } from '../codec/message.ts'
 import {
-  array,
   boolean,
   int8,
   int16,
@@ -12,6 +11,7 @@ import {
   nullableString,
   string,
   struct,
+  structs,
 } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
 import { administrationFailure } from './administration.ts'
@@ -27,39 +27,33 @@ export const describeConfigsSchema = defineSchema({
   versions: [0, 4],
   flexibleSince: 4,
   request: struct({
-    resources: array(
-      struct({
-        resourceType: int8,
-        resourceName: string,
-        configurationKeys: nullableArray(string).default(null),
-      }),
-    ),
+    resources: structs({
+      resourceType: int8,
+      resourceName: string,
+      configurationKeys: nullableArray(string).default(null),
+    }),
     includeSynonyms: boolean.since(1).default(false),
     includeDocumentation: boolean.since(3).default(false),
   }),
   response: struct({
     throttleTimeMs: int32.default(0),
-    results: array(
-      struct({
-        errorCode: int16.default(0),
-        errorMessage: nullableString.default(null),
-        resourceType: int8,
-        resourceName: string,
-        configs: array(
-          struct({
-            name: string,
-            value: nullableString,
-            readOnly: boolean,
-            isDefault: boolean.until(0),
-            configSource: int8.since(1),
-            isSensitive: boolean.default(false),
-            synonyms: array(struct({ name: string, value: nullableString, source: int8 })).since(1),
-            configType: int8.since(3),
-            documentation: nullableString.since(3).default(null),
-          }),
-        ).default([]),
-      }),
-    ),
+    results: structs({
+      errorCode: int16.default(0),
+      errorMessage: nullableString.default(null),
+      resourceType: int8,
+      resourceName: string,
+      configs: structs({
+        name: string,
+        value: nullableString,
+        readOnly: boolean,
+        isDefault: boolean.until(0),
+        configSource: int8.since(1),
+        isSensitive: boolean.default(false),
+        synonyms: structs({ name: string, value: nullableString, source: int8 }).since(1),
+        configType: int8.since(3),
+        documentation: nullableString.since(3).default(null),
+      }).default([]),
+    }),
   }),
 })
 

@@ -11,10 +11,11 @@ import {
   boolean,
   int16,
   int32,
-  nullableArray,
   nullableString,
+  nullableStructs,
   string,
   struct,
+  structs,
   uuid,
 } from '../codec/schema.ts'
 import { errorCodes } from '../errors.ts'
@@ -36,37 +37,33 @@ export const metadataSchema = defineSchema({
   versions: [0, 13],
   flexibleSince: 9,
   request: struct({
-    topics: nullableArray(struct({ topicId: uuid.since(10).default(noTopicId), name: nullableString })),
+    topics: nullableStructs({ topicId: uuid.since(10).default(noTopicId), name: nullableString }),
     allowAutoTopicCreation: boolean.since(4).default(true),
     includeClusterAuthorizedOperations: boolean.since(8).until(10).default(false),
     includeTopicAuthorizedOperations: boolean.since(8).default(false),
   }),
   response: struct({
     throttleTimeMs: int32.since(3).default(0),
-    brokers: array(struct({ nodeId: int32, host: string, port: int32, rack: nullableString.since(1) })),
+    brokers: structs({ nodeId: int32, host: string, port: int32, rack: nullableString.since(1) }),
     clusterId: nullableString.since(2).default(null),
     controllerId: int32.since(1).default(-1),
-    topics: array(
-      struct({
+    topics: structs({
+      errorCode: int16.default(0),
+      name: nullableString,
+      topicId: uuid.since(10).default(noTopicId),
+      isInternal: boolean.since(1).default(false),
+      partitions: structs({
         errorCode: int16.default(0),
-        name: nullableString,
-        topicId: uuid.since(10).default(noTopicId),
-        isInternal: boolean.since(1).default(false),
-        partitions: array(
-          struct({
-            errorCode: int16.default(0),
-            partitionIndex: int32,
-            leaderId: int32,
-            // Only committed records are served, so a log is never truncated and clients have no epoch to validate.
-            leaderEpoch: int32.since(7).default(-1),
-            replicaNodes: array(int32),
-            isrNodes: array(int32),
-            offlineReplicas: array(int32).since(5),
-          }),
-        ).default([]),
-        topicAuthorizedOperations: int32.since(8).default(operationsOmitted),
-      }),
-    ),
+        partitionIndex: int32,
+        leaderId: int32,
+        // Only committed records are served, so a log is never truncated and clients have no epoch to validate.
+        leaderEpoch: int32.since(7).default(-1),
+        replicaNodes: array(int32),
+        isrNodes: array(int32),
+        offlineReplicas: array(int32).since(5),
+      }).default([]),
+      topicAuthorizedOperations: int32.since(8).default(operationsOmitted),
+    }),
     clusterAuthorizedOperations: int32.since(8).until(10).default(operationsOmitted),
     errorCode: int16.since(13).default(0),
   }),
