@@ -133,8 +133,21 @@ function resultsOf({ name, returns, redis }: Command): Readonly<Record<string, R
   return { default: result }
 }
 
+interface OptionsType {
+  readonly name: string
+  readonly usage: string
+  readonly fields: string
+}
+
+/** A type with the same fields as an earlier one extends it. */
+function renderOptionsType({ name, usage, fields }: OptionsType, _: number, all: OptionsType[]): string {
+  const first = all.find(each => each.fields === fields)!
+  const body = first.name === name ? `{\n${fields}\n}` : `extends ${first.name} {}`
+  return `/** \`${usage}\` */\nexport interface ${name} ${body}`
+}
+
 interface Rendered {
-  readonly optionsType: string | null
+  readonly optionsType: OptionsType | null
   readonly optionKinds: string | null
   readonly methods: readonly string[]
 }
@@ -191,7 +204,7 @@ function renderCommand(command: Command): Rendered {
   })
   const kinds = options.map(option => `${spelled(option.word)}: ${renderOption(option)[1]}`)
   return {
-    optionsType: `/** \`${command.name} ${command.usage}\` */\nexport interface ${optionsName} {\n${fields.join('\n')}\n}`,
+    optionsType: { name: optionsName, usage: `${command.name} ${command.usage}`, fields: fields.join('\n') },
     optionKinds: `const ${base}Options = { ${kinds.join(', ')} }`,
     methods,
   }
@@ -218,7 +231,10 @@ ${callable.map(({ name, access, keys }) => `  '${name}': { access: '${access}', 
 import type { Duration, Input } from '../../core/input.ts'
 import type { Limit } from '../arguments.ts'
 
-${rendered.flatMap(({ optionsType }) => optionsType ?? []).join('\n\n')}
+${rendered
+  .flatMap(({ optionsType }) => optionsType ?? [])
+  .map(renderOptionsType)
+  .join('\n\n')}
 `,
     'src/client/commands/generated/methods.ts': `${header}
 import type { Duration, Input } from '../../core/input.ts'

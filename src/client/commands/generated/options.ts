@@ -12,12 +12,7 @@ export interface FlushallOptions {
 }
 
 /** `FLUSHDB [ASYNC | SYNC]` */
-export interface FlushdbOptions {
-  readonly async?: boolean | undefined
-  readonly ASYNC?: boolean | undefined
-  readonly sync?: boolean | undefined
-  readonly SYNC?: boolean | undefined
-}
+export interface FlushdbOptions extends FlushallOptions {}
 
 /** `DELEX key [IFEQ value | IFREV revision]` */
 export interface DelexOptions {
@@ -42,40 +37,13 @@ export interface ExpireOptions {
 }
 
 /** `PEXPIRE key milliseconds [NX | XX | GT | LT]` */
-export interface PexpireOptions {
-  readonly nx?: boolean | undefined
-  readonly NX?: boolean | undefined
-  readonly xx?: boolean | undefined
-  readonly XX?: boolean | undefined
-  readonly gt?: boolean | undefined
-  readonly GT?: boolean | undefined
-  readonly lt?: boolean | undefined
-  readonly LT?: boolean | undefined
-}
+export interface PexpireOptions extends ExpireOptions {}
 
 /** `EXPIREAT key unix-time-seconds [NX | XX | GT | LT]` */
-export interface ExpireatOptions {
-  readonly nx?: boolean | undefined
-  readonly NX?: boolean | undefined
-  readonly xx?: boolean | undefined
-  readonly XX?: boolean | undefined
-  readonly gt?: boolean | undefined
-  readonly GT?: boolean | undefined
-  readonly lt?: boolean | undefined
-  readonly LT?: boolean | undefined
-}
+export interface ExpireatOptions extends ExpireOptions {}
 
 /** `PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]` */
-export interface PexpireatOptions {
-  readonly nx?: boolean | undefined
-  readonly NX?: boolean | undefined
-  readonly xx?: boolean | undefined
-  readonly XX?: boolean | undefined
-  readonly gt?: boolean | undefined
-  readonly GT?: boolean | undefined
-  readonly lt?: boolean | undefined
-  readonly LT?: boolean | undefined
-}
+export interface PexpireatOptions extends ExpireOptions {}
 
 /** `COPY source destination [DB 0] [REPLACE]` */
 export interface CopyOptions {
@@ -106,20 +74,7 @@ export interface SortOptions {
 }
 
 /** `SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA]` */
-export interface SortRoOptions {
-  readonly by?: Input | undefined
-  readonly BY?: Input | undefined
-  readonly limit?: Limit | undefined
-  readonly LIMIT?: Limit | undefined
-  readonly get?: readonly Input[] | undefined
-  readonly GET?: readonly Input[] | undefined
-  readonly asc?: boolean | undefined
-  readonly ASC?: boolean | undefined
-  readonly desc?: boolean | undefined
-  readonly DESC?: boolean | undefined
-  readonly alpha?: boolean | undefined
-  readonly ALPHA?: boolean | undefined
-}
+export interface SortRoOptions extends SortOptions {}
 
 /** `SET key value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NX | XX | IFEQ value | IFREV revision] [GET]` */
 export interface SetOptions {
@@ -166,66 +121,19 @@ export interface LcsOptions {
 }
 
 /** `HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
-export interface HexpireOptions {
-  readonly nx?: boolean | undefined
-  readonly NX?: boolean | undefined
-  readonly xx?: boolean | undefined
-  readonly XX?: boolean | undefined
-  readonly gt?: boolean | undefined
-  readonly GT?: boolean | undefined
-  readonly lt?: boolean | undefined
-  readonly LT?: boolean | undefined
-}
+export interface HexpireOptions extends ExpireOptions {}
 
 /** `HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
-export interface HpexpireOptions {
-  readonly nx?: boolean | undefined
-  readonly NX?: boolean | undefined
-  readonly xx?: boolean | undefined
-  readonly XX?: boolean | undefined
-  readonly gt?: boolean | undefined
-  readonly GT?: boolean | undefined
-  readonly lt?: boolean | undefined
-  readonly LT?: boolean | undefined
-}
+export interface HpexpireOptions extends ExpireOptions {}
 
 /** `HEXPIREAT key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
-export interface HexpireatOptions {
-  readonly nx?: boolean | undefined
-  readonly NX?: boolean | undefined
-  readonly xx?: boolean | undefined
-  readonly XX?: boolean | undefined
-  readonly gt?: boolean | undefined
-  readonly GT?: boolean | undefined
-  readonly lt?: boolean | undefined
-  readonly LT?: boolean | undefined
-}
+export interface HexpireatOptions extends ExpireOptions {}
 
 /** `HPEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
-export interface HpexpireatOptions {
-  readonly nx?: boolean | undefined
-  readonly NX?: boolean | undefined
-  readonly xx?: boolean | undefined
-  readonly XX?: boolean | undefined
-  readonly gt?: boolean | undefined
-  readonly GT?: boolean | undefined
-  readonly lt?: boolean | undefined
-  readonly LT?: boolean | undefined
-}
+export interface HpexpireatOptions extends ExpireOptions {}
 
 /** `HGETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field …]` */
-export interface HgetexOptions {
-  readonly ex?: Duration | undefined
-  readonly EX?: Duration | undefined
-  readonly px?: Duration | undefined
-  readonly PX?: Duration | undefined
-  readonly exAt?: number | Date | undefined
-  readonly EXAT?: number | Date | undefined
-  readonly pxAt?: number | Date | undefined
-  readonly PXAT?: number | Date | undefined
-  readonly persist?: boolean | undefined
-  readonly PERSIST?: boolean | undefined
-}
+export interface HgetexOptions extends GetexOptions {}
 
 /** `HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value …]` */
 export interface HsetexFieldsOptions {
@@ -272,28 +180,16 @@ export interface ZrangebyscoreOptions {
 }
 
 /** `ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]` */
-export interface ZrevrangebyscoreOptions {
-  readonly limit?: Limit | undefined
-  readonly LIMIT?: Limit | undefined
-}
+export interface ZrevrangebyscoreOptions extends ZrangebyscoreOptions {}
 
 /** `ZRANGEBYLEX key min max [LIMIT offset count]` */
-export interface ZrangebylexOptions {
-  readonly limit?: Limit | undefined
-  readonly LIMIT?: Limit | undefined
-}
+export interface ZrangebylexOptions extends ZrangebyscoreOptions {}
 
 /** `ZREVRANGEBYLEX key max min [LIMIT offset count]` */
-export interface ZrevrangebylexOptions {
-  readonly limit?: Limit | undefined
-  readonly LIMIT?: Limit | undefined
-}
+export interface ZrevrangebylexOptions extends ZrangebyscoreOptions {}
 
 /** `ZMPOP numkeys key [key …] MIN | MAX [COUNT count]` */
-export interface ZmpopOptions {
-  readonly count?: number | undefined
-  readonly COUNT?: number | undefined
-}
+export interface ZmpopOptions extends LmpopOptions {}
 
 /** `ZUNION numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]` */
 export interface ZunionOptions {
@@ -304,34 +200,16 @@ export interface ZunionOptions {
 }
 
 /** `ZINTER numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]` */
-export interface ZinterOptions {
-  readonly weights?: readonly number[] | undefined
-  readonly WEIGHTS?: readonly number[] | undefined
-  readonly aggregate?: 'SUM' | 'MIN' | 'MAX' | undefined
-  readonly AGGREGATE?: 'SUM' | 'MIN' | 'MAX' | undefined
-}
+export interface ZinterOptions extends ZunionOptions {}
 
 /** `ZUNIONSTORE destination numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]` */
-export interface ZunionstoreOptions {
-  readonly weights?: readonly number[] | undefined
-  readonly WEIGHTS?: readonly number[] | undefined
-  readonly aggregate?: 'SUM' | 'MIN' | 'MAX' | undefined
-  readonly AGGREGATE?: 'SUM' | 'MIN' | 'MAX' | undefined
-}
+export interface ZunionstoreOptions extends ZunionOptions {}
 
 /** `ZINTERSTORE destination numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]` */
-export interface ZinterstoreOptions {
-  readonly weights?: readonly number[] | undefined
-  readonly WEIGHTS?: readonly number[] | undefined
-  readonly aggregate?: 'SUM' | 'MIN' | 'MAX' | undefined
-  readonly AGGREGATE?: 'SUM' | 'MIN' | 'MAX' | undefined
-}
+export interface ZinterstoreOptions extends ZunionOptions {}
 
 /** `ZINTERCARD numkeys key [key …] [LIMIT limit]` */
-export interface ZintercardOptions {
-  readonly limit?: number | undefined
-  readonly LIMIT?: number | undefined
-}
+export interface ZintercardOptions extends SintercardOptions {}
 
 /** `XSETID key id [ENTRIESADDED count] [MAXDELETEDID id]` */
 export interface XsetidOptions {
@@ -354,37 +232,10 @@ export interface GeoradiusOptions {
 }
 
 /** `GEORADIUSBYMEMBER key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]` */
-export interface GeoradiusbymemberOptions {
-  readonly count?: number | undefined
-  readonly COUNT?: number | undefined
-  readonly any?: boolean | undefined
-  readonly ANY?: boolean | undefined
-  readonly asc?: boolean | undefined
-  readonly ASC?: boolean | undefined
-  readonly desc?: boolean | undefined
-  readonly DESC?: boolean | undefined
-}
+export interface GeoradiusbymemberOptions extends GeoradiusOptions {}
 
 /** `GEORADIUS_RO key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]` */
-export interface GeoradiusRoOptions {
-  readonly count?: number | undefined
-  readonly COUNT?: number | undefined
-  readonly any?: boolean | undefined
-  readonly ANY?: boolean | undefined
-  readonly asc?: boolean | undefined
-  readonly ASC?: boolean | undefined
-  readonly desc?: boolean | undefined
-  readonly DESC?: boolean | undefined
-}
+export interface GeoradiusRoOptions extends GeoradiusOptions {}
 
 /** `GEORADIUSBYMEMBER_RO key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]` */
-export interface GeoradiusbymemberRoOptions {
-  readonly count?: number | undefined
-  readonly COUNT?: number | undefined
-  readonly any?: boolean | undefined
-  readonly ANY?: boolean | undefined
-  readonly asc?: boolean | undefined
-  readonly ASC?: boolean | undefined
-  readonly desc?: boolean | undefined
-  readonly DESC?: boolean | undefined
-}
+export interface GeoradiusbymemberRoOptions extends GeoradiusOptions {}
