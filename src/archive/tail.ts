@@ -38,8 +38,6 @@ export interface TailOptions {
 export class Tail {
   /** The run that the archive ends in. Null if there is none to continue. */
   run: string | null = null
-  /** The ID in the last file. */
-  formerId: string | null = null
   private readonly options: TailOptions
   private end: FileEnd = { bytes: 0, throughMs: 0, positions: [] }
   private sequence = 0
@@ -68,7 +66,6 @@ export class Tail {
       const header = await readHeader(storage, file, clusterId)
       if (header === null) return false
       this.run = header.run
-      this.formerId = header.archive_id
       this.end = startOf(header)
       for await (const _ of readBlocks(storage, { name: file.name, header, bytes: null }, this.end));
     } catch (error) {

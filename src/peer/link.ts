@@ -50,8 +50,6 @@ export const linkLimits = {
 } as const
 
 export interface LinkCounters {
-  framesSent: number
-  bytesSent: number
   messagesDropped: number
   connects: number
 }
@@ -163,10 +161,7 @@ export class Link {
   }
 
   private write(trafficClass: TrafficClass, frame: LinkFrame): void {
-    const { counters } = this.options
     this.queuedBytes += frame.bytes
-    counters.framesSent++
-    counters.bytesSent += frame.bytes
     if (this.open === null) this.early!.push({ trafficClass, frame })
     else this.writeTo(this.open, trafficClass, frame)
   }

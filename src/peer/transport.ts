@@ -69,7 +69,7 @@ export class GrpcPeers implements Peers {
   /** The proof of each peer that has rejected the preferred one. A reload returns to the preferred one. */
   private readonly fallbacks = new WeakMap<readonly string[], Map<string, string>>()
   private readonly refusedListeners: ((node: string) => void)[] = []
-  private readonly counters: LinkCounters = { framesSent: 0, bytesSent: 0, messagesDropped: 0, connects: 0 }
+  private readonly counters: LinkCounters = { messagesDropped: 0, connects: 0 }
   private cancelSweep: () => void = () => {}
   private isClosed = false
 

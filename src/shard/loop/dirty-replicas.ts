@@ -5,10 +5,6 @@ import type { Replica } from '../replica/replica.ts'
 export class DirtyReplicas {
   private replicas: Replica[] = []
 
-  get size(): number {
-    return this.replicas.length
-  }
-
   add(replica: Replica): void {
     if (replica.isDirty) return
     replica.isDirty = true

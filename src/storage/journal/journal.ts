@@ -81,7 +81,6 @@ export interface JournalStats {
   readonly seals: number
   readonly bytesWritten: number
   readonly bytesCopied: number
-  readonly lastSyncMs: number
   readonly slowestSyncMs: number
   /** The remaining fields are current values. */
   readonly segments: number
@@ -151,7 +150,7 @@ export class Journal {
   private whenIdle: (() => void) | null = null
   private failure: RoundhouseError<'STORAGE_FAILED'> | null = null
   readonly syncDurations = new Durations()
-  private counts = { frames: 0, seals: 0, bytesWritten: 0, bytesCopied: 0, lastSyncMs: 0, slowestSyncMs: 0 }
+  private counts = { frames: 0, seals: 0, bytesWritten: 0, bytesCopied: 0, slowestSyncMs: 0 }
 
   private constructor(
     options: JournalOptions,
@@ -635,7 +634,6 @@ export class Journal {
     const { counts } = this
     counts.frames++
     counts.bytesWritten += frame.bytes
-    counts.lastSyncMs = syncMs
     counts.slowestSyncMs = Math.max(counts.slowestSyncMs, syncMs)
     this.syncDurations.observe('', syncMs)
     for (const { log, index, oldSegment, oldPosition, entry, position, crc } of frame.relocations) {
