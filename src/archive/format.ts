@@ -16,7 +16,7 @@ import type { Image } from '../keyspace/rows/image.ts'
 import { ByteReader, Malformed } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../lib/bytes.ts'
-import { fits } from '../lib/shape.ts'
+import { fits, isCount } from '../lib/shape.ts'
 import {
   bytesOfSlices,
   type LogPosition,
@@ -99,7 +99,6 @@ function acrossRename(storage: ReadableStorage): ReadableStorage {
 
 export const encodeHeader = (header: Header) => fromUtf8(JSON.stringify(header))
 
-const isCount = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
 const isName = (value: unknown) => typeof value === 'string' && /^[\w-]{1,64}$/.test(value)
 const isPosition = fits<LogPosition>({ index: isCount, term: isCount })
 const isHeader = fits<Header>({

@@ -11,6 +11,8 @@
  * late, twice and by any route.
  */
 
+import { isCount } from '../lib/shape.ts'
+
 /** Ordered from best to worst. At equal incarnation and heartbeat, the worse state wins. */
 export const memberStates = ['joining', 'alive', 'leaving', 'suspect', 'dead', 'left'] as const
 export type MemberState = (typeof memberStates)[number]
@@ -183,10 +185,6 @@ export function isWellFormedLag({ shard, node, state, bytes, secondsLeft }: Repl
 
 export function isUint32(value: number): boolean {
   return isCount(value) && value < 2 ** 32
-}
-
-function isCount(value: number): boolean {
-  return Number.isSafeInteger(value) && value >= 0
 }
 
 /**

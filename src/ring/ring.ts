@@ -7,6 +7,7 @@
  * The caller supplies the hash (xxHash64 in production), because it loads asynchronously and this folder is pure.
  */
 import { assert } from '../lib/assert.ts'
+import { firstWhere } from '../lib/bisect.ts'
 
 /** Hashes `text` to an unsigned 64-bit integer. */
 export type Hash64 = (text: string) => bigint
@@ -92,15 +93,8 @@ export class Ring {
   private firstAt(value: bigint): number {
     const high = Number(value >> 32n)
     const low = Number(value & 0xffffffffn)
-    let from = 0
-    let to = this.owner.length
-    while (from < to) {
-      const middle = (from + to) >>> 1
-      const isBefore = this.high[middle]! < high || (this.high[middle] === high && this.low[middle]! < low)
-      if (isBefore) from = middle + 1
-      else to = middle
-    }
-    return from
+    const isBefore = (at: number) => this.high[at]! < high || (this.high[at] === high && this.low[at]! < low)
+    return firstWhere(0, this.owner.length, at => !isBefore(at))
   }
 }
 

@@ -3,6 +3,8 @@
  * equal while disks are nearly empty, because a larger disk does not make a node faster. Once the cluster is a tenth
  * full, they are proportional to capacity, so that all disks fill together. The transition is continuous.
  */
+
+import { sum } from '../lib/lists.ts'
 import { boundsFor, type ZoneLimits } from './bounds.ts'
 
 export interface PlacementSizes {
@@ -100,8 +102,4 @@ function sharesOf(totalBytes: number, weights: readonly number[], capacities: re
     leftWeight -= weights[node]!
   }
   return shares
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((all, value) => all + value, 0)
 }

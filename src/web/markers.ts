@@ -1,5 +1,7 @@
 /** Groups nearby geo objects into one marker, so that thousands of them stay readable on the map. */
 
+import { groupBy } from '../lib/lists.ts'
+
 /** In degrees; `y` grows to the south. */
 export interface GeoObject {
   readonly id: string
@@ -18,13 +20,10 @@ const offsetMax = 0.14
 
 /** Returns one marker per occupied grid cell. The grid is anchored to the earth, so markers do not change while panning. */
 export function markersOf(objects: readonly GeoObject[], cellDegrees: number): Marker[] {
-  const cells = new Map<string, GeoObject[]>()
-  for (const object of objects) {
-    const key = `${Math.floor(object.x / cellDegrees)} ${Math.floor(object.y / cellDegrees)}`
-    const cell = cells.get(key)
-    if (cell === undefined) cells.set(key, [object])
-    else cell.push(object)
-  }
+  const cells = groupBy(
+    objects,
+    ({ x, y }) => `${Math.floor(x / cellDegrees)} ${Math.floor(y / cellDegrees)}`,
+  )
   return [...cells.values()].map(objects => {
     const position = (axis: 'x' | 'y') => {
       const mean = objects.reduce((sum, object) => sum + object[axis], 0) / objects.length

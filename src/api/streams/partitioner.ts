@@ -57,18 +57,3 @@ export function murmur2(bytes: Bytes): number {
   hash = Math.imul(hash ^ (hash >>> 13), multiplier)
   return hash ^ (hash >>> 15)
 }
-
-/** Groups records by partition, in the order of each group's first record. */
-export function groupByPartition<Item, Partition>(
-  records: Iterable<Item>,
-  partitionOf: (record: Item) => Partition,
-): Map<Partition, Item[]> {
-  const groups = new Map<Partition, Item[]>()
-  for (const record of records) {
-    const partition = partitionOf(record)
-    const group = groups.get(partition)
-    if (group === undefined) groups.set(partition, [record])
-    else group.push(record)
-  }
-  return groups
-}

@@ -6,6 +6,7 @@ import { isPartitioner, type Partitioner, partitioners } from '../../api/streams
 import { invalid } from '../../errors.ts'
 import { parseItem } from '../../keyspace/redis-streams/items.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
+import { isCount } from '../../lib/shape.ts'
 import { isTopicConfigs, type TopicConfigs } from '../../metadata/topic-configs.ts'
 
 /**
@@ -117,7 +118,6 @@ export interface FenceLine {
   readonly detect: readonly string[]
 }
 
-const isCount = (each: unknown) => Number.isSafeInteger(each) && (each as number) >= 0
 const isBytes = (each: unknown) => bytesOfJson(each) !== null
 const isPair = (each: unknown) => Array.isArray(each) && each.length === 2 && each.every(isBytes)
 const isField = (each: unknown) =>

@@ -6,6 +6,8 @@
  *
  * Both "linearizable" and "not-linearizable" are proven. If time or memory runs out first, the verdict is "unknown".
  */
+
+import { groupBy } from '../../lib/lists.ts'
 import { type Model, validationError } from './model.ts'
 import type { Operation } from './operation.ts'
 import { Partition } from './partition.ts'
@@ -164,13 +166,9 @@ export function check(
 
 /** Groups operations by key, smallest group first. */
 function byKey(operations: readonly Operation[], model: Model): [key: string, its: Operation[]][] {
-  const found = new Map<string, Operation[]>()
   for (const each of operations) {
     const error = validationError(model, each.f, each.args, each.result)
     if (error !== null) throw new TypeError(error)
-    const its = found.get(each.key)
-    if (its === undefined) found.set(each.key, [each])
-    else its.push(each)
   }
-  return [...found].sort(([, a], [, b]) => a.length - b.length)
+  return [...groupBy(operations, each => each.key)].sort(([, a], [, b]) => a.length - b.length)
 }

@@ -4,6 +4,7 @@
  * key and all data could be read back, and otherwise `unknown`.
  */
 import { createReadStream } from 'node:fs'
+import { groupBy } from '../../lib/lists.ts'
 import { check, type Verdict } from '../linearizability/check.ts'
 import type { Model } from '../linearizability/model.ts'
 import type { Operation } from '../linearizability/operation.ts'
@@ -45,7 +46,7 @@ export async function verifyHistory(
 ): Promise<Verification> {
   const history = await readHistory(createReadStream(path), { format: 'json', model: null })
   const { operations, model } = history
-  const byKey = groupedByKey(operations)
+  const byKey = groupBy(operations, each => each.key)
   const found = await searched([...byKey.values()], model, options)
   const window = found.kind === 'not-linearizable' ? found.window : null
   const violations = [
@@ -101,14 +102,4 @@ async function searched(
   const rest = parts.flatMap(each => (hard.has(each[0]!.key) ? each : []))
   const last: Verdict = check(rest, model, { timeoutMs: Math.max(1, untilMs - performance.now()) })
   return last
-}
-
-function groupedByKey(operations: readonly Operation[]): Map<string, Operation[]> {
-  const found = new Map<string, Operation[]>()
-  for (const each of operations) {
-    const its = found.get(each.key)
-    if (its === undefined) found.set(each.key, [each])
-    else its.push(each)
-  }
-  return found
 }

@@ -6,7 +6,7 @@ import type { BackupSource } from '../../backup/dump/backup.ts'
 import { paced, type ReadCopy } from '../../backup/dump/pull.ts'
 import { kafkaConfigsField, type StreamEntry } from '../../backup/format/manifest.ts'
 import { isTransient } from '../../errors.ts'
-import { AdminClient, AdminService, ReadCopyRequest } from '../../gen/roundhouse/v1/admin.ts'
+import { AdminService, ReadCopyRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
 import { encodeMessage, strictReader } from '../../net/grpc/proto-io.ts'
@@ -34,13 +34,7 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
     shardCount: shards.length,
     streams: () => streamsOf(nodes),
     takeBarrier: async () => {
-      const { shards: barriers, heldMs } = await nodes.call(
-        'read',
-        AdminClient,
-        admin => admin.cut,
-        {},
-        nodes.timeoutMs,
-      )
+      const { shards: barriers, heldMs } = await nodes.admin('cut', {}, nodes.timeoutMs)
       return {
         heldMs,
         shards: barriers.map(({ nodeId: node, index }) => ({ node, index: Number(index) })),
@@ -49,14 +43,8 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
     copy: (shard, barrier) =>
       withRetries(nodes, async () => {
         const at = barrier === null ? {} : { cut: { nodeId: barrier.node, index: BigInt(barrier.index) } }
-        const found = await nodes.call(
-          'read',
-          AdminClient,
-          admin => admin.copyShard,
-          { shardId: shard, ...at },
-          // A concurrent second attempt would only slow the node down.
-          nodes.timeoutMs,
-        )
+        // A concurrent second attempt would only slow the node down.
+        const found = await nodes.admin('copyShard', { shardId: shard, ...at }, nodes.timeoutMs)
         return {
           node: found.nodeId,
           id: found.copyId,
@@ -73,7 +61,7 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
       return Number((await nodes.run('GET', [key])).revision)
     },
     drop: async ({ node: nodeId, id: copyId }) => {
-      await nodes.call('read', AdminClient, admin => admin.dropCopy, { nodeId, copyId })
+      await nodes.admin('dropCopy', { nodeId, copyId })
     },
   }
 }
@@ -92,7 +80,7 @@ function readerOf(nodes: Nodes, connections: BulkConnections): ReadCopy {
       const reader = attempt.ok && attempt.response.length > length ? strictReader(attempt.response) : null
       if (reader?.uint32() === chunkTag) return reader.bytes()
     }
-    const call = () => nodes.call('read', AdminClient, admin => admin.readCopy, request)
+    const call = () => nodes.admin('readCopy', request)
     return (await withRetries(nodes, call)).bytes
   }
 }

@@ -45,7 +45,7 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
   const describe = async () => {
     for (let attempt = 1; known === undefined; attempt++) {
       // A node that has just started may not know the time yet.
-      const { shardCount, timeMs } = await nodes.call('read', AdminClient, admin => admin.map, {})
+      const { shardCount, timeMs } = await nodes.admin('map', {})
       if (timeMs === 0n && attempt < timeAttemptsMax) await pause(retryMs)
       else known = { shardCount, timeMs: Number(timeMs), atMs: performance.now() }
     }
@@ -58,7 +58,7 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
     isVacant: async shardId => {
       const request = InstallImageRequest.create({ imageId: randomBytes(16).toString('hex'), shardId })
       for (;;) {
-        const { outcome } = await nodes.call('read', AdminClient, admin => admin.installImage, request)
+        const { outcome } = await nodes.admin('installImage', request)
         if (outcome !== 'pending') return outcome === 'vacant'
         await pause(retryMs)
       }

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { hostname } from 'node:os'
 import { resolve } from 'node:path'
 import { bytesOf, type Manifest } from '../../backup/format/manifest.ts'
-import { AdminClient, type RecordBackupRequest } from '../../gen/roundhouse/v1/admin.ts'
+import type { RecordBackupRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { Nodes } from '../core/connection.ts'
 import type { Input, Shell } from '../core/shell.ts'
 
@@ -25,6 +25,6 @@ export async function recordBackup(input: Input, shell: Shell, outcome: Manifest
     error: outcome instanceof Error ? outcome.message || outcome.name : '',
   }
   const nodes = Nodes.from({ ...input, options: { ...input.options, timeout } }, shell)
-  await nodes.call('read', AdminClient, admin => admin.recordBackup, request).catch(() => {})
+  await nodes.admin('recordBackup', request).catch(() => {})
   nodes.close()
 }

@@ -17,7 +17,7 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, isServing:
     images: installTargetOf(nodes),
     staged: streamsTargetOf(nodes, client),
     compress: compressCopied,
-    featureLevel: async () => (await nodes.call('read', AdminClient, admin => admin.status, {})).featureLevel,
+    featureLevel: async () => (await nodes.admin('status', {})).featureLevel,
     keyCount: async () => {
       const others = await client.run('DATABASE.SIZES').catch((error: unknown) => {
         // A cluster with a node of an earlier release has only database 0.
@@ -36,8 +36,7 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, isServing:
       return false
     },
     isUnwritten: async name => (await client.streams.describe(name)).parts.every(({ end }) => end === 0),
-    readNote: async () =>
-      (await nodes.call('read', AdminClient, admin => admin.restore, RestoreRequest.create())).note,
+    readNote: async () => (await nodes.admin('restore', RestoreRequest.create())).note,
     writeNote: async ({ text: note, replaced: replacedStreams, ...rest }) => {
       await nodes.call('write', AdminClient, admin => admin.restore, { ...rest, note, replacedStreams })
     },

@@ -2,7 +2,6 @@ import type { StreamsTarget } from '../../backup/restore/streams/ports.ts'
 import type { Client } from '../../client/client.ts'
 import { CallError } from '../../client/core/call-error.ts'
 import { isErrorCode, RemoteError } from '../../errors.ts'
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import type { Nodes } from '../core/connection.ts'
 import { installTargetOf } from './install-target.ts'
 
@@ -28,7 +27,7 @@ export function streamsTargetOf(nodes: Nodes, client: Client<Buffer>): StreamsTa
       }))
       const request = { restoreId, leastId: BigInt(leastId), streams }
       // Both calls can be repeated, like reads.
-      const response = await nodes.call('read', AdminClient, admin => admin.stageStreams, request)
+      const response = await nodes.admin('stageStreams', request)
       return response.streams.map(({ id, slots, published, replacedId }) => ({
         id: Number(id),
         slots,
@@ -42,7 +41,7 @@ export function streamsTargetOf(nodes: Nodes, client: Client<Buffer>): StreamsTa
         retentionMs: optionalBigInt(retentionMs),
         retentionBytes: optionalBigInt(retentionBytes),
       }))
-      await nodes.call('read', AdminClient, admin => admin.publishStreams, { restoreId, streams })
+      await nodes.admin('publishStreams', { restoreId, streams })
     },
   }
 }

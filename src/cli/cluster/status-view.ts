@@ -12,6 +12,7 @@ import type {
   ShardStatus,
   StatusResponse,
 } from '../../gen/roundhouse/v1/admin.ts'
+import { groupBy } from '../../lib/lists.ts'
 import { amount } from '../../lib/plural.ts'
 import { shellWords } from '../../lib/shell-words.ts'
 import { bytesText } from '../../lib/units.ts'
@@ -31,7 +32,8 @@ export function statusText(colors: Colors, status: StatusResponse, showShards: b
     `meta       ${status.meta === undefined ? colors.red('unknown') : metaText(colors, status.meta)}`,
     `rebalance  ${status.rebalance === undefined ? colors.red('unknown') : rebalanceText(colors, status.rebalance)}`,
   ]
-  for (const pins of pinsByShard(status.pins)) lines.push(`pinned     ${pinsText(colors, pins)}`)
+  for (const pins of groupBy(status.pins, pin => pin.shardId).values())
+    lines.push(`pinned     ${pinsText(colors, pins)}`)
   for (const lag of lagByNode(status.lagging)) lines.push(`lag        ${colors.yellow(lagText(lag))}`)
   const [latest] = status.backups
   const complete = status.backups.find(({ error }) => error === '')
@@ -61,12 +63,6 @@ export function verdictText(colors: Colors, { state, summary, findings }: Verdic
       lines.push(`    ${text}${command === undefined ? '' : ` roundhouse ${shellWords(command)}`}`)
   }
   return lines.join('\n')
-}
-
-function pinsByShard(pins: readonly Pin[]): Pin[][] {
-  const shards = new Map<number, Pin[]>()
-  for (const pin of pins) shards.set(pin.shardId, [...(shards.get(pin.shardId) ?? []), pin])
-  return [...shards.values()]
 }
 
 /** `shard 7: node2, node4 (pending), leader node2` */

@@ -5,6 +5,7 @@
 import type { Command, RedisGroup } from '../../commands/command.ts'
 import { commands } from '../../commands/table.ts'
 import { userCommands } from '../../commands/user-commands.ts'
+import { groupBy } from '../../lib/lists.ts'
 import {
   exitCodesText,
   type OptionSpec,
@@ -134,27 +135,17 @@ const keysText: Readonly<Record<Command['keys'], string>> = {
 
 /** Lists the names of all commands by family. Families follow the Redis command groups. */
 export function commandList(columns: number): string {
-  const families = new Map<string, string[]>()
-  for (const command of userCommands) {
-    const family = familyOf(command)
-    families.set(family, [...(families.get(family) ?? []), command.name])
-  }
-  const list = [...families].map(([family, members]): readonly [string, string] => [
-    family,
-    members.join(' '),
-  ])
+  const list = [...groupBy(userCommands, familyOf)].map(
+    ([family, members]) => [family, members.map(({ name }) => name).join(' ')] as const,
+  )
   return `Commands (${programName} help NAME shows details):\n${rows(list, columns).join('\n')}`
 }
 
 /** Lists all commands with their summaries. */
 export function commandSummaries(columns: number): string {
-  const families = new Map<string, (readonly [string, string])[]>()
-  for (const command of userCommands) {
-    const family = familyOf(command)
-    families.set(family, [...(families.get(family) ?? []), [command.name, command.summary]])
-  }
-  return [...families]
-    .map(([family, members]) => [`${family}:`, ...rows(members, columns)].join('\n'))
+  const rowOf = ({ name, summary }: Command) => [name, summary] as const
+  return [...groupBy(userCommands, familyOf)]
+    .map(([family, members]) => [`${family}:`, ...rows(members.map(rowOf), columns)].join('\n'))
     .join('\n\n')
 }
 

@@ -5,6 +5,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { Mirror, partitionsMax } from '../../import/streams/mirror.ts'
 import type { Sides } from '../../import/streams/ports.ts'
 import { fromUtf8, toLatin1 } from '../../lib/bytes.ts'
+import { sum } from '../../lib/lists.ts'
 import { bytesText } from '../../lib/units.ts'
 import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
@@ -123,5 +124,3 @@ function report({ parts, streams }: Mirror, input: Input, { stdout }: Shell): vo
   if (input.options.output === 'json') printJson(stdout, all)
   else stdout.write(`${text}${skipped === 0 ? '' : `, ${countText(skipped, 'offset')} skipped`}\n`)
 }
-
-const sum = (values: readonly number[]) => values.reduce((all, each) => all + each, 0)

@@ -1,11 +1,10 @@
-/** `client.atomic`: applies commands and appends on any keys and streams, all or none. */
-import { groupByPartition } from '../../api/streams/partitioner.ts'
 import {
   type Append,
   type AtomicResponse,
   type Operation as ProtoOperation,
   Read,
 } from '../../gen/clusterpb/cluster.ts'
+import { groupBy } from '../../lib/lists.ts'
 import { carriedBy } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Input, toBytes } from '../core/input.ts'
@@ -66,9 +65,7 @@ async function byKey(
   deadline: Deadline,
 ): Promise<RoutedOperation[]> {
   const partitioning = partitions.cached(stream) ?? (await partitions.lookUp(stream, deadline))
-  const groups = groupByPartition(records, ({ key }) =>
-    key === undefined ? 0 : partitions.ofKey(key, partitioning),
-  )
+  const groups = groupBy(records, ({ key }) => (key === undefined ? 0 : partitions.ofKey(key, partitioning)))
   return [...groups].map(([partition, records]) => protoAppend({ stream, partition, records }))
 }
 

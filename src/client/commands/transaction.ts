@@ -8,9 +8,9 @@
  * valid at the moment before the first check, and the function saw the state of that moment.
  */
 import { keysAmong, type ResultKind } from '../../api/command-facts.ts'
-import { groupByPartition } from '../../api/streams/partitioner.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { pause } from '../../lib/clock.ts'
+import { groupBy } from '../../lib/lists.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
@@ -231,7 +231,7 @@ class Attempt<Data> {
     const { partitions, timeoutMs, signal } = this.context
     const partitioning = partitions.cached(stream) ?? (await partitions.lookUp(stream, { timeoutMs, signal }))
     const withoutKey = Math.floor(Math.random() * partitioning.partitions)
-    const groups = groupByPartition(records, ({ key }) =>
+    const groups = groupBy(records, ({ key }) =>
       key === undefined ? withoutKey : partitions.ofKey(key, partitioning),
     )
     return [...groups].map(([partition, records]) => ({ stream, partition, records }))

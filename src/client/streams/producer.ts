@@ -7,13 +7,14 @@
  * A unit is the records of one call for one partition, and is appended atomically. A rejected batch is sent again unit
  * by unit, so that the invalid records of one call do not fail another call.
  */
-import { groupByPartition, type Partitioning } from '../../api/streams/partitioner.ts'
+import type { Partitioning } from '../../api/streams/partitioner.ts'
 import {
   LogClient,
   type ProduceRequest,
   type ProduceResponse,
   type Record as ProtoRecord,
 } from '../../gen/log/v1/log.ts'
+import { groupBy } from '../../lib/lists.ts'
 import { Aborts } from '../core/aborts.ts'
 import { type AttemptResult, aborted, carriedBy, destroyedError, givenUp, lateFailure } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
@@ -150,7 +151,7 @@ class StreamProducer {
       return
     }
     const keyless = records.some(({ key }) => key === undefined) ? this.nextTurn(partitioning.partitions) : 0
-    const byPartition = groupByPartition(records.keys(), i => {
+    const byPartition = groupBy(records.keys(), i => {
       const { key } = records[i]!
       return key === undefined ? keyless : this.partitions.ofKey(key, partitioning)
     })

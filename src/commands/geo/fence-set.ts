@@ -1,6 +1,7 @@
 import { invalid } from '../../errors.ts'
 import { type Fence, fenceEvents, fenceLimits } from '../../keyspace/geo/fences.ts'
 import { type Bytes, toUtf8 } from '../../lib/bytes.ts'
+import { isCount } from '../../lib/shape.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
@@ -40,7 +41,6 @@ function fencesOf([version, json]: readonly Bytes[]): { version: number; fences:
 }
 
 const isNumber = (value: unknown): value is number => Number.isFinite(value)
-const isCount = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
 const isLatin1 = (value: unknown) =>
   typeof value === 'string' && [...value].every(char => char.charCodeAt(0) < 256)
 const isPosition = (value: unknown) => {

@@ -1,6 +1,7 @@
 import { invalid } from '../../errors.ts'
 import { type CheckCursor, type CheckPage, checkPage, type Owner } from '../../keyspace/check.ts'
 import { type Bytes, fromUtf8, quote, toUtf8 } from '../../lib/bytes.ts'
+import { isCount } from '../../lib/shape.ts'
 import { read } from '../command.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 
@@ -32,7 +33,6 @@ export const checkShard = read({
   }),
 })
 
-const isCount = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
 /** The bound keeps row keys within the store's limit. */
 const isName = (value: unknown) =>
   typeof value === 'string' && value.length <= 1_500 && !/[\u0100-\uffff]/.test(value)

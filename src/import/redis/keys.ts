@@ -1,6 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import { slotOf } from '../../api/slot.ts'
 import { RemoteError } from '../../errors.ts'
+import { groupBy } from '../../lib/lists.ts'
 import type { KeyReader } from '../source.ts'
 import { RedisConnection, type RedisEndpoint } from './connection.ts'
 import { type RedisFeatures, RedisReader, type RedisSink } from './reader.ts'
@@ -82,15 +83,13 @@ export class RedisKeys implements KeyReader {
   private async *byMaster(database: number, names: readonly Buffer[]) {
     const number = this.sourceOf(database)
     if (number === null) return
-    const groups = new Map<Master, Buffer[]>()
-    for (const name of names) {
+    const groups = groupBy(names, name => {
       const slot = slotOf(name)
       const master = this.masters.find(({ slots }) => slots.some(([from, to]) => from <= slot && slot <= to))
       if (master === undefined)
         throw new RemoteError('NOT_READY', `no node of the source serves slot ${slot}`)
-      if (!groups.has(master)) groups.set(master, [])
-      groups.get(master)!.push(name)
-    }
+      return master
+    })
     for (const [master, some] of groups)
       yield [await this.connectionTo(master, number), master, some] as const
   }

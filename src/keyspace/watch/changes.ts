@@ -1,3 +1,4 @@
+import { firstWhere } from '../../lib/bisect.ts'
 import { ByteColumn } from '../../lib/byte-column.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { indexIn } from '../../lib/short-list.ts'
@@ -375,14 +376,7 @@ export class ChangeRing {
 
   /** Returns the sequence number of the first change after an index. */
   private firstAfter(index: number): number {
-    let from = this.first
-    let to = this.next
-    while (from < to) {
-      const middle = Math.floor((from + to) / 2)
-      if (this.indexAt(middle) <= index) from = middle + 1
-      else to = middle
-    }
-    return from
+    return firstWhere(this.first, this.next, at => this.indexAt(at) > index)
   }
 }
 

@@ -2,6 +2,8 @@
  * Decides which measurements enter the cluster metadata. Replicas move only when the record changes, so keeping the old one is
  * the first stage of the hysteresis (ring/sizes.ts has the second). Steady growth causes three records per doubling.
  */
+
+import { sum } from '../../lib/lists.ts'
 import { type ClusterMetadata, metaGroup, type SizesRecord } from '../../metadata/metadata.ts'
 import { fillsOf } from '../../ring/placement.ts'
 import { fills } from '../../ring/sizes.ts'
@@ -103,5 +105,3 @@ function hasDrifted(recorded: SizesRecord, measured: SizesRecord, partMax: numbe
 
 /** Some network file systems report more space than a safe integer holds. */
 const coarse = (bytes: number) => Math.min(Number(bytes.toPrecision(3)), 1e15)
-
-const sum = (numbers: readonly number[]) => numbers.reduce((total, each) => total + each, 0)

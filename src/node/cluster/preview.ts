@@ -5,6 +5,7 @@
  */
 import type { BrokenRule, RebalancePlan } from '../../api/placement.ts'
 import { invalid, RoundhouseError } from '../../errors.ts'
+import { sum } from '../../lib/lists.ts'
 import type { ClusterMetadata, NodeRecord } from '../../metadata/metadata.ts'
 import { checkFactor } from '../../metadata/placement.ts'
 import { membersMax } from '../../ring/placement.ts'
@@ -165,5 +166,3 @@ function movesOf(
 
 const shardsOn = (placement: readonly (readonly string[])[], node: string) =>
   [...placement.keys()].filter(shard => placement[shard]!.includes(node))
-
-const sum = (numbers: readonly number[]) => numbers.reduce((total, each) => total + each, 0)

@@ -1,4 +1,3 @@
-import { groupByPartition } from '../../api/streams/partitioner.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
@@ -8,6 +7,7 @@ import { invalid } from '../../errors.ts'
 import type { AtomicRequest, Append as ProtoAppend } from '../../gen/clusterpb/cluster.ts'
 import { AtomicResponse } from '../../gen/clusterpb/cluster.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
+import { groupBy } from '../../lib/lists.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import type { CallResult, Session } from '../../node/ports.ts'
 import type { Service } from '../../node/service.ts'
@@ -91,7 +91,7 @@ async function appendOf(
   const records = append.records.map(producedRecordOf)
   if (byKey !== true || records.length === 0) return [await streams.operationOf(stream, partition, records)]
   const { ofKey } = await partitionerOf(streams, stream, session)
-  const groups = groupByPartition(records, ({ key }) => (key === null ? partition : ofKey(key)))
+  const groups = groupBy(records, ({ key }) => (key === null ? partition : ofKey(key)))
   return Promise.all([...groups].map(([each, group]) => streams.operationOf(stream, each, group)))
 }
 

@@ -4,8 +4,8 @@
  * succeeded.
  */
 import { type GivenRecord, NoRecord, recordFields, recordForm, recordOfJson } from '../../api/json/record.ts'
-import { groupByPartition } from '../../api/streams/partitioner.ts'
 import { invalid } from '../../errors.ts'
+import { groupBy } from '../../lib/lists.ts'
 import { isBlank } from '../../lib/saved-text.ts'
 import type { Session } from '../../node/ports.ts'
 import { packBatch, produceLimits } from '../../node/streams/batch.ts'
@@ -151,5 +151,5 @@ async function grouped(
   if (records.every(({ key }) => key === undefined)) return new Map([[null, records]])
   const { partitions, ofKey } = await partitionerOf(streams, stream, session)
   if (partitions === 1) return new Map([[0, records]])
-  return groupByPartition(records, ({ key }) => (key === undefined ? null : ofKey(key)))
+  return groupBy(records, ({ key }) => (key === undefined ? null : ofKey(key)))
 }

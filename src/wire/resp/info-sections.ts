@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto'
 import { arch, platform, release, totalmem, type } from 'node:os'
 import { engineUsage } from '../../commands/scripts/engine.ts'
+import { sum } from '../../lib/lists.ts'
 import type { RespClient } from './client.ts'
 import { cpuTimes } from './cpu-times.ts'
 import { redisVersion } from './values.ts'
@@ -17,8 +18,6 @@ export interface Section {
   /** Returned only by name, or for `all` and `everything`. */
   readonly isExtra?: true
 }
-
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
 
 /** Formats a size as Redis does, such as `1.50M`. */
 function human(bytes: number): string {

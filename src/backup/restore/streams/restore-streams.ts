@@ -6,6 +6,7 @@ import { shardOfSlot, slotOf } from '../../../api/slot.ts'
 import { hasCode } from '../../../errors.ts'
 import { type Bytes, fromLatin1, quote } from '../../../lib/bytes.ts'
 import { inParallel } from '../../../lib/in-parallel.ts'
+import { groupBy } from '../../../lib/lists.ts'
 import { partitionKey, slotsByName } from '../../../metadata/partition-slots.ts'
 import { type StagedStream, type StreamToStage, stagedPerCallMax } from '../../../metadata/staged-streams.ts'
 import { withCompression } from '../../../metadata/topic-configs.ts'
@@ -65,9 +66,9 @@ export async function restoreStreams(
   })
   for (const { isWanted, files } of transfers)
     if (!isWanted) for (const { bytes } of files) options.onProgress(bytes)
-  await inParallel([...grouped(transfers, each => each.shard)], shardsAtOnce, each => loadRows(run, ...each))
+  await inParallel([...groupBy(transfers, each => each.shard)], shardsAtOnce, each => loadRows(run, ...each))
   const wanted = transfers.filter(({ isWanted }) => isWanted)
-  await inParallel([...grouped(wanted, ({ to }) => to.shard)], shardsAtOnce, each =>
+  await inParallel([...groupBy(wanted, ({ to }) => to.shard)], shardsAtOnce, each =>
     loadFiles(run, ...each),
   ).finally(() => target.close())
   await inParallel(pending, callsAtOnce, transfer => check(run, transfer))
@@ -78,7 +79,7 @@ export async function restoreStreams(
     streams,
     skipped,
   )
-  const unwritten = grouped(
+  const unwritten = groupBy(
     offsets.filter(({ stream }) => isPending(stream)),
     each => each.group,
   )
@@ -231,16 +232,6 @@ async function evictReaders(
     const why = `its running consumers keep their positions until they restart: ${error.message}`
     skipped.push({ what: `group ${quote(fromLatin1(group))}`, why })
   }
-}
-
-function grouped<Key, Item>(items: readonly Item[], keyOf: (item: Item) => Key): Map<Key, Item[]> {
-  const groups = new Map<Key, Item[]>()
-  for (const item of items) {
-    const key = keyOf(item)
-    if (!groups.has(key)) groups.set(key, [])
-    groups.get(key)!.push(item)
-  }
-  return groups
 }
 
 export function* batchesOf<Item>(items: readonly Item[], countMax: number): Generator<readonly Item[]> {
