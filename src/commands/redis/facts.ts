@@ -19,8 +19,6 @@ export interface RedisCommandInfo {
   readonly group: RedisGroup
   readonly since: string
   readonly summary: string
-  /** The arguments in the notation of the Redis documentation. */
-  readonly usage: string
 }
 
 const positions: Readonly<Record<Command['keys'], readonly [first: number, last: number, step: number]>> = {
@@ -43,7 +41,7 @@ const positions: Readonly<Record<Command['keys'], readonly [first: number, last:
 
 /** Returns undefined for a command that Redis does not have. */
 export function redisInfo(command: Command): RedisCommandInfo | undefined {
-  const { redis, name, keys, access, summary, usage } = command
+  const { redis, name, keys, access, summary } = command
   if (redis === undefined) return undefined
   const { min, max } = redis.arity ?? command.arity
   const [firstKey, lastKey, keyStep] = positions[keys]
@@ -62,7 +60,6 @@ export function redisInfo(command: Command): RedisCommandInfo | undefined {
     group: redis.group,
     since: redis.since,
     summary,
-    usage,
   }
 }
 

@@ -71,7 +71,6 @@ export interface Recovered {
   readonly last: { file: File; position: number; length: number } | null
   readonly nextSequence: number
   readonly previousCrc: number
-  readonly frames: number
   /** True if the last frame is a seal and no write started after it. */
   readonly isSealed: boolean
 }
@@ -138,7 +137,6 @@ export function* recoverJournal(
       : null,
     nextSequence: torn !== null && skipped === 1 ? started.header.sequence : replay.sequence + 1 + skipped,
     previousCrc: skipped === 1 ? 0 : replay.previousCrc,
-    frames: replay.frames,
     isSealed:
       torn === null &&
       !lastScan.isTorn &&

@@ -17,7 +17,7 @@ export type OwnCommand = LocalCommand<RespClient>
  * `line` lists the fields of COMMAND INFO: name, arity, first key, last key, key step and flags. For example: `blpop -3
  * 1 -2 1 write blocking`.
  */
-export function describe(line: string, group: RedisGroup, summary: string, usage = ''): RedisCommandInfo {
+export function describe(line: string, group: RedisGroup, summary: string): RedisCommandInfo {
   const [name, arity, firstKey, lastKey, keyStep, ...flags] = line.split(' ')
   return {
     name: name!,
@@ -25,7 +25,6 @@ export function describe(line: string, group: RedisGroup, summary: string, usage
     flags,
     group,
     summary,
-    usage,
     since: '',
     firstKey: Number(firstKey),
     lastKey: Number(lastKey),
