@@ -3,6 +3,7 @@
  * linearizable reads. Both clusters stay up throughout, so each result also reports the CPU use of the idle one.
  */
 import { randomBytes } from 'node:crypto'
+import { inParallel } from '../../lib/in-parallel.ts'
 import { Prng } from '../../lib/prng.ts'
 import { drive } from '../drive.ts'
 import { inPath, removeDirectory, temporaryDirectory } from '../own-process.ts'
@@ -159,17 +160,11 @@ function keyNames({ keys, keyBytes }: AgainstPlan): string[] {
 
 /** Writes every key, including the one that h2load uses. */
 async function fill({ keys, values, signal }: Comparison, side: Side): Promise<void> {
-  const all = [...keys, h2loadKey]
   await side.refreshLeaders()
-  let next = 0
-  const work = async () => {
-    while (next < all.length) {
-      signal.throwIfAborted()
-      const key = all[next++]!
-      await clientOf(side, key).call(side.path('set'), side.message('set', key, values.next()), callMsMax)
-    }
-  }
-  await Promise.all(Array.from({ length: fillInFlight }, work))
+  await inParallel([...keys, h2loadKey], fillInFlight, key => {
+    signal.throwIfAborted()
+    return clientOf(side, key).call(side.path('set'), side.message('set', key, values.next()), callMsMax)
+  })
 }
 
 function clientOf(side: Side, key: string) {

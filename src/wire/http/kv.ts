@@ -2,7 +2,7 @@
 
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
-import { invalid, isError, RemoteError } from '../../errors.ts'
+import { hasCode, invalid } from '../../errors.ts'
 import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../../node/ports.ts'
@@ -101,11 +101,7 @@ async function read(run: Run, request: HttpRequest, key: Bytes): Promise<Found |
   try {
     result = await run(request, 'GETREV', [key])
   } catch (error) {
-    if (
-      !isError(error, 'UNKNOWN_COMMAND') &&
-      !(error instanceof RemoteError && error.code === 'UNKNOWN_COMMAND')
-    )
-      throw error
+    if (!hasCode(error, 'UNKNOWN_COMMAND')) throw error
     const { reply } = await run(request, 'GET', [key])
     return reply.kind === 'value' ? { value: reply.value, revision: null } : null
   }

@@ -50,6 +50,8 @@ export function openapiOf(routes: readonly Route[]): Record<string, unknown> {
 
 function operationOf({ method, summary, query, headers, takes, produces }: Route, path: string) {
   const text = { type: 'string' }
+  const described = (where: string, given: Route['query'] = {}) =>
+    Object.entries(given).map(([name, description]) => ({ name, in: where, description, schema: text }))
   const parameters = [
     ...[...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => ({
       name,
@@ -57,18 +59,8 @@ function operationOf({ method, summary, query, headers, takes, produces }: Route
       required: true,
       schema: text,
     })),
-    ...Object.entries(query ?? {}).map(([name, description]) => ({
-      name,
-      in: 'query',
-      description,
-      schema: text,
-    })),
-    ...Object.entries(headers ?? {}).map(([name, description]) => ({
-      name,
-      in: 'header',
-      description,
-      schema: text,
-    })),
+    ...described('query', query),
+    ...described('header', headers),
   ]
   const done = produces === undefined ? '204' : '200'
   return {

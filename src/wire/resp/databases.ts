@@ -76,7 +76,7 @@ export async function keyCountsByDatabase(service: Service, timeoutMs: number): 
   const filled = [...sizesIn(sizes.reply)].filter(([, keys]) => keys > 0)
   return Promise.all(
     filled.map(async ([database, keys]) => {
-      const rows = keys <= limits.rowsVisitedMax ? limits.rowsVisitedMax : expiryRowsOfLargeMax
+      const rows = expiryRowsMax(keys)
       const { reply } = await service.execute({
         ...plainCall(expiring.name, [integerBytes(rows)], timeoutMs),
         database,
@@ -86,5 +86,5 @@ export async function keyCountsByDatabase(service: Service, timeoutMs: number): 
   )
 }
 
-/** Expiring keys are counted one by one. In a large database, only this many rows are read. */
-const expiryRowsOfLargeMax = 100
+/** Expiring keys are counted one by one. In a large database, only a few rows per shard are read. */
+export const expiryRowsMax = (keys: number) => (keys <= limits.rowsVisitedMax ? limits.rowsVisitedMax : 100)

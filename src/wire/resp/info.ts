@@ -1,17 +1,14 @@
 /** INFO. Every number is measured; one that is not known is left out. */
 import { expiring } from '../../commands/server/server.ts'
 import { integerBytes } from '../../commands/shared/integer.ts'
-import { limits } from '../../keyspace/limits.ts'
 import { plainCall } from '../../node/ports.ts'
 import type { RespClient } from './client.ts'
 import { shardsCovered } from './cursors.ts'
-import { keyCountsByDatabase } from './databases.ts'
+import { expiryRowsMax, keyCountsByDatabase } from './databases.ts'
 import { type Facts, sections } from './info-sections.ts'
 
 /** Clients send a plain INFO when they connect, so it must not wait long for a shard without a leader. */
 const keyspaceMsMax = 200
-/** Expiring keys are counted one by one. In a large database, only this many rows per shard are read. */
-const expiryRowsOfLargeMax = 100
 
 export async function infoText(client: RespClient, wanted: readonly string[]): Promise<string> {
   const { dispatcher, principal } = client
@@ -58,8 +55,7 @@ async function keyspaceFacts(client: RespClient, timeoutMs: number): Promise<Fac
     mode === 'cluster' ? [] : inTime(keyCountsByDatabase(principal.service, timeoutMs)),
   ])
   if (keys === null && (others === null || others.length === 0)) return null
-  const rows = keys !== null && keys <= limits.rowsVisitedMax ? limits.rowsVisitedMax : expiryRowsOfLargeMax
-  const first = keys ? [{ database: 0, keys, expires: await count(expiring.name, rows) }] : []
+  const first = keys ? [{ database: 0, keys, expires: await count(expiring.name, expiryRowsMax(keys)) }] : []
   // The average TTL is not tracked. Redis defines it as 0 when no key expires.
   return Object.fromEntries(
     [...first, ...(others ?? [])].map(({ database, keys, expires }) => [

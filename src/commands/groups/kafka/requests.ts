@@ -1,5 +1,5 @@
 /** Validates the JSON requests of the GROUP.KAFKA commands. Any client can send them, so nothing in them is trusted. */
-import { RoundhouseError } from '../../../errors.ts'
+import { invalid } from '../../../errors.ts'
 import { featureLevels } from '../../../feature-levels.ts'
 import type {
   CommitRequest,
@@ -134,18 +134,18 @@ export function readRequest<Request extends object>(shape: Shape<Request>, bytes
     return 'JSON'
   }
   const fields = Object.entries<Check>(shape)
-  const invalid = fields.find(([field, check]) => !fits({ [field]: check })(value))
-  return invalid === undefined ? (value as Request) : `field ${invalid[0]}`
+  const failed = fields.find(([field, check]) => !fits({ [field]: check })(value))
+  return failed === undefined ? (value as Request) : `field ${failed[0]}`
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function parseRequest<Request extends object>(shape: Shape<Request>, bytes: Bytes): Request {
   const request = readRequest(shape, bytes)
   if (typeof request !== 'string') return request
-  throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `${request} in a Kafka group request`,
-    accepted: `a JSON object with ${Object.keys(shape).join(', ')}, within the limits of groups`,
-  })
+  throw invalid(
+    `${request} in a Kafka group request`,
+    `a JSON object with ${Object.keys(shape).join(', ')}, within the limits of groups`,
+  )
 }
 
 /** Any write may say when its coordinator received it. Earlier releases ignore the field, so an invalid one is no error. */

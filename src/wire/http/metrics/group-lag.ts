@@ -5,6 +5,7 @@
 import { partitionLag, totalLag } from '../../../api/group-lag.ts'
 import { type Bytes, toLatin1, toUtf8 } from '../../../lib/bytes.ts'
 import type { Clock } from '../../../lib/clock.ts'
+import { inParallel } from '../../../lib/in-parallel.ts'
 import { plainCall } from '../../../node/ports.ts'
 import type { Service } from '../../../node/service.ts'
 import type { StreamDescription, StreamService } from '../../../node/streams/ports.ts'
@@ -60,12 +61,9 @@ export class GroupLags {
     )
     const describe = this.describer()
     const found = new Map<string, readonly GroupLag[]>()
-    const remaining = names.values()
-    const work = async () => {
-      for (const name of remaining)
-        found.set(name, await this.lagsOf(name, describe).catch(() => this.byGroup.get(name) ?? []))
-    }
-    await Promise.all(Array.from({ length: lagLimits.groupsInFlightMax }, work))
+    await inParallel(names, lagLimits.groupsInFlightMax, async name => {
+      found.set(name, await this.lagsOf(name, describe).catch(() => this.byGroup.get(name) ?? []))
+    })
     this.byGroup = found
     this.sorted = names.flatMap(name => found.get(name)!).sort((a, b) => b.records - a.records)
     this.isRefreshing = false
