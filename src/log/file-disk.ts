@@ -27,6 +27,7 @@ import {
   readSync,
   renameSync,
   rm,
+  rmdirSync,
   rmSync,
   unlinkSync,
   writeSync,
@@ -102,6 +103,14 @@ export class FileDisk implements Disk {
 
   removeTree(directory: string): void {
     rmSync(join(this.root, directory), { recursive: true, force: true })
+  }
+
+  removeIfEmpty(directory: string): void {
+    try {
+      rmdirSync(join(this.root, directory))
+    } catch {
+      // It has entries, or is gone already.
+    }
   }
 
   syncDirectory(directory: string): void {

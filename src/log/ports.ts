@@ -23,6 +23,8 @@ export interface Disk {
   unlink(path: string): void
   /** Removes a directory recursively, if it exists. */
   removeTree(directory: string): void
+  /** Removes a directory unless it has entries. Never throws, because a directory that remains does no harm. */
+  removeIfEmpty(directory: string): void
   /** Makes the directory's entries durable. */
   syncDirectory(directory: string): void
   /** Runs `syncDirectory` off the main thread. A failure is fatal, as for `File.sync`. */

@@ -150,6 +150,11 @@ export class SimDisk implements Disk {
     this.removeNow(directory)
   }
 
+  removeIfEmpty(directory: string): void {
+    const node = this.find(directory)
+    if (node?.kind === 'directory' && node.cache.size === 0) this.removeNow(directory)
+  }
+
   private removeNow(directory: string): void {
     if (!this.exists(directory)) return
     const { parent, name } = this.parentOf(directory)

@@ -144,6 +144,14 @@ export function diskContract(createDisk: () => Disk): void {
     assert.deepEqual(disk.list(''), [])
   })
 
+  it('removes only a directory that is empty', () => {
+    const disk = createDisk()
+    disk.makeDirectory('x/y')
+    disk.open('a', { create: true }).close()
+    for (const path of ['a', 'missing', 'x', 'x/y']) disk.removeIfEmpty(path)
+    assert.deepEqual([disk.list(''), disk.list('x')], [['a', 'x'], []])
+  })
+
   it('syncs files and directories and reports its free space', () => {
     const disk = createDisk()
     const file = disk.open('a', { create: true })

@@ -387,7 +387,7 @@ export class RecordLogs implements RecordStore {
       for (const { capacity } of log.unwritten) this.waiting -= capacity
       if (log.segments === null) continue
       log.segments.close()
-      this.context.disk.removeAsync(`${this.directory}/${name}`, ignoreUntilNextStart)
+      removeWithParent(this.context.disk, `${this.directory}/${name}`)
     }
   }
 
@@ -436,9 +436,13 @@ export function openLogs(
       // An empty log needs no files.
       if (start < end) named.add(log)
     }
-    for (const stream of context.disk.list(directory))
-      for (const log of context.disk.list(`${directory}/${stream}`))
+    const { disk } = context
+    for (const stream of disk.list(directory)) {
+      const found = disk.list(`${directory}/${stream}`)
+      if (found.length === 0) disk.removeIfEmpty(`${directory}/${stream}`)
+      for (const log of found)
         if (!named.has(`${stream}/${log}`)) setAside(context, `${directory}/${stream}/${log}`)
+    }
     return logs
   } catch (error) {
     logs.close()
@@ -459,6 +463,14 @@ const damageCodes = ['EIO', 'ENOENT', 'EUCLEAN', 'EBADMSG', 'ENOTDIR', 'EISDIR']
 
 /** No row references a file that could not be removed, so the next start removes it. */
 const ignoreUntilNextStart = () => {}
+
+/**
+ * Removes a log in the background, and then its stream's directory if that was the last one. A log creates both of its
+ * directories in one step on the main thread, so an empty one is not about to be used.
+ */
+function removeWithParent(disk: Disk, path: string): void {
+  disk.removeAsync(path, () => disk.removeIfEmpty(path.slice(0, path.lastIndexOf('/'))))
+}
 
 /** Renames a path and removes it in the background. Journal replay can reuse the name immediately. */
 function setAside({ disk, random }: RecordContext, path: string): void {

@@ -456,6 +456,15 @@ describe('the main thread', () => {
     await bench.checkpoint()
     assert.ok(before > 5)
     for (let i = 0; i < 10; i++) await new Promise(resolve => setImmediate(resolve))
-    assert.equal(context.disk.list(`${directory}/1`).length, 0)
+    assert.deepEqual(context.disk.list(directory), [])
+  })
+})
+
+describe('the directory of a deleted stream', () => {
+  it('is removed at startup if it was left behind', () => {
+    const context = simulatedContext()
+    context.disk.makeDirectory(`${directory}/7`)
+    openLogs(context, directory, []).close()
+    assert.deepEqual(context.disk.list(directory), [])
   })
 })
