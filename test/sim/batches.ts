@@ -3,19 +3,19 @@
  * names its batch and its position there. A read must return exactly the records from its offset on, within its limit. A fetch
  * may start with earlier records of a batch, but never with trimmed ones.
  */
-import { expandRun } from '../../src/keyspace/streams/expand.ts'
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
-import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
-import { Slices } from '../../src/lib/slices.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import { expanded, wrongReadOf } from './batch-reads.ts'
 import type { Client, Outcome } from './client.ts'
 import { compressed, storesBatches } from './compression.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 const partitionArgs = ['batches/0', '1', '97'] as const
+const partitionId = { stream: 1, partition: 97 }
 const recordsMax = 16
 const readBytesMax = 900
-const all = Number.POSITIVE_INFINITY
 
 export class Batches {
   private readonly cluster: SimCluster
@@ -52,6 +52,17 @@ export class Batches {
       next = await this.read(client, next, 10 * readBytesMax, false)
       if (next === null) return this.violated(`the batches cannot be read at the end: ${client.lastFailure}`)
     }
+  }
+
+  /** Call it when the run is over, because it fills the replicas' caches. */
+  checkReplicas(): void {
+    const random = new Prng(this.end)
+    for (const machine of this.end === 0 ? [] : this.cluster.machines)
+      for (const { state, halted, isInstalling, isPartial } of machine.node?.host.all() ?? []) {
+        if (halted !== null || isInstalling || isPartial || machine.isDamaged) continue
+        const wrong = machine.inspect(() => wrongReadOf(state, partitionId, random))
+        if (wrong !== null) this.violated(`${machine.nodeId}: ${wrong}`)
+      }
   }
 
   /** The smallest batches are not worth compressing, and stay single records. */
@@ -99,7 +110,7 @@ export class Batches {
     for (const [i, record] of records.entries()) {
       const [batch, position] = toUtf8(decodeStored(record).value).split(' ').map(Number)
       this.note(first + i, batch!, position!)
-      if (i === 0 && position! > 0 && !isFetch) this.cluster.coverage.see('readInsideBatch')
+      if (i === 0 && position! > 0) this.cluster.coverage.see(isFetch ? 'fetchAfterTrim' : 'readInsideBatch')
     }
     return records.length === 0 ? null : first + records.length
   }
@@ -119,9 +130,4 @@ export class Batches {
     if (error !== null && !/^(SESSION_|LEVEL_TOO_LOW)/.test(error.code))
       this.violated(`batches: ${error.message}`)
   }
-}
-
-function expanded(stored: readonly Bytes[]): Bytes[] {
-  const records = expandRun({ from: 0, to: all, items: Slices.of(stored) }, 0, all, all)
-  return Array.from({ length: records.length }, (_, i) => records.view(i))
 }

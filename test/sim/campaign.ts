@@ -16,7 +16,7 @@ import { wrongEventLog } from './event-log.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { runImages } from './images.ts'
-import { InstallFaults } from './installs.ts'
+import { InstallFaults, wrongOffers } from './installs.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { drawMix, type Mix, noMix, withMix } from './mix.ts'
 import { partitionLeader } from './partitioned-leader.ts'
@@ -277,7 +277,7 @@ async function run(
     return finish()
   }
   // A roll-forward of this release understands neither the envelopes nor the commands of the next.
-  const archive = mix.hasArchive && !isVersion ? new SimArchive(cluster, new Prng(seed)) : null
+  const archive = mix.hasArchive && !isVersion ? new SimArchive(cluster, new Prng(seed), mix) : null
   injector.onStart = machine => archive?.attach(machine)
   await archive?.start()
   if (archive !== null && mix.skewsClocks && faults.some(({ kind }) => kind === 'clock-drift'))
@@ -297,7 +297,9 @@ async function run(
     coordinators,
     mix,
   })
-  const installs = mix.disturbsInstalls ? new InstallFaults(cluster, injector, world.random.fork()) : null
+  const installs = mix.disturbsInstalls
+    ? new InstallFaults(cluster, injector, world.random.fork(), mix)
+    : null
   const leaves = mix.cancelsLeaves ? new CanceledLeaves(cluster, new Prng(seed)) : null
   injector.onLeaving = machine => leaves?.leaving(machine)
   injector.onStart = machine => {
@@ -318,6 +320,7 @@ async function run(
     await world.run(Math.min(endMs, world.nowMs + pollMs))
     if (isBroken()) return finish()
     cluster.census()
+    archive?.poll()
   }
   if (faults.every(({ kind }) => kind === 'one-way' || kind === 'log-stuck')) {
     const groups = 1 + (swarm.settings.shardCount ?? 0)
@@ -420,6 +423,8 @@ async function run(
   await world.run(world.nowMs + 1_000)
   cluster.compareReplicas()
   const wrongEvents = await wrongEventLog(cluster)
-  for (const wrong of [wrongEvents, leaves?.check() ?? null]) if (wrong !== null) violations.push(wrong)
+  const wrongCut = archive === null || coordinators === null ? null : await archive.checkCuts(seed)
+  for (const wrong of [wrongEvents, wrongCut, await wrongOffers(cluster), leaves?.check() ?? null])
+    if (wrong !== null) violations.push(wrong)
   return finish()
 }

@@ -291,9 +291,7 @@ export class Client {
       const shard = shardOfSlot(slotOf(args[0] ?? emptyBytes), this.cluster.settings.shardCount)
       const own = node.host.group(shard)
       // Only a node may send these commands.
-      const entrance = /^STREAM\.(COMPRESSED|REVISE|COMPACT\.CHECKED)$/.test(call.command)
-        ? node.router
-        : node
+      const entrance = commands.get(call.command)?.isRouted === true ? node.router : node
       entrance.execute(call).then(result => {
         // A node without its own replica may call a different node each time.
         if (read === 'stale' && own?.halted === null && own === node.host.group(shard)) {

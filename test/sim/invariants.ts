@@ -9,7 +9,7 @@
  * - No response to an append or a vote is sent before what it promises is durable.
  * - Consecutive quorums intersect (§6). No replica campaigns under a configuration that it knows to be replaced.
  *   Removed IDs never return.
- * - A quarantined replica is silent.
+ * - A quarantined replica is silent. A locked key does not change, and no flush goes unnoticed (key-rules.ts).
  * - Journals keep what they confirmed (journal-rules.ts), results stay true (result-checks.ts), and memory and queues are
  *   bounded (bounds.ts).
  */
@@ -20,6 +20,7 @@ import type { Configuration } from '../../src/shard/replica/configuration.ts'
 import type { Replica } from '../../src/shard/replica/replica.ts'
 import { Bounds } from './bounds.ts'
 import { JournalRules } from './journal-rules.ts'
+import { LockedKeys, wrongFlushOf } from './key-rules.ts'
 import { doIntersect, type GroupTruth, isQuorum, type ReplicaLedger } from './ledger.ts'
 import { Ledgers } from './ledgers.ts'
 import { ResultChecks } from './result-checks.ts'
@@ -42,6 +43,7 @@ export class Invariants extends Ledgers {
   readonly responses: ResultChecks
   /** The node and group of every replica ID that has appeared in a configuration. */
   private readonly owners = new Map<number, string>()
+  private readonly lockedKeys = new Map<number, { index: number; readonly keys: LockedKeys }>()
   /** Whether no process runs on a node that is still a member. */
   private readonly isDown: (node: string) => boolean
   /** Whether a node's disk suffered damage that its replicas need not survive. */
@@ -412,6 +414,15 @@ export class Invariants extends Ledgers {
     }
   }
 
+  private wrongLockedKey(replica: Replica): string | null {
+    const { group, appliedIndex } = replica
+    const checked = this.lockedKeys.get(group) ?? { index: 0, keys: new LockedKeys() }
+    if (appliedIndex <= checked.index) return null
+    checked.index = appliedIndex
+    this.lockedKeys.set(group, checked)
+    return checked.keys.check(replica)
+  }
+
   private checkRows(node: string, replica: Replica, ledger: ReplicaLedger, group: GroupTruth): void {
     const { appliedIndex, raft, state } = replica
     if (appliedIndex < ledger.seenApplied)
@@ -428,6 +439,8 @@ export class Invariants extends Ledgers {
     if (digest === undefined) return
     if (ledger.seenApplied === -1 && appliedIndex < group.commit && appliedIndex > 1)
       this.coverage.see('replayed')
+    const wrong = this.wrongLockedKey(replica) ?? wrongFlushOf(replica)
+    if (wrong !== null) this.violated(`${node}: group ${group.id} at ${appliedIndex}: ${wrong}`)
     const known = group.digests.get(appliedIndex)
     if (known === undefined) group.digests.set(appliedIndex, { digest, by: node })
     else if (known.digest !== digest)

@@ -23,6 +23,14 @@ export interface Mix {
   readonly hasArchive: boolean
   /** Whether the nodes' clocks then differ by so much that a cause can get a later timestamp than its effect. */
   readonly skewsClocks: boolean
+  /** Whether a transaction has locked the keys of the first restore. */
+  readonly locksRestoredKeys: boolean
+  /** Whether some flushes of a database of their own are the last command of a script that writes. */
+  readonly flushesInScripts: boolean
+  /** Whether the archive's storage reports that it is full only when a write is synced, as NFS does. */
+  readonly failsSyncs: boolean
+  /** With `disturbsInstalls`: whether the leader also changes while a downloaded snapshot is synced. */
+  readonly disturbsDownloads: boolean
 }
 
 export const noMix: Mix = {
@@ -33,6 +41,10 @@ export const noMix: Mix = {
   cancelsLeaves: false,
   hasArchive: false,
   skewsClocks: false,
+  locksRestoredKeys: false,
+  flushesInScripts: false,
+  failsSyncs: false,
+  disturbsDownloads: false,
 }
 
 /** The seeds up to this one mix in nothing. Most mutations are recorded with them, and stay so when a feature is added. */
@@ -53,6 +65,10 @@ export function drawMix(seed: number): Mix {
     cancelsLeaves: chance(0.4),
     hasArchive: chance(isTransactionSeed(seed) ? 0.75 : 0.4),
     skewsClocks: chance(isTransactionSeed(seed) ? 0.7 : 0.3),
+    locksRestoredKeys: chance(0.6),
+    flushesInScripts: chance(0.5),
+    failsSyncs: chance(0.5),
+    disturbsDownloads: chance(0.5),
   }
 }
 

@@ -1,7 +1,5 @@
 import xxhash from 'xxhash-wasm'
 import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
-import { checkPage } from '../../src/keyspace/check.ts'
-import { Keyspace } from '../../src/keyspace/keyspace.ts'
 import { systemRows } from '../../src/keyspace/rows/rows.ts'
 import { assert } from '../../src/lib/assert.ts'
 import { sleep } from '../../src/lib/clock.ts'
@@ -30,10 +28,12 @@ import { Caches } from './caches.ts'
 import { ClockSteps } from './clock-steps.ts'
 import { CorruptibleDisk } from './corrupt-rows.ts'
 import { Invariants } from './invariants.ts'
+import { KeyHistory } from './key-rules.ts'
 import { LongRuns } from './long-runs.ts'
 import { MachineLog } from './machine-log.ts'
 import { type Endpoint, SimNetwork } from './network.ts'
 import { teachNextVersion } from './releases.ts'
+import { wrongRowsIn } from './row-rules.ts'
 import { wrongSessionRow } from './session-rows.ts'
 import { Coverage, type Sometimes } from './sometimes.ts'
 import { wrongPreparedRow } from './transactions/prepared-rows.ts'
@@ -588,6 +588,7 @@ export class SimCluster {
   readonly network: SimNetwork
   readonly settings: SimSettings
   readonly machines: SimMachine[] = []
+  private readonly keyHistory = new KeyHistory()
   private readonly caches = new Caches(text => this.violations.push(text))
   /** The violations that the cluster's own checks found. */
   readonly violations: string[] = []
@@ -792,12 +793,8 @@ export class SimCluster {
         const other = seen.get(location)
         if (other === undefined) {
           seen.set(location, { text, by: nodeId })
-          const keyspace = new Keyspace(replica.state)
-          const { owners } = machine.inspect(() =>
-            checkPage(keyspace, { section: 0, name: '' }, Number.POSITIVE_INFINITY),
-          )
-          for (const { kind, name, damage } of owners)
-            if (damage !== null) this.violations.push(`${location}: ${kind} ${name} is damaged: ${damage}`)
+          const wrong = machine.inspect(() => wrongRowsIn(replica.state))
+          if (wrong !== null) this.violations.push(`${location}: ${wrong}`)
         } else if (other.text !== text)
           this.violations.push(`${location}: ${nodeId} and ${other.by} hold different rows`)
       }
@@ -847,6 +844,8 @@ export class SimCluster {
       for (const replica of node.host.all()) {
         this.censusOf(replica)
         this.caches.watch(replica, read => machine.inspect(read))
+        const wrong = replica.isLeader ? machine.inspect(() => this.keyHistory.check(replica)) : null
+        if (wrong !== null) invariants.violated(`${nodeId}: group ${replica.group}: ${wrong}`)
       }
       invariants.bounds.checkMemtables(node, machine.isHealthy)
     }

@@ -12,6 +12,7 @@ import type { Bytes } from '../../src/lib/bytes.ts'
 import { crc32 } from '../../src/lib/crc.ts'
 import type { Journal, JournalRecord, ReplicaState, StateStore } from '../../src/shard/ports.ts'
 import type { Replica } from '../../src/shard/replica/replica.ts'
+import { KeyMirror } from './key-mirror.ts'
 import { mix } from './ledger.ts'
 
 export interface JournalWatcher {
@@ -52,6 +53,15 @@ const watched = new WeakMap<ReplicaState, RowsWatch>()
  */
 export function rowsDigestOf(replica: Replica): number | undefined {
   return watched.get(replica.state)?.digestWith(sessionsOf(replica).store)
+}
+
+export function keysOf(replica: Replica): KeyMirror | undefined {
+  return watched.get(replica.state)?.keys
+}
+
+/** Runs a read of the replica's rows that is exempt from injected faults. The replica must be watched. */
+export function inspect<Seen>(replica: Replica, read: () => Seen): Seen {
+  return watched.get(replica.state)!.inspect(read)
 }
 
 /** The same digest, of rows that no replica has. */
@@ -110,11 +120,12 @@ function watchKeyIndex(state: ReplicaState, inspect: Inspect, violated: (descrip
 }
 
 class RowsWatch {
+  readonly keys = new KeyMirror()
   /** An order-independent digest of all rows. */
   private digest = 0
   private readonly hashes = new Map<string, number>()
 
-  private readonly inspect: Inspect
+  readonly inspect: Inspect
 
   constructor(state: ReplicaState, inspect: Inspect, seen: RowWatcher) {
     this.inspect = inspect
@@ -130,6 +141,7 @@ class RowsWatch {
     state.delete = key => {
       this.digest = (this.digest - (this.hashes.get(key) ?? 0)) >>> 0
       this.hashes.delete(key)
+      this.keys.note(key, null)
       remove(key)
     }
     const load = state.load.bind(state)
@@ -159,6 +171,7 @@ class RowsWatch {
   /** Recomputes the digest from the actual rows after they were replaced or loaded from a checkpoint. */
   private readAll(state: ReplicaState): void {
     this.hashes.clear()
+    this.keys.clear()
     this.digest = 0
     this.inspect(() => {
       for (const [key, value] of state.range('', '\u00ff'.repeat(8))) this.note(key, value)
@@ -169,6 +182,7 @@ class RowsWatch {
     const hash = rowHash(key, value)
     this.digest = (this.digest - (this.hashes.get(key) ?? 0) + hash) >>> 0
     this.hashes.set(key, hash)
+    this.keys.note(key, value)
   }
 }
 

@@ -179,9 +179,7 @@ export class Workload {
     const { mix } = options
     this.batches = new Batches(cluster, text => this.violated(text))
     this.erasures =
-      mix.erasures === null
-        ? null
-        : new Erasures(cluster, mix.erasures, this.counters, text => this.violated(text))
+      mix.erasures === null ? null : new Erasures(cluster, mix, this.counters, text => this.violated(text))
     if (mix.erasures === 'all keys') this.families = this.familiesThatSurviveFlushes()
     const weightOf = () => this.families.reduce((sum, [weight]) => sum + weight, 0)
     if (mix.hasBatches) this.families.push([batchesShare * weightOf(), client => this.batches.act(client)])
@@ -203,7 +201,7 @@ export class Workload {
       })
       client.trustsRejections = options.coordinators !== null
       if (this.erasures !== null && mix.startsWithRestore) {
-        restored ??= this.track(this.erasures.restore(client, true))
+        restored ??= this.track(this.erasures.restoreFirst(client))
         void restored.then(() => this.next(client))
       } else this.next(client)
     }
@@ -765,6 +763,7 @@ export class Workload {
     const rest = await this.run(client, 'LRANGE', ['q', '0', '-1'], true)
     if (rest.kind === 'done')
       this.finishQueue(itemsOf(rest.reply).map(({ key, value }) => value ?? key ?? ''))
+    this.batches.checkReplicas()
     this.checkHistory()
   }
 

@@ -4,21 +4,27 @@
  *
  * - The archive has caught up, and no file is missing or damaged, also after a power loss during the faults.
  * - Each gap was recorded, and has a cause: a journal overflowed, its retention was limited, or a disk lost data.
- * - Random moments can be restored (roll-checks.ts).
+ * - Random moments can be restored (roll-checks.ts), and pruning leaves all that the remaining backups need.
+ *
+ * claims.ts checks each round meanwhile.
  */
 import { Archiver } from '../../../src/archive/archiver.ts'
 import type { ArchiveSource, ArchiveStorage } from '../../../src/archive/ports.ts'
 import { prune, rangesOf, survey } from '../../../src/archive/ranges.ts'
 import { featureLevels } from '../../../src/feature-levels.ts'
-import type { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/lib/prng.ts'
 import { metaGroup } from '../../../src/metadata/metadata.ts'
 import type { Node } from '../../../src/node/node.ts'
 import { archiveSourceOf } from '../../../src/server/schedule-backups.ts'
 import type { HostLimits, HostOptions } from '../../../src/shard/loop/host-options.ts'
 import { copyShard, withinTime } from '../backups.ts'
+import type { Mix } from '../mix.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import { copyAll } from '../transactions/backups.ts'
 import { oneOf } from '../transactions/calls.ts'
+import { Claims } from './claims.ts'
+import { cutsOf } from './cuts.ts'
+import { wrongPruning } from './pruning.ts'
 import { type Backup, checkRollForward, logClockOf } from './roll-checks.ts'
 import { Timeline } from './timeline.ts'
 import { Volume } from './volume.ts'
@@ -40,6 +46,7 @@ export class SimArchive {
   private readonly random: Prng
   private readonly volume: Volume
   private readonly timeline: Timeline
+  private readonly claims: Claims
   private readonly clusterId: string
   /** Whether one node writes the archive, as for `backup --follow`, instead of the leader of the meta shard. */
   private readonly isFollowed: boolean
@@ -54,12 +61,13 @@ export class SimArchive {
   private interrupted: ArchiveStorage | null = null
   private isChecked = false
 
-  constructor(cluster: SimCluster, random: Prng) {
+  constructor(cluster: SimCluster, random: Prng, { failsSyncs }: Mix) {
     const { world, machines, settings } = cluster
     this.cluster = cluster
     this.random = random
-    this.volume = new Volume(world, random.fork())
+    this.volume = new Volume(world, random.fork(), failsSyncs)
     this.timeline = new Timeline(cluster, [...Array(settings.shardCount).keys(), metaGroup])
+    this.claims = new Claims(cluster, this.timeline)
     this.clusterId = machines.find(({ node }) => node?.controller.metadata)!.node!.controller
       .metadata!.clusterId
     this.isFollowed = random.next() < 0.25
@@ -86,6 +94,7 @@ export class SimArchive {
     const { node, clock } = machine
     if (node === null) return
     this.timeline.attach(machine)
+    this.claims.attach(node)
     if (this.interrupted !== null) liftRetentionLimit(node)
     const { journal } = (node.host as unknown as { readonly options: HostOptions }).options
     const overflow = journal.overflow.bind(journal)
@@ -101,6 +110,11 @@ export class SimArchive {
     startOnceJoined()
   }
 
+  /** Call it regularly during the faults. */
+  poll(): void {
+    this.claims.queryDeposedLeaders()
+  }
+
   endFaults(): void {
     this.interrupted = this.volume.copy()
     this.volume.heal()
@@ -113,6 +127,12 @@ export class SimArchive {
     const own = archiveSourceOf(node)
     const source: ArchiveSource = {
       ...own,
+      read: request => {
+        // A writer that reports an error may have failed to start a run, which has no backup to lose.
+        if (request.error === '')
+          void this.claims.checkDurable(this.volume, this.clusterId, request.positions)
+        return own.read(request)
+      },
       noteGap: async request => {
         await own.noteGap(request)
         if (request.why !== undefined) this.gaps.push(request.why)
@@ -209,7 +229,26 @@ export class SimArchive {
       ranges.some(({ base, files }) => base === backup && files.at(-1) === spans.at(-1)!.files.at(-1))
     if (!backups.every(each => each.run !== last || isCovered(each)))
       return 'a backup of the current run cannot be rolled to its end'
-    return await this.checkMoments(storage, ranges)
+    return (
+      (await wrongPruning(storage, clusterId, ranges, last ?? null)) ??
+      (await this.checkMoments(storage, ranges))
+    )
+  }
+
+  /** Call it when the run is over, so that the archive also has the removal of the last outcomes. Returns what is wrong, or null. */
+  async checkCuts(seed: number): Promise<string | null> {
+    const storage = this.volume.durablePart()
+    const range = rangesOf((await survey(storage, this.clusterId, false)).spans, this.backups).at(-1)
+    if (range === undefined) return null
+    for (const cut of await cutsOf(storage, range, new Prng(seed))) {
+      const limits = { memtablesBytesMax: 1e9, waitingBytesMax: 1e9 }
+      const moment = { atMs: range.throughMs, range, storage, cut, onProgress: () => {}, ...limits }
+      const wrong = await checkRollForward(this.cluster, this.timeline, moment).catch((error: Error) =>
+        String(error.stack),
+      )
+      if (wrong !== null) return `rolling forward while log ${cut.log} ends at ${cut.index}: ${wrong}`
+    }
+    return null
   }
 
   /** The first moment is the end of the oldest range. Half of the others are the ends of blocks, which leave no slack. */

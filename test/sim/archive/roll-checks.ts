@@ -3,17 +3,26 @@
  *
  * - Each shard then has the rows that its replicas had at the same index.
  * - It has every entry that was committed before the moment (timeline.ts), and no timestamp after it.
- * - Once it is completed, no transaction across shards is split.
+ * - Once it is completed, no transaction across shards is split, and its rows agree with each other (row-rules.ts).
+ *
+ * All but the second also hold if one log ends early, as it does when its leader's clock jumps ahead.
  */
 import type { ArchiveStorage } from '../../../src/archive/ports.ts'
 import type { Base, Range } from '../../../src/archive/ranges.ts'
 import { RollForward } from '../../../src/archive/roll-forward.ts'
 import type { RowStore } from '../../../src/keyspace/rows/row-store.ts'
-import { readNumber, systemRows } from '../../../src/keyspace/rows/rows.ts'
-import { outcomesIn, preparedIn } from '../../../src/keyspace/transactions/rows.ts'
+import { prefixes, readNumber, systemRows } from '../../../src/keyspace/rows/rows.ts'
+import {
+  decodeOutcome,
+  type Outcome,
+  outcomesIn,
+  preparedIn,
+} from '../../../src/keyspace/transactions/rows.ts'
 import { metaGroup } from '../../../src/metadata/metadata.ts'
+import { entriesOf, packEntries, type Slice } from '../../../src/shard/archive/slices.ts'
 import type { ReplicaState, Snapshot } from '../../../src/shard/ports.ts'
 import { installCopy, scratchStore } from '../backups.ts'
+import { wrongRowsIn } from '../row-rules.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import { valuesIn } from '../transactions/backups.ts'
 import { accounts } from '../transactions/bank.ts'
@@ -25,6 +34,12 @@ export interface Backup extends Base {
   readonly copies: readonly Snapshot[]
 }
 
+/** The last entry of one log that is not too late. */
+export interface Cut {
+  readonly log: number
+  readonly index: number
+}
+
 export interface Moment {
   readonly atMs: number
   readonly range: Range<Backup>
@@ -34,6 +49,7 @@ export interface Moment {
   /** A small limit makes it read files twice. */
   readonly waitingBytesMax: number
   readonly onProgress: (throughMs: number) => void
+  readonly cut?: Cut
 }
 
 export function logClockOf(rows: RowStore): number {
@@ -47,16 +63,18 @@ export async function checkRollForward(
   timeline: Timeline,
   moment: Moment,
 ): Promise<string | null> {
-  const { atMs, range } = moment
+  const { atMs, range, cut } = moment
   const store = scratchStore(queueMicrotask)
   const states: ReplicaState[] = range.base.copies.map((_, log) => store.open(log + 1))
   for (const [log, copy] of range.base.copies.entries())
     await installCopy(states[log]!, copy.manifest, async (part, position, length) =>
       copy.read(part, position, length),
     )
+  const outcomes = states.slice(0, -1).map(recordOutcomes)
   const rolling = new RollForward({ ...moment, states, images: store.images, files: range.files })
+  if (cut !== undefined) endEarly(rolling, cut)
   await rolling.apply()
-  const committed = timeline.committedBefore(atMs)
+  const committed = cut === undefined ? timeline.committedBefore(atMs) : []
   for (const [log, { index }] of rolling.positions.entries()) {
     const state = states[log]!
     const group = log === states.length - 1 ? metaGroup : log
@@ -71,19 +89,43 @@ export async function checkRollForward(
   }
   if (rolling.heldBackMs < atMs) cluster.coverage.see('entryHeldBack')
   await rolling.complete()
-  return splitTransactionIn(states.slice(0, -1))
+  const shards = states.slice(0, -1)
+  return splitTransactionIn(shards, outcomes) ?? wrongRowsIn(shards[atMs % shards.length]!)
 }
 
-function splitTransactionIn(shards: readonly RowStore[]): string | null {
-  for (const [primary, rows] of shards.entries())
-    for (const [id, outcome] of outcomesIn(rows)) {
-      for (const [shard, revision] of outcome.isCommitted ? outcome.participants : []) {
-        const isPending = [...preparedIn(shards[shard]!)].some(
-          ([each, piece]) => each === id && piece.revision === revision && piece.writes.length > 0,
-        )
-        if (isPending)
-          return `shard ${shard} has not applied a transaction that shard ${primary} has committed`
-      }
+function endEarly(rolling: RollForward, { log, index }: Cut): void {
+  const inside = rolling as unknown as { enqueue(slice: Slice, file: number): void }
+  const enqueue = inside.enqueue.bind(inside)
+  inside.enqueue = (slice, file) => {
+    if (slice.log !== log || slice.last.index <= index) return enqueue(slice, file)
+    const entries = entriesOf(slice).filter(entry => entry.index <= index)
+    const last = entries.at(-1)
+    if (last !== undefined) enqueue({ ...slice, last, entries: packEntries(entries) }, file)
+  }
+}
+
+/** Returns a map that gets each outcome of the shard, and keeps it when the shard forgets it. */
+function recordOutcomes(rows: RowStore): Map<string, Outcome> {
+  const outcomes = new Map(outcomesIn(rows))
+  const put = rows.put.bind(rows)
+  rows.put = (row, value) => {
+    const id = row[0] === prefixes.outcome ? row.slice(1) : null
+    // A late request can record an abort after the outcome is forgotten.
+    if (id !== null && !outcomes.has(id)) outcomes.set(id, decodeOutcome(value))
+    put(row, value)
+  }
+  return outcomes
+}
+
+function splitTransactionIn(
+  shards: readonly RowStore[],
+  outcomes: readonly Map<string, Outcome>[],
+): string | null {
+  for (const [shard, rows] of shards.entries())
+    for (const [id, { primaryShard, revision, writes }] of preparedIn(rows)) {
+      const outcome = outcomes[primaryShard]!.get(id)
+      if (outcome?.isCommitted && outcome.participants.get(shard) === revision && writes.length > 0)
+        return `shard ${shard} has not applied a transaction that shard ${primaryShard} has committed`
     }
   const balances = valuesIn(shards, accounts)
   const total = balances.reduce((sum, balance) => sum + Number(balance), 0)

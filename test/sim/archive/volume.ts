@@ -14,13 +14,15 @@ export class Volume {
   private readonly storage = new MemoryStorage()
   /** The files whose end is not durable, and the length that is. */
   private readonly syncedBytes = new Map<string, number>()
+  private readonly failsSyncs: boolean
   private delayMs = 2
   private hungUntilMs = 0
   private fullUntilMs = 0
   private powerLosses = 0
 
-  constructor(world: World, random: Prng) {
+  constructor(world: World, random: Prng, failsSyncs: boolean) {
     this.world = world
+    this.failsSyncs = failsSyncs
     this.random = random
   }
 
@@ -52,6 +54,18 @@ export class Volume {
     return copy
   }
 
+  get hasUnsynced(): boolean {
+    return this.syncedBytes.size > 0
+  }
+
+  /** What the worst power loss would leave now. */
+  durablePart(): MemoryStorage {
+    const copy = new MemoryStorage()
+    for (const [name, bytes] of this.storage.files)
+      copy.files.set(name, bytes.subarray(0, this.syncedBytes.get(name)))
+    return copy
+  }
+
   /** An interrupted write ends early, or in zeroes. */
   private loseUnsynced({ files }: MemoryStorage): void {
     for (const [name, synced] of this.syncedBytes) {
@@ -78,7 +92,8 @@ export class Volume {
     const write = async (name: string, position: number, chunks: readonly Bytes[]) => {
       const isFull = world.nowMs < this.fullUntilMs
       const bytes = Buffer.concat(chunks)
-      await storage.write(name, position, [isFull ? bytes.subarray(0, random.below(bytes.length)) : bytes])
+      const isPartial = isFull && !this.failsSyncs
+      await storage.write(name, position, [isPartial ? bytes.subarray(0, random.below(bytes.length)) : bytes])
       syncedBytes.set(name, Math.min(position, syncedBytes.get(name) ?? position))
       if (isFull) throw failure('ENOSPC')
     }

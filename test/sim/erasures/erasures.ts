@@ -2,6 +2,7 @@
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { reportedKeysMax } from '../../../src/keyspace/keyspace.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
 import { type Argument, type CallCounters, Client, inDatabase, type Outcome, textOf } from '../client.ts'
 import type { Mix } from '../mix.ts'
 import type { SimCluster } from '../sim-cluster.ts'
@@ -21,10 +22,14 @@ const keysPerFill = Math.ceil(reportedKeysMax / fills) + 1
 /** The limits per run. These actions cost more than others. */
 const flushesMax = 6
 const restoresMax = 5
+/** A restore takes less time to propose its image. */
+const lockedMs = 1_200
+const flushingScript = "redis.call('rpush', KEYS[1], ARGV[1]) redis.call('flushdb')"
 
 export class Erasures {
   private readonly cluster: SimCluster
-  private readonly kind: NonNullable<Mix['erasures']>
+  private readonly mix: Mix
+  private readonly kind: Mix['erasures']
   private readonly database: number
   private readonly violated: (text: string) => void
   private readonly model: ErasureModel
@@ -37,15 +42,11 @@ export class Erasures {
   /** A second restore would abandon the images of the first. */
   private isRestoring = false
 
-  constructor(
-    cluster: SimCluster,
-    kind: NonNullable<Mix['erasures']>,
-    counters: CallCounters,
-    violated: (text: string) => void,
-  ) {
+  constructor(cluster: SimCluster, mix: Mix, counters: CallCounters, violated: (text: string) => void) {
     this.cluster = cluster
-    this.kind = kind
-    this.database = kind === 'own database' ? ownDatabase : 0
+    this.mix = mix
+    this.kind = mix.erasures
+    this.database = this.kind === 'own database' ? ownDatabase : 0
     this.violated = violated
     this.model = new ErasureModel(violated)
     this.flusher = new Client(cluster, 'flusher', { session: null, counters, violations: cluster.violations })
@@ -72,13 +73,45 @@ export class Erasures {
       ])
   }
 
-  async restore(client: Client, mayLoad: boolean): Promise<void> {
+  /** Restores into shards that are still empty. */
+  async restoreFirst(client: Client): Promise<void> {
+    const isLocked = this.mix.locksRestoredKeys && this.database === 0 && this.cluster.settings.shardCount > 1
+    if (!isLocked) return await this.restore(client, true)
+    await this.whilePrepared(
+      () => this.push(client, lists),
+      () => this.restore(client, true, lists),
+    )
+  }
+
+  /** Starts `work` once the transaction is prepared or has ended. Its coordinator stalls for a while. */
+  private async whilePrepared(transact: () => Promise<unknown>, work: () => Promise<void>): Promise<void> {
+    const { machines, coverage } = this.cluster
+    const prepared = deferred<void>()
+    const undo = machines.flatMap(({ node, clock }) => {
+      if (node === null) return []
+      const { coordinator } = node.router.transactions
+      const { onStage } = coordinator
+      coordinator.onStage = stage => {
+        if (stage !== 'prepared') return onStage(stage)
+        coverage.see('imageBesideLocks')
+        prepared.resolve()
+        return new Promise(resolve => clock.soon(lockedMs, resolve))
+      }
+      return () => Object.assign(coordinator, { onStage })
+    })
+    const transaction = transact()
+    await Promise.race([prepared.promise, transaction])
+    for (const each of undo) each()
+    await Promise.all([transaction, work()])
+  }
+
+  private async restore(client: Client, mayLoad: boolean, keys?: readonly string[]): Promise<void> {
     const { random } = client
     this.isRestoring = true
     const number = ++this.restores
     const tokens = Array.from({ length: 1 + random.below(6) }, (_, i) => `restore${number}-${i}`)
     const write = this.model.startWrite(
-      this.twoLists(client),
+      keys ?? this.twoLists(client),
       tokens,
       random.next() < 0.7 ? 'overwrite' : 'keep',
     )
@@ -161,11 +194,15 @@ export class Erasures {
     const flush = this.model.startFlush()
     const command = this.kind === 'all keys' && random.next() < 0.5 ? 'FLUSHALL' : 'FLUSHDB'
     // Even a rejected flush may have emptied some shards.
-    const outcome = await this.write(this.flusher, command, [])
+    const isScripted = this.mix.flushesInScripts && this.kind === 'own database' && this.flushes % 2 === 1
+    // No write of the model explains the script's token, so no read may return it.
+    const outcome = isScripted
+      ? await this.write(this.flusher, 'EVAL', [flushingScript, '1', key, 'flushed'])
+      : await this.write(this.flusher, command, [])
     this.isFlushing = false
     if (outcome.kind !== 'done') return
     flush.end = this.model.now()
-    this.cluster.coverage.see('flushed')
+    this.cluster.coverage.see(isScripted ? 'flushedByScript' : 'flushed')
     // These come before the sweep has removed all flushed keys.
     const [pushed] = await Promise.all([
       this.push(client, [key], guard),

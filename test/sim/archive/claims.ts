@@ -1,0 +1,127 @@
+/**
+ * Checks what nodes and writers tell each other in every round, because a restore notices a false claim only at a few moments:
+ *
+ * - A slice has only committed entries, and all that were committed before the time through which it claims to be complete.
+ *   A leader that does not yet know of its successor is queried too.
+ * - Entries are reported as lost only after each member has found them missing, because a silent one may have them.
+ * - The positions that a writer reports survive a power loss, because the nodes free the entries before them.
+ */
+
+import { type FileEnd, readBlocks, startOf } from '../../../src/archive/format.ts'
+import { survey } from '../../../src/archive/ranges.ts'
+import { membersOf, metaGroup } from '../../../src/metadata/metadata.ts'
+import type { LocalLogs } from '../../../src/node/archive/local-logs.ts'
+import type { Node } from '../../../src/node/node.ts'
+import { decodeSlices, type LogPosition, type ReadSlice } from '../../../src/shard/archive/slices.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
+import type { SimCluster } from '../sim-cluster.ts'
+import type { Timeline } from './timeline.ts'
+import type { Volume } from './volume.ts'
+
+const logsOf = ({ archives }: Node) => (archives as unknown as { readonly logs: LocalLogs }).logs
+
+export class Claims {
+  private readonly cluster: SimCluster
+  private readonly timeline: Timeline
+  /** The term in which each replica was last queried as a deposed leader. */
+  private readonly queried = new WeakMap<Replica, number>()
+
+  /** The nodes that have found nothing after a position, by log and index. Null if one has found another history. */
+  private readonly lacking = new Map<string, Set<string> | null>()
+
+  constructor(cluster: SimCluster, timeline: Timeline) {
+    this.cluster = cluster
+    this.timeline = timeline
+  }
+
+  /** Call it for each new process. */
+  attach(node: Node): void {
+    const logs = logsOf(node)
+    const read = logs.read.bind(logs)
+    logs.read = (...args) => {
+      const reading = read(...args)
+      reading.then(
+        slices => {
+          for (const slice of slices) this.checkSlice(slice)
+        },
+        () => {},
+      )
+      return reading
+    }
+    const { archives } = node
+    const merge = archives.read.bind(archives)
+    archives.read = request => {
+      const merging = merge(request)
+      merging.then(
+        bytes => {
+          for (const slice of this.lacking.size === 0 ? [] : decodeSlices(bytes))
+            if (slice.state === 'lost') this.checkLoss(node, slice)
+        },
+        () => {},
+      )
+      return merging
+    }
+  }
+
+  /** Call it regularly. */
+  queryDeposedLeaders(): void {
+    const { machines, invariants, settings, coverage } = this.cluster
+    for (const { node, clock } of machines)
+      for (const replica of node?.host.all() ?? []) {
+        const { group, isLeader, raft } = replica
+        if (!isLeader || this.queried.get(replica) === raft.term) continue
+        const { commit, committedTerms } = invariants!.group(group)
+        if ((committedTerms[commit] ?? 0) <= raft.term) continue
+        this.queried.set(replica, raft.term)
+        const log = group === metaGroup ? settings.shardCount : group
+        clock.soon(0, () => {
+          if (replica.isLeader) coverage.see('deposedLeaderArchived')
+          const position = { index: replica.appliedIndex, term: replica.appliedTerm }
+          const positions = Array.from({ length: settings.shardCount + 1 }, () => position)
+          void logsOf(node!)
+            .read(positions, 0, [log])
+            .catch(() => {})
+        })
+      }
+  }
+
+  private checkSlice({ log, last, entries, throughMs, node, state }: ReadSlice): void {
+    const position = `${log} ${last.index}`
+    if (state === 'lost') this.lacking.set(position, null)
+    else if (state === 'missing' && this.lacking.get(position) !== null)
+      this.lacking.set(position, (this.lacking.get(position) ?? new Set<string>()).add(node))
+    const { invariants, settings, violations } = this.cluster
+    const group = log === settings.shardCount ? metaGroup : log
+    const what = `${node} gives an archive group ${group} through ${last.index}`
+    const due = this.timeline.committedBefore(throughMs)[log] ?? 0
+    if (last.index < due)
+      violations.push(`${what} as complete at ${throughMs}, but ${due} was committed before`)
+    const { commit } = invariants!.group(group)
+    if (entries.length > 0 && last.index > commit) violations.push(`${what}, but only ${commit} is committed`)
+  }
+
+  private checkLoss({ controller }: Node, { log, last }: ReadSlice): void {
+    const { settings, violations } = this.cluster
+    const lacking = this.lacking.get(`${log} ${last.index}`)
+    if (lacking === null) return
+    const members = membersOf(controller.metadata!.shards.get(log === settings.shardCount ? metaGroup : log)!)
+    const other = members.find(({ node }) => lacking?.has(node) !== true)
+    if (other !== undefined)
+      violations.push(`log ${log} is called lost after ${last.index}, but ${other.node} may have its entries`)
+  }
+
+  /** A writer that was replaced reports the end of an earlier file. */
+  async checkDurable(volume: Volume, clusterId: string, positions: readonly LogPosition[]): Promise<void> {
+    // A writer that starts a run has no position in some log yet.
+    if (!volume.hasUnsynced || positions.length === 0 || positions.some(({ index }) => index === 0)) return
+    const storage = volume.durablePart()
+    const { spans } = await survey(storage, clusterId, false)
+    const covers = (end: FileEnd) => positions.every(({ index }, log) => index <= end.positions[log]!.index)
+    for (const file of spans.flatMap(({ files }) => files).reverse()) {
+      const end = startOf(file.header)
+      for await (const _ of readBlocks(storage, { ...file, bytes: null }, end));
+      if (covers(end)) return
+    }
+    this.cluster.violations.push(`an archive reports ${JSON.stringify(positions)}, which it has not synced`)
+  }
+}
