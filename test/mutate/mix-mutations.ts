@@ -63,6 +63,48 @@ export const mixMutations: readonly Mutation[] = [
     find: 'writeCount(this.rows, systemRows.keys, 0)',
     replace: '',
   },
+  {
+    name: 'flush-unseen-by-transaction',
+    reason: 'A transaction takes a key that was flushed after it started for one that was always missing.',
+    file: 'src/commands/transactions/participant.ts',
+    find: 'row === systemRows.flushed && !this.isSweep',
+    replace: 'false',
+  },
+  {
+    name: 'flush-unseen-by-watch',
+    reason: 'A watch continues across a flush without reporting its deletions or a gap.',
+    file: 'src/keyspace/watch/changes.ts',
+    find: 'row === systemRows.flushed && !this.entry.isSweep',
+    replace: 'false',
+  },
+  {
+    name: 'flushed-key-overwritten',
+    reason: 'A new key replaces a flushed header, and leaves its expiry and elements behind.',
+    file: 'src/keyspace/keys.ts',
+    find: 'if (header.revision === 0) this.removeFlushed(name)',
+    replace: '',
+  },
+  {
+    name: 'flush-keeps-cursor',
+    reason: 'The sweep of a flush starts where that of an earlier one was, and the keys before it come back.',
+    file: 'src/keyspace/flushes.ts',
+    find: 'rows.delete(cursorRow(database))',
+    replace: '',
+  },
+  {
+    name: 'flush-spares-own-writes',
+    reason: 'A key survives a flush in the same transaction or script.',
+    file: 'src/keyspace/keys.ts',
+    find: ' || this.hasStored) return false',
+    replace: ') return false',
+  },
+  {
+    name: 'flush-never-swept',
+    reason: 'Nothing schedules the sweep of a flush, so its rows stay on disk.',
+    file: 'src/keyspace/sweep.ts',
+    find: 'this.keys.flushedBefore > 0 || this.nextGarbage',
+    replace: 'this.nextGarbage',
+  },
   // --- Restores ---------------------------------------------------------------------------------------------------------
   {
     name: 'merge-replaces-kept-key',
@@ -85,6 +127,34 @@ export const mixMutations: readonly Mutation[] = [
     find: 'const isOverwriting = overwrites(args[2]!)',
     replace: 'const isOverwriting = overwrites(args[2]!); keyspace.keys.onAccess = null',
     needsTransactions: true,
+  },
+  {
+    name: 'image-loaded-beside-prepared',
+    reason: 'A shard loads an image although a prepared transaction has seen its keys missing.',
+    file: 'src/commands/machine/image-entry.ts',
+    find: '[...imagePrefixes, prefixes.prepared]',
+    replace: 'imagePrefixes',
+  },
+  {
+    name: 'merge-leaves-replaced-rows',
+    reason: 'A restore overwrites a key without removing its expiry, its elements and its count.',
+    file: 'src/commands/keys/image-commands.ts',
+    find: '  keys.clear(name)\n',
+    replace: '',
+  },
+  {
+    name: 'image-deleted-before-checkpoint',
+    reason: 'A node deletes the image of an applied entry that it may have to apply again after a crash.',
+    file: 'src/shard/catch-up/images.ts',
+    find: '(replica.state.checkpointed?.index ?? 0) >= index) continue',
+    replace: 'replica.appliedIndex >= index) continue',
+  },
+  {
+    name: 'image-drops-cached-sessions',
+    reason: 'Loading an image forgets the sessions that are only in memory, so a retry is applied again.',
+    file: 'src/commands/machine/machine.ts',
+    find: '    this.flush()\n    if (!this.accepts',
+    replace: '    if (!this.accepts',
   },
   // --- Compressed batches -----------------------------------------------------------------------------------------------
   {
@@ -115,6 +185,20 @@ export const mixMutations: readonly Mutation[] = [
     find: 'keepsBatches && run.from >= logStart(found)',
     replace: 'keepsBatches',
   },
+  {
+    name: 'batch-exceeds-read-count',
+    reason: 'A read that should end inside a compressed batch returns the rest of it.',
+    file: 'src/keyspace/streams/expand.ts',
+    find: 'Math.min(batch.count, to - offset)',
+    replace: 'batch.count',
+  },
+  {
+    name: 'compaction-restarts-batch',
+    reason: 'A compaction step that starts inside a compressed batch stores records under wrong offsets.',
+    file: 'src/keyspace/streams/partitions.ts',
+    find: 'expandRun(run, from, to, stepLimits.bytes)',
+    replace: 'expandRun(run, run.from, to, stepLimits.bytes)',
+  },
   // --- Snapshots --------------------------------------------------------------------------------------------------------
   {
     name: 'offer-replaces-install',
@@ -122,6 +206,20 @@ export const mixMutations: readonly Mutation[] = [
     file: 'src/shard/catch-up/snapshot-receiver.ts',
     find: 'if (running.isTaken) return',
     replace: '',
+  },
+  {
+    name: 'canceled-download-stepped',
+    reason: 'Raft receives an offer whose download a later one has replaced.',
+    file: 'src/shard/catch-up/snapshot-receiver.ts',
+    find: 'if (incoming.isCanceled) return\n        this.counters.received++',
+    replace: 'this.counters.received++',
+  },
+  {
+    name: 'ignored-offer-kept',
+    reason: 'A snapshot that Raft has ignored stays staged, and blocks further offers from its term.',
+    file: 'src/shard/catch-up/snapshot-receiver.ts',
+    find: 'if (!incoming.isTaken) return this.cancel(replica, incoming)',
+    replace: 'if (!incoming.isTaken) return',
   },
   // --- Membership -------------------------------------------------------------------------------------------------------
   {
