@@ -168,8 +168,8 @@ describe('a retried write', () => {
     const other = ['a', 'b', 'c', 'd', 'e'].find(key => shardOf(key) !== shardOf('k'))!
     assert.equal(await client.del('k', other), 2)
     // This request is not a command, and has a retry loop of its own.
-    for (const node of nodes)
-      node.onExecute = () => sleep(300).then(() => Promise.reject(new RoundhouseError('WRONG_TYPE', 'late')))
+    const error = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
+    for (const node of nodes) node.onExecute = () => sleep(300).then(() => Promise.reject(error))
     assert.equal((await errorOf(client.atomic([['INCR', 'k']]))).code, 'WRONG_TYPE')
   })
 
