@@ -4,7 +4,7 @@ import { internalNames } from '../../commands/scripts/run.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import { type ScriptSource, sourceOf } from '../../commands/scripts/source.ts'
 import { hasCode } from '../../errors.ts'
-import { type Bytes, equalBytes, fromLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, copyOf, equalBytes, fromLatin1 } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { CallOrder } from '../routing/call-order.ts'
@@ -116,8 +116,8 @@ export class ScriptBodies {
     })
     const known = this.sources.get(sha)
     if (known !== undefined && equalBytes(known.body(), body)) return known
-    // The copy does not retain the buffer of a connection.
-    const source = sourceOf(Buffer.from(body))
+    // The copy retains neither the buffer of a connection nor, as `Buffer.from` would, 8 KiB of Node's pool.
+    const source = sourceOf(copyOf(body, 0, body.length))
     this.sources.set(sha, source)
     return source
   }
