@@ -27,6 +27,8 @@ const creators: Readonly<Record<string, readonly string[]>> = {
   stream: ['XADD', '*', 'a', value],
 }
 
+const plurals: Readonly<Record<string, string>> = { hash: 'hashes', zset: 'sorted sets' }
+
 type Kind = 'Redis' | 'Roundhouse'
 
 interface Pair {
@@ -178,7 +180,7 @@ async function ratesOf(context: Context, pair: Pair): Promise<Cell[][]> {
       type,
       context.options.followTypeKeys,
     )
-    rows.push([type, perSecond, ...cpuUs, verdict(perSecond >= targets.keysPerSecond)])
+    rows.push([plurals[type] ?? `${type}s`, perSecond, ...cpuUs, verdict(perSecond >= targets.keysPerSecond)])
     await importer.drain()
     // Without its records, the next import leaves these keys in the destination.
     await pair.source.call(['FLUSHALL'])

@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- page` measures every table of docs/reference/benchmarks.md and those in the README. Each table stands
+ * `npm run bench -- page` measures every table of benchmarks.md, resource-use.md and the README. Each table stands
  * between markers, with a line that says where it was measured, so a run of only some suites leaves the other labels true.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -23,7 +23,10 @@ export const pageFlags: readonly string[] = [
     '--queue-duration',
     '3s',
   ],
-  ...['--large-keys', '5000000'],
+  ...['--follow-keys', '1000000', '--follow-type-keys', '50000', '--follow-duration', '20s'],
+  ...['--follow-nodes', '1'],
+  // Release 0.5.0.
+  ...['--baseline', 'e74840d2'],
   ...['--out', join(tmpdir(), 'roundhouse-figures')],
 ]
 
@@ -72,6 +75,11 @@ export const sections: readonly Section[] = [
     detail: etcdVersion,
     columns: etcdColumns,
     keeps: row => row.by === 'own client' && row['in flight'] !== 1,
+  },
+  {
+    suite: 'cpu',
+    page,
+    columns: { Operation: 'operation', 'CPU µs': 'current', 'Release 0.5.0': 'baseline', Ratio: 'ratio' },
   },
   {
     suite: 'redis',
@@ -157,6 +165,30 @@ export const sections: readonly Section[] = [
     columns: { Value: 'value', Operation: 'workload', 'Ops/s': 'ops/s', 'MB/s': 'MB/s' },
     keeps: row => row.value !== '128 B',
   },
+  {
+    suite: 'follow',
+    page,
+    detail: () => 'The destination is one node.',
+    columns: { Type: 'type', 'Keys/s': 'keys/s' },
+  },
+  {
+    suite: 'follow',
+    page,
+    other: { position: 1, name: 'follow-load' },
+    columns: {
+      Source: 'source',
+      Keys: 'keys',
+      'First copy, keys/s': 'first copy, keys/s',
+      'Lag p99, s': 'behind p99, s',
+      'Drain, s': 'drain, s',
+      'Importer MiB': 'peak MiB',
+    },
+  },
+  {
+    suite: 'idle',
+    page: 'docs/reference/resource-use.md',
+    columns: { Shards: 'shards', 'CPU per node, % of a core': 'mean', 'Private memory, MiB': 'private MiB' },
+  },
   { suite: 'archive', page, columns: { Measure: 'measure', Result: 'result', Target: 'target' } },
   {
     suite: 'large',
@@ -217,8 +249,17 @@ export function writeSections(root: string, facts: Facts, suite: string, tables:
   }
 }
 
-/** Writes `set` as SET, and starts other names with a capital, except for those of products. */
+const names: Readonly<Record<string, string>> = {
+  set: 'SET',
+  get: 'GET',
+  'pipelined-set': 'Pipelined SET',
+  job: 'BullMQ job',
+  reshard: 'Restore into 128 shards',
+  prefix: 'Restore with `--prefix`',
+}
+
+/** Spells out the suites' short names, and starts other names with a capital, except for those of products. */
 function nameOf(cell: Cell): Cell {
   if (typeof cell !== 'string' || /^(gRPC|librdkafka|kafka-python|zstd)/.test(cell)) return cell
-  return /^[gs]et$/.test(cell) ? cell.toUpperCase() : cell.charAt(0).toUpperCase() + cell.slice(1)
+  return names[cell] ?? cell.charAt(0).toUpperCase() + cell.slice(1)
 }
