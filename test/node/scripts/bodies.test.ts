@@ -10,7 +10,10 @@ it('retains only as much memory for a cached script as it counts', async () => {
   const bodies = new ScriptBodies(async () => count(1), systemClock)
   for (const length of [10, 100, 3_000]) {
     const body = Buffer.alloc(65_536, '-').subarray(0, length)
-    const source = await bodies.source({ sha: sha1Hex(body), body } as Partial<Evaluation> as Evaluation, 1_000)
+    const source = await bodies.source(
+      { sha: sha1Hex(body), body } as Partial<Evaluation> as Evaluation,
+      1_000,
+    )
     assert.deepEqual([Buffer.from(source!.body()), source!.body().buffer.byteLength], [body, length])
   }
 })
