@@ -42,7 +42,7 @@ export class Claims {
       const reading = read(...args)
       reading.then(
         slices => {
-          for (const slice of slices) this.checkSlice(slice)
+          for (const slice of slices) this.checkSlice(node, slice)
         },
         () => {},
       )
@@ -85,7 +85,7 @@ export class Claims {
       }
   }
 
-  private checkSlice({ log, last, entries, throughMs, node, state }: ReadSlice): void {
+  private checkSlice({ host }: Node, { log, last, entries, throughMs, node, state }: ReadSlice): void {
     const position = `${log} ${last.index}`
     if (state === 'lost') this.lacking.set(position, null)
     else if (state === 'missing' && this.lacking.get(position) !== null)
@@ -96,7 +96,8 @@ export class Claims {
     const due = this.timeline.committedBefore(throughMs)[log] ?? 0
     if (last.index < due)
       violations.push(`${what} as complete at ${throughMs}, but ${due} was committed before`)
-    const { commit } = invariants!.group(group)
+    // The replica may have committed more in this very event. The invariants learn and verify that only at its end.
+    const commit = Math.max(invariants!.group(group).commit, host.group(group)?.raft.raft.log.committed ?? 0)
     if (entries.length > 0 && last.index > commit) violations.push(`${what}, but only ${commit} is committed`)
   }
 
