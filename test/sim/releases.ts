@@ -31,21 +31,22 @@ export function releaseWithout({ level, commands }: Release, name: string): Rele
   return { level, commands: new Map([...commands].filter(([each]) => each !== name && each !== 'ATOMIC')) }
 }
 
-const nextVersion = 2
+/** An unknown version is a known one with this bit. The rest must survive, because from 7 on it is the entry's feature level. */
+const nextVersionBit = 0x40
 const nextVersionRate = 0.03
 
 /** Converts an entry's bytes to the format that this source reads. */
 export function asRead(data: Bytes): Bytes {
-  return data[0] === nextVersion ? withVersion(data, 1) : data
+  return ((data[0] ?? 0) & nextVersionBit) === 0 ? data : withOtherVersion(data)
 }
 
-function withVersion(data: Bytes, version: number): Bytes {
+function withOtherVersion(data: Bytes): Bytes {
   const copy = data.slice()
-  copy[0] = version
+  copy[0]! ^= nextVersionBit
   return copy
 }
 
-/** Makes a node read version 2 envelopes, and write some while `isWriting`. */
+/** Makes a node read envelopes of an unknown version, and write some while `isWriting`. */
 export function teachNextVersion(node: Node, random: Random, isWriting: () => boolean): void {
   const { host } = node
   const taught = new WeakSet<Replica>()
@@ -59,7 +60,7 @@ export function teachNextVersion(node: Node, random: Random, isWriting: () => bo
       machine.applyEntry = (index, bytes, term) => apply(index, asRead(bytes), term)
       const { raft } = replica
       const written = (data: Bytes) =>
-        isWriting() && random.next() < nextVersionRate ? withVersion(data, nextVersion) : data
+        isWriting() && random.next() < nextVersionRate ? withOtherVersion(data) : data
       const propose = raft.propose.bind(raft)
       raft.propose = data => propose(written(data))
       const proposeAll = raft.proposeAll.bind(raft)
