@@ -250,8 +250,11 @@ export class Invariants extends Ledgers {
       for (const each of this.ledgers.values())
         if (each.group === group.id && each.isPulling) this.coverage.see('snapshotInElection')
       const { applied, committed } = raft.log
+      // The ledger holds what reached the journal. Behind a stalled disk, it can still hold a change that a later leader
+      // has replaced in the log. That change never committed; what committed at its index is the entry of the later term.
+      const isInLog = (index: number): boolean => ledger.termAt(index) === raft.log.term(index)
       // It would canvass a configuration that two others may have replaced since, so the majorities need not intersect.
-      if (ledger.changes.some(index => index > applied && index <= committed))
+      if (ledger.changes.some(index => index > applied && index <= committed && isInLog(index)))
         this.violated(
           `replica ${replica.id} campaigns as of ${applied}; it knows a change of configuration to be committed up to ${committed}`,
         )
