@@ -83,11 +83,11 @@ function principalOf(
   const service = guard === noGuard && forbidden.length === 0 ? whole : restrictedService(whole, restrictions)
   const principal = build(service)
   return {
-    ...principal,
     restrictions,
+    ...principal,
     async administer(operation, request) {
       principal.authorize(operation.need, 'administer the cluster')
-      return perform(operation, request, service, { ...checksOf(service, guard), actor, restrictions })
+      return perform(operation, request, service, { actor, restrictions, ...checksOf(service, guard) })
     },
   }
 }

@@ -4,6 +4,7 @@ import { hasCode, RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { sleep } from '../lib/clock.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
+import { extended } from '../lib/extended.ts'
 import { rejectWhileRestoring } from '../metadata/backups.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
 import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
@@ -226,7 +227,10 @@ export class Node extends FeatureParts implements NodeService, PeerService {
   }
 
   status(): ClusterStatus {
-    return { ...this.view.status(), timeMs: this.clusterClock.timeMs, archives: this.archives.status() }
+    return extended(this.view.status(), {
+      timeMs: this.clusterClock.timeMs,
+      archives: this.archives.status(),
+    })
   }
 
   checkStop(node: string): Promise<readonly StopBlocker[]> {

@@ -1,8 +1,10 @@
 /** Calls, which a node runs or forwards, and the interfaces between nodes. service.ts has the interface for clients. */
+
 import type { Reply } from '../commands/command.ts'
 import type { ScriptFlush } from '../commands/scripts/calls.ts'
 import type { MemberRecord } from '../gossip/member.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import { extended } from '../lib/extended.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
@@ -45,7 +47,7 @@ export interface Call {
 /** A protocol may define `signal` as a getter, which spreading alone does not copy. */
 export function changedCall(call: Call, changes: Partial<Call>): Call {
   const { signal } = call
-  return signal === undefined ? { ...call, ...changes } : { ...call, signal, ...changes }
+  return extended(call, signal === undefined ? changes : { signal, ...changes })
 }
 
 export interface Session {

@@ -2,6 +2,7 @@
  * The transport to other nodes. Raft frames go over links, addressed by node ID. Requests, gossip, forwarded calls and
  * snapshot chunks are sent by address. Connections are opened on first use and closed when no longer needed.
  */
+
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
 import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import { hasCode, isError, RemoteError, RoundhouseError } from '../errors.ts'
@@ -14,6 +15,7 @@ import {
 import { AskRequest, AskResponse } from '../gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
+import { extended } from '../lib/extended.ts'
 import type { Random } from '../lib/prng.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../net/grpc/proto-io.ts'
 import type { Call, CallResult, Heartbeat, Identity, Peers, Transfer } from '../node/ports.ts'
@@ -98,7 +100,7 @@ export class GrpcPeers implements Peers {
 
   async request(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
     const request = encodeMessage(AskRequest, {
-      from: { ...this.options.identity(), lane: '' },
+      from: extended(this.options.identity(), { lane: '' }),
       method,
       body,
     })

@@ -12,12 +12,14 @@
  *            3 · varint stamp ms · the rest of outcome 0, which needs feature level 7
  * ```
  */
+
 import { hasCode, isError, isErrorCode, RemoteError, RoundhouseError } from '../../errors.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { extended } from '../../lib/extended.ts'
 import type { Reply } from '../command.ts'
 import { readDatabase, sessionIdBytes } from './envelope.ts'
 import { readReply, writeReply } from './reply-codec.ts'
@@ -46,7 +48,7 @@ const reportLengthMax = 1_024
 /** Adds a leader's account of a slow call (node/slow-log/timeline.ts) to a copy of the outcome. Calls may share an error. */
 export function withReport<Given extends Outcome>(outcome: Given, report: readonly number[]): Given | Error {
   if (report.length > reportLengthMax) return outcome
-  if (!(outcome instanceof Error)) return { ...outcome, report }
+  if (!(outcome instanceof Error)) return extended(outcome, { report })
   // The router needs the leader's address, and the log needs the stack of a bug.
   if (!hasCode(outcome) || outcome.code === 'NOT_LEADER') return outcome
   return Object.assign(new RemoteError(outcome.code, outcome.message), { report })
@@ -105,7 +107,7 @@ export function readCall(
   while (args.length < count) args.push(reader.sized())
   const read = (flags & flagStale) === 0 ? 'linearizable' : 'stale'
   const call = { command, args, session, read, forward: false, hops: 1, shard, timeoutMs } as const
-  return database === 0 ? call : { ...call, database }
+  return database === 0 ? call : extended(call, { database })
 }
 
 /** The message of an unexpected error is not sent to the other node. */

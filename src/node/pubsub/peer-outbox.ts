@@ -1,5 +1,7 @@
 /** Published messages on their way to one node. One call is in flight at a time, which keeps them in order and batches them. */
+
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { extended } from '../../lib/extended.ts'
 import { type Peers, plainCall } from '../ports.ts'
 
 /** The node-to-node command. It has three arguments per message: the namespace, the channel and the message. */
@@ -43,7 +45,7 @@ export class PeerOutbox {
   send(message: Message): Promise<number> {
     if (this.waitingBytes > this.waitingBytesMax) return Promise.resolve(0)
     return new Promise(settle => {
-      this.waiting.push({ ...message, settle })
+      this.waiting.push(extended(message, { settle }))
       this.waitingBytes += bytesOf(message)
       if (!this.isSending) void this.run()
     })

@@ -227,7 +227,7 @@ class KeyQueue {
     const { execute, timeoutMs, clock } = this.options
     const [command, args] = type === 'stream' ? tailCall(key, this.group) : [lengthCommands[type], [key]]
     try {
-      const { reply } = await execute({ ...plainCall(command, args, timeoutMs), database: this.database })
+      const { reply } = await execute({ database: this.database, ...plainCall(command, args, timeoutMs) })
       if (type === 'stream') return readersToWake(key, tailIn(reply), waiters, claims.length)
       const available = reply.kind === 'count' ? Number(reply.count) - claims.length : 0
       return available > 0 ? [...waiters].slice(0, available) : []

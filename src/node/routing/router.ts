@@ -16,9 +16,10 @@ import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
+import { extended } from '../../lib/extended.ts'
 import { appended } from '../../lib/short-list.ts'
 import { rejectEarlyDatabase, requireLevel } from '../../metadata/feature-level.ts'
-import type { Call, CallReceiver, CallResult } from '../ports.ts'
+import { type Call, type CallReceiver, type CallResult, changedCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
@@ -310,11 +311,10 @@ export class Router {
     // A node of an earlier release would ignore the database of a forwarded call and use database 0.
     rejectEarlyDatabase(this.options.metadata(), database)
     if (!usesDatabase(command))
-      return this.run(parseCall(command.name, args, this.options.commands), {
-        ...call,
-        ...signalOf(call),
-        database: 0,
-      })
+      return this.run(
+        parseCall(command.name, args, this.options.commands),
+        changedCall(call, { database: 0 }),
+      )
     const shard = shardOfDatabase(database, shardCount)
     this.slotCalls[slotsOfShard(shard, shardCount).from]!++
     if (command.plan === undefined || call.shard !== null) return this.runInShard(shard, parsed, call)
@@ -333,7 +333,7 @@ export class Router {
   ): Promise<CallResult> {
     const results = await Promise.allSettled(
       this.runParts(
-        parts.map(part => ({ ...part, command })),
+        parts.map(part => extended(part, { command })),
         call,
       ),
     )
@@ -364,7 +364,7 @@ export class Router {
     while ('request' in step) {
       // Repeated writes to one shard cannot share a sequence: the session would return the first reply each time.
       const session = command.keys === 'shard-by-shard' ? null : call.session
-      const within = { ...call, ...signalOf(call), session, timeoutMs: Math.max(1, deadline - clock.now()) }
+      const within = changedCall(call, { session, timeoutMs: Math.max(1, deadline - clock.now()) })
       const parts = step.request.map(({ shard, command: name, args }) => ({
         shard,
         command: name === undefined ? command : parseCall(name, args, this.options.commands).command,
@@ -413,10 +413,6 @@ function inShard({ request, next }: Plan, shard: number): Plan {
       return 'request' in step ? inShard(step, shard) : step
     },
   }
-}
-
-function signalOf({ signal }: Call): Pick<Call, 'signal'> {
-  return signal === undefined ? {} : { signal }
 }
 
 /** A session needs a 16-byte ID and a sequence of at least 1. */

@@ -24,7 +24,7 @@ import { newProducerId } from '../../metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../metadata/topic-configs.ts'
 import type { NewEvent } from '../event-log/ports.ts'
-import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { type Call, type CallResult, changedCall, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
@@ -340,15 +340,11 @@ export class Streams implements StreamService {
     const { bytes } = codec === null || hasBatch(records.bytes) ? records : compressRecords(codec, [records])
     const args = [...argsOf(location), bytes]
     if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
+    const { name } =
+      sequence === null ? streamProduce : sequence.resumes ? streamProduceResume : streamProduceOnce
     const result = await this.options.router.execute({
-      ...plainCall(
-        (sequence === null ? streamProduce : sequence.resumes ? streamProduceResume : streamProduceOnce).name,
-        args,
-        timeoutMs,
-        null,
-        trace,
-      ),
       isChecked: true,
+      ...plainCall(name, args, timeoutMs, null, trace),
       ...(signal === undefined ? {} : { signal }),
       ...(order === undefined ? {} : { order }),
     })
@@ -397,12 +393,12 @@ export class Streams implements StreamService {
     const codec = this.codecOf(location)
     if (codec !== null) {
       const args = [...argsOf(location), compressRecords(codec, batches).bytes]
-      return { ...plainCall(streamCompressed.name, args, timeoutMs), isChecked: true }
+      return { isChecked: true, ...plainCall(streamCompressed.name, args, timeoutMs) }
     }
     const bytes = batches.map(batch => batch.bytes)
     const isKnown = (this.options.metadata()?.level ?? 1) >= streamBatch.since!
     if (isKnown)
-      return { ...plainCall(streamBatch.name, [...argsOf(location), ...bytes], timeoutMs), isChecked: true }
+      return { isChecked: true, ...plainCall(streamBatch.name, [...argsOf(location), ...bytes], timeoutMs) }
     return plainCall('STREAM.APPEND', [...argsOf(location), ...bytes.flatMap(unpack)], timeoutMs)
   }
 
@@ -508,12 +504,14 @@ export class Streams implements StreamService {
   ): Promise<ReadRecords> {
     const { bytesMax, isLinearizable, keepsBatches = false, timeoutMs, signal } = options
     const args = [...argsOf(location), text(from), text(bytesMax)]
-    const { reply, lagMs } = await this.options.router.execute({
-      ...plainCall(keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ', args, timeoutMs),
-      trace,
-      read: isLinearizable ? 'linearizable' : 'stale',
-      ...(signal === undefined ? {} : { signal }),
-    })
+    const command = keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ'
+    const read = isLinearizable ? 'linearizable' : 'stale'
+    const { reply, lagMs } = await this.options.router.execute(
+      changedCall(
+        plainCall(command, args, timeoutMs, null, trace),
+        signal === undefined ? { read } : { read, signal },
+      ),
+    )
     const { records, offsets, start, end } = recordsIn(reply)
     return { stored: records, offsets, start, end, lagMs }
   }

@@ -4,6 +4,7 @@ import { invalid, RoundhouseError } from '../../errors.ts'
 import { ChangeRing, changeLimits, type Target } from '../../keyspace/watch/changes.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
+import { extended } from '../../lib/extended.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer } from '../peer-methods.ts'
@@ -213,7 +214,7 @@ export class Watches implements WatchService, WatchOwner {
     const left = [...shards]
     const shardCount = requireJoined(this.options.shardCount())
     const { clock, router } = this.options
-    const execute = (call: Call) => router.execute(signal === undefined ? call : { ...call, signal })
+    const execute = (call: Call) => router.execute(signal === undefined ? call : extended(call, { signal }))
     const poll = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
         const deadline = clock.now() + timeoutMs

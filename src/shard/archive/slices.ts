@@ -7,6 +7,7 @@
  *  entries  nothing, or varint first index · each: varint term · kind 1 byte (1: a change of members) · sized data
  * ```
  */
+
 import { headOf, readWrites } from '../../commands/effects/entry.ts'
 import { decodeEntry, isEffectsEntry, isImageEntry } from '../../commands/machine/envelope.ts'
 import { decodeImageEntry } from '../../commands/machine/image-entry.ts'
@@ -14,6 +15,7 @@ import type { Image } from '../../keyspace/rows/image.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { extended } from '../../lib/extended.ts'
 import type { Entry } from '../../raft/types.ts'
 
 /** The last entry of a log that an archive has. The index is 0 while the archive has no place in the log yet. */
@@ -103,7 +105,7 @@ export function decodeSlices(bytes: Bytes): ReadSlice[] {
   for (const reader = new ByteReader(bytes); !reader.isAtEnd; ) {
     const [slice, node, state] = [readSlice(reader), toUtf8(reader.sized()), states[reader.byte()]]
     if (state === undefined) throw new Malformed('unknown state of a slice')
-    slices.push({ ...slice, node, state, throughMs: reader.varint() })
+    slices.push(extended(slice, { node, state, throughMs: reader.varint() }))
   }
   return slices
 }

@@ -125,17 +125,18 @@ export class Replica {
     const { table, random, isNearlyFull, clock, log, longRunner, prefetcher, delays } = options
     const touch = () => options.touch(this)
     const common = { machine: this.machine, clock, log, longRunner, prefetcher, delays, touch }
-    this.writes = new Writes(this, { ...common, table, random, isNearlyFull, stampMs: () => this.stampMs() })
+    // No spread is in first place, so that all replicas share their hidden classes (lib/extended.ts).
+    this.writes = new Writes(this, { table, random, isNearlyFull, stampMs: () => this.stampMs(), ...common })
     this.reads = new Reads(this, {
-      ...common,
       level: options.level,
       proposeClock: stampMs => this.proposeClock(stampMs),
+      ...common,
     })
     this.sweeps = new Sweeps(this, this.machine, this.writes, options.level)
     this.applyQueue = new ApplyQueue(this, {
-      ...common,
       journal: options.journal,
       apply: entry => this.applyEntry(entry),
+      ...common,
     })
     this.images = new ImageEntries(this, this.machine)
     const storage = new RaftStorage(
@@ -148,7 +149,6 @@ export class Replica {
     )
     this.raft = new RawNode(
       {
-        // With a spread in first place, V8 would give each replica's configuration a hidden class of its own.
         id: options.id,
         ...productionConfig,
         ...options.raft.limits,

@@ -8,8 +8,10 @@
  * Expired keys are already invisible, so sweeping is not urgent. The node rests between its sweeps, which leaves the processor
  * and the disk to clients. A shard that is written faster than it is swept gets further sweeps (sweep-debt.ts).
  */
+
 import { limits } from '../../keyspace/limits.ts'
 import type { Clock } from '../../lib/clock.ts'
+import { extended } from '../../lib/extended.ts'
 import type { Loop } from '../loop/host-options.ts'
 import type { Replica } from '../replica/replica.ts'
 import { backgroundMsPerTurn } from './background.ts'
@@ -82,7 +84,7 @@ export class SweepScheduler {
       if (inFlightMs > 0 && (isBehind || inFlightMs + plan.estimateMs > inFlightMsMax)) return
       this.ready.delete(replica)
       if (!replica.sweeps.propose(plan.rows)) continue
-      this.inFlight.set(replica, { ...plan, proposedMs: nowMs })
+      this.inFlight.set(replica, extended(plan, { proposedMs: nowMs }))
       this.loop.dirty.add(replica)
       inFlightMs += plan.estimateMs
       this.charge(replica, plan.estimateMs)

@@ -85,8 +85,8 @@ export function blockerMessage({ shard, reason, lagging }: StopBlocker): ProtoBl
 function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): ProtoNode {
   const { isUnreachable, clockAheadMs, certificateExpiresMs, releaseLevel, bytes, ...plain } = node
   return {
-    ...plain,
     dataBytes: bytes && BigInt(bytes.data),
+    ...plain,
     freeBytes: bytes && BigInt(bytes.free),
     disk,
     rules,
@@ -101,9 +101,9 @@ function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): Pro
 
 function writeShard({ slots: [slotFrom, slotTo], locked, ...shard }: ShardStatus): ProtoShard {
   return {
-    ...shard,
     slotFrom,
     slotTo,
+    ...shard,
     term: BigInt(shard.term),
     leader: shard.leader ?? '',
     lockedKeys: locked?.keys,

@@ -1,5 +1,7 @@
 /** One ConsumeStream call: follows a partition as fast as the client reads. */
+
 import type { Bytes } from '../../lib/bytes.ts'
+import { extended } from '../../lib/extended.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
 import { Trace } from '../../node/slow-log/trace.ts'
@@ -54,7 +56,7 @@ export class Consumer {
         throw next.error
       }
       const stored = next.found.stored.views(recordsMax - this.sent)
-      await this.send(stored, next.offsetOf, { ...next.found, streamId: location.id })
+      await this.send(stored, next.offsetOf, extended(next.found, { streamId: location.id }))
       this.sent += stored.length
       if (this.sent >= recordsMax) break
     }

@@ -1,6 +1,8 @@
 /** Dispatches a request to its route and converts the result or error to a response. */
+
 import type { Need } from '../../auth/principal.ts'
 import { isError } from '../../errors.ts'
+import { extended } from '../../lib/extended.ts'
 import { isExpected } from '../../net/grpc/status.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, rejectionOf } from './browsers.ts'
@@ -82,7 +84,7 @@ export class HttpService {
     const { status, headers, follow, ...rest } = await this.find(request).catch((error: unknown) =>
       keepingEventSource(request, this.reject(error, request)),
     )
-    const response = { ...rest, status, headers: { ...always, ...headers } }
+    const response = { status, headers: extended(always, headers ?? {}), ...rest }
     if (follow === undefined || request.method === 'HEAD') return response
     const settled = (out: ResponseSink) =>
       follow(out).catch((error: unknown) => {

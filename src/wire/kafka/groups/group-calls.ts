@@ -1,4 +1,5 @@
 /** Sends the commands of one request to a group's shard. The coordinator has no state that outlives a request. */
+
 import { Sessions } from '../../../api/sessions.ts'
 import type { Reply } from '../../../commands/command.ts'
 import { isMemberId } from '../../../commands/groups/kafka/requests.ts'
@@ -8,6 +9,7 @@ import type { Identity, Rejected, Waiting } from '../../../keyspace/groups/kafka
 import { limits } from '../../../keyspace/limits.ts'
 import { assert } from '../../../lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../lib/bytes.ts'
+import { extended } from '../../../lib/extended.ts'
 import { plainCall, type Session } from '../../../node/ports.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import type { RequestContext } from '../api.ts'
@@ -139,7 +141,7 @@ export class GroupCalls {
     // The group learns from this how long its shard has kept the request waiting.
     const receivedMs = Math.floor(this.node.sessions.time.now())
     const args = [this.group]
-    if (request !== undefined) args.push(fromUtf8(JSON.stringify({ ...request, receivedMs })))
+    if (request !== undefined) args.push(fromUtf8(JSON.stringify(extended(request, { receivedMs }))))
     const call = plainCall(command, args, options.messageTimeoutMs, session, connection.newTrace())
     return (await service.execute(call)).reply
   }

@@ -22,7 +22,7 @@ export const offsetCommit = defineApi(offsetCommitSchema, {
   resource: 'group',
   async handle(request, context) {
     const calls = new GroupCalls(context, request.groupId)
-    const member = { ...identityOf(request), generation: request.generationId }
+    const member = { generation: request.generationId, ...identityOf(request) }
     const finders = await resolveTopics(request.topics, context)
     const topics: { name: string; topicId: Buffer; partitions: Committed[] }[] = []
     for (const [i, topic] of request.topics.entries())
@@ -31,7 +31,7 @@ export const offsetCommit = defineApi(offsetCommitSchema, {
       const offsets = partitions.flatMap(({ offset }) => offset ?? [])
       if (offsets.length === 0) return
       const errorCode = await calls
-        .write<Outcome>('GROUP.KAFKA.COMMIT', { ...member, offsets })
+        .write<Outcome>('GROUP.KAFKA.COMMIT', { offsets, ...member })
         .then(accepted)
         .then(
           () => errorCodes.NONE,

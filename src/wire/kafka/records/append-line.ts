@@ -56,14 +56,8 @@ export class AppendLine {
           keepsCompression: streams.keepsCompression(stream),
         })
         const trace = this.connection.newTrace()
-        this.run(streams, {
-          ...target,
-          ...decoded,
-          stream,
-          streamId: id,
-          order: this.connection.order,
-          trace,
-        }).then(
+        const { order } = this.connection
+        this.run(streams, { stream, streamId: id, order, trace, ...target, ...decoded }).then(
           appended =>
             resolve(usesAppendTime(topic) ? appended : { offset: appended.offset, start: appended.start }),
           reject,
