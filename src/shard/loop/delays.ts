@@ -55,8 +55,8 @@ export function spanOf(
   return { cause, shard, node, fromMs, toMs }
 }
 
-/** The spans that are kept for each shard, and for the whole node. */
-const recentMax = 32
+/** Each shard keeps its latest spans, at least this many and fewer than twice as many. So does the whole node. */
+const recentMin = 32
 export const floorMsMax = 20
 
 export class Delays {
@@ -117,11 +117,16 @@ export class Delays {
   }
 
   private keep(span: Span): void {
-    const spans = this.recent.get(span.shard) ?? []
-    this.recent.set(span.shard, spans)
-    if (spans.push(span) <= recentMax) return
-    // An old span that has just ended, or has not, still explains the calls in flight.
-    const first = spans.reduce((earliest, each) => (each.toMs < earliest.toMs ? each : earliest))
-    spans.splice(spans.indexOf(first), 1)
+    const spans = this.recent.get(span.shard)
+    if (spans === undefined) this.recent.set(span.shard, [span])
+    // On a saturated node, every entry has spans. Dropping them one at a time would search the list each time.
+    else if (spans.push(span) === 2 * recentMin) {
+      // An old span that has just ended, or has not, still explains the calls in flight.
+      const dropped = new Set(spans.toSorted((a, b) => a.toMs - b.toMs).slice(0, recentMin))
+      this.recent.set(
+        span.shard,
+        spans.filter(each => !dropped.has(each)),
+      )
+    }
   }
 }

@@ -1,6 +1,7 @@
 import { type Delays, type Span, spanOf } from '../loop/delays.ts'
 
 const notYet = Number.POSITIVE_INFINITY
+const stages = ['journal_sync', 'replicas', 'busy_node', 'execution'] as const
 
 /**
  * When a leader's entry passed each stage. It is applied once it is both durable here and committed, which proceed in parallel.
@@ -32,18 +33,13 @@ export class EntryTimes {
 
   /** The stages up to now. */
   spans(shard: number, nowMs: number): Span[] {
-    const stages = [
-      ['journal_sync', this.durableMs],
-      ['replicas', this.committedMs],
-      ['busy_node', this.noticedMs],
-      ['execution', notYet],
-    ] as const
+    const endsMs = [this.durableMs, this.committedMs, this.noticedMs, notYet]
     const spans: Span[] = []
     let fromMs = this.proposedMs
-    for (const [cause, endMs] of stages) {
-      const toMs = Math.min(endMs, nowMs)
+    for (let i = 0; i < stages.length; i++) {
+      const toMs = Math.min(endsMs[i]!, nowMs)
       if (toMs <= fromMs) continue
-      spans.push(spanOf(cause, shard, fromMs, toMs))
+      spans.push(spanOf(stages[i]!, shard, fromMs, toMs))
       fromMs = toMs
     }
     return spans

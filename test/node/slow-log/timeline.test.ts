@@ -81,9 +81,16 @@ describe('the memory of the slow log', () => {
   it('keeps the latest spans of a shard, and one that has not ended', () => {
     const delays = new Delays({ now: () => 0 } as Clock)
     delays.start('long_write', 0)
-    for (let i = 0; i < 1_000; i++) delays.share(spanOf('replicas', 0, 2 * i, 2 * i + 1))
-    const kept = delays.since(0, 0)
-    assert.deepEqual([kept.length, kept[0]!.cause, kept.at(-1)!.toMs], [32, 'long_write', 1_999])
+    for (let i = 0; i < 1_000; i++) {
+      delays.share(spanOf('replicas', 0, 2 * i, 2 * i + 1))
+      const [open, ...ended] = delays.since(0, 0)
+      assert.equal(open!.cause, 'long_write')
+      assert.ok(ended.length >= Math.min(i + 1, 31) && ended.length < 63, `${ended.length} spans`)
+      assert.deepEqual(
+        ended.map(({ toMs }) => toMs),
+        ended.map((_, j) => 2 * (i + 1 - ended.length + j) + 1),
+      )
+    }
   })
 })
 
