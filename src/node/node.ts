@@ -241,6 +241,11 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     return passwordUse(this.options, this.nodes)
   }
 
+  /** Includes this node. Unlike the cluster metadata, it leaves out former members. */
+  get memberCount(): number {
+    return this.detector.view.size
+  }
+
   isHealthy(): boolean {
     return this.isReady && !this.host.isDiskHung && !this.host.recovery.isReplaying
   }

@@ -399,7 +399,7 @@ async function bind(
       connectionBytesMax: plan.connectionBytes,
       allBytesMax: plan.allConnectionsBytes,
     },
-    nodeCount: () => node.controller.metadata?.nodes.length ?? 1,
+    nodeCount: () => node.memberCount,
     isShortOfMemory: () => router.callBytes > plan.heavyCallsBytes || memory.isUnderPressure(),
     isFull: () => router.isFull,
     restoreHold: () => restoreHold(node.controller.metadata),

@@ -372,6 +372,28 @@ describe('a simulated cluster', () => {
     }
   })
 
+  it('neither counts a former member, nor looks for a missing one at its address', async () => {
+    const cluster = new SimCluster(5, { shardCount: 2 })
+    const { world, machines, network } = cluster
+    assert.ok(await cluster.boot(4))
+    const [first, , missing, former] = machines
+    void first!.node!.administration.leave(former!.nodeId, false)
+    assert.ok(await world.run(world.nowMs + 60_000, () => former!.node === null), 'it does not leave')
+    assert.ok(await world.run(world.nowMs + 30_000, () => cluster.isSettled(3)), 'not settled')
+    assert.equal(first!.node!.memberCount, 3)
+    await world.run(world.nowMs + 5_000)
+
+    const contacted = new Set<string>()
+    const at = network.at.bind(network)
+    network.at = address => {
+      contacted.add(address)
+      return at(address)
+    }
+    missing!.crash()
+    await world.run(world.nowMs + 20_000)
+    assert.deepEqual([contacted.has(missing!.address), contacted.has(former!.address)], [true, false])
+  })
+
   for (const stays of [0, 1])
     it(`recovers when ${stays === 0 ? 'all nodes' : 'two of three nodes'} return at other addresses`, async () => {
       const cluster = new SimCluster(11, { shardCount: 2, isWatched: true })

@@ -105,7 +105,9 @@ export class Heartbeats {
     const addresses = new Set(await membership.findSeeds())
     this.isSearching = false
     // Nodes may have swapped addresses, so another member may respond at the missing node's address.
-    for (const { peerAddress } of controller.metadata?.nodes ?? []) addresses.add(peerAddress)
+    // The metadata also lists every former member, whose address may belong to anyone by now.
+    for (const { peerAddress, state } of controller.metadata?.nodes ?? [])
+      if (state !== 'left') addresses.add(peerAddress)
     for (const { nodeId, state } of detector.view.otherMembers())
       if (!isSuspected(state)) addresses.delete(nodes.addressOf(nodeId) ?? '')
     addresses.delete(node.peerAddress)
