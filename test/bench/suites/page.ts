@@ -25,7 +25,7 @@ export const pageFlags: readonly string[] = [
   ],
   ...['--follow-keys', '1000000', '--follow-type-keys', '50000', '--follow-duration', '20s'],
   ...['--follow-nodes', '1'],
-  ...['--cpu-warm-up', '12s', '--cpu-duration', '6s'],
+  ...['--cpu-duration', '6s'],
   // Release 0.5.0.
   ...['--baseline', 'e74840d2'],
   ...['--out', join(tmpdir(), 'roundhouse-figures')],
