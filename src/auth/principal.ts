@@ -4,6 +4,7 @@
  */
 import { databaseCount } from '../api/databases.ts'
 import { RoundhouseError } from '../errors.ts'
+import { extended } from '../lib/extended.ts'
 import type { NodeService } from '../node/node-service.ts'
 import type { PeerService } from '../node/ports.ts'
 import type { Service } from '../node/service.ts'
@@ -82,14 +83,12 @@ function principalOf(
   const restrictions = new Restrictions(forbidden, guard)
   const service = guard === noGuard && forbidden.length === 0 ? whole : restrictedService(whole, restrictions)
   const principal = build(service)
-  return {
-    restrictions,
-    ...principal,
-    async administer(operation, request) {
-      principal.authorize(operation.need, 'administer the cluster')
-      return perform(operation, request, service, { actor, restrictions, ...checksOf(service, guard) })
-    },
+  const administer: Principal['administer'] = async (operation, request) => {
+    principal.authorize(operation.need, 'administer the cluster')
+    return perform(operation, request, service, extended(checksOf(service, guard), { actor, restrictions }))
   }
+  // These come last, so that nothing that `build` returns can replace them.
+  return extended(principal, { restrictions, administer })
 }
 
 const noGuard: Guard = {

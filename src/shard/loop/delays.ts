@@ -119,7 +119,7 @@ export class Delays {
   private keep(span: Span): void {
     const spans = this.recent.get(span.shard)
     if (spans === undefined) this.recent.set(span.shard, [span])
-    // On a saturated node, every entry has spans. Dropping them one at a time would search the list each time.
+    // On a saturated node, many entries have spans. Dropping them one at a time would search the list each time.
     else if (spans.push(span) === 2 * recentMin) {
       // An old span that has just ended, or has not, still explains the calls in flight.
       const dropped = new Set(spans.toSorted((a, b) => a.toMs - b.toMs).slice(0, recentMin))

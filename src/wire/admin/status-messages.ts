@@ -84,6 +84,7 @@ export function blockerMessage({ shard, reason, lagging }: StopBlocker): ProtoBl
 
 function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): ProtoNode {
   const { isUnreachable, clockAheadMs, certificateExpiresMs, releaseLevel, bytes, ...plain } = node
+  // Here and in `writeShard`, the spread is not in first place (lib/extended.ts).
   return {
     dataBytes: bytes && BigInt(bytes.data),
     ...plain,
