@@ -360,6 +360,8 @@ async function run(
     const description = isLong() ? `${eventsOfHealingMax} events` : `${healMs} ms`
     violations.push(`not settled ${description} after ${after}: ${JSON.stringify(cluster.describe())}`)
   }
+  if ((await operator?.awaitAnswers()) === false && !isBroken())
+    violations.push('a change of the placement was not answered')
   // Events that were pending when the faults healed may still occur, so the cluster must stay settled.
   await settle('healing')
   if (isBroken()) return finish()

@@ -16,6 +16,7 @@ import { oneOf } from './transactions/calls.ts'
 const pauseMsMax = 1_200
 /** The time that leaders may take to reach their pins once no replica moves. */
 const leadersMs = 20_000
+const answersMs = 60_000
 /** The injector starts these only where three voters can outvote the victim, which must then remain so. */
 const needThreeVoters: ReadonlySet<FaultKind> = new Set([
   'corruption',
@@ -31,6 +32,8 @@ export class PlacementOperator {
   private readonly cluster: SimCluster
   private readonly random: Prng
   private readonly factors: readonly number[]
+  /** The requests without an answer. One ends with its process. */
+  private readonly requests = new Set<{ readonly node: Node }>()
   private isOver = false
 
   constructor(cluster: SimCluster, random: Prng, faults: readonly Fault[]) {
@@ -48,9 +51,27 @@ export class PlacementOperator {
     this.cluster.world.at(this.random.next() * pauseMsMax, () => {
       if (this.isOver) return
       const { node, clock } = oneOf(this.random, this.cluster.machines)
-      if (node?.isServing() === true && !clock.isPaused) this.act(node).catch(error => this.rejected(error))
+      if (node?.isServing() === true && !clock.isPaused) this.send({ node })
       this.next()
     })
+  }
+
+  private send(request: { readonly node: Node }): void {
+    this.requests.add(request)
+    this.act(request.node)
+      .catch(error => this.rejected(error))
+      .finally(() => this.requests.delete(request))
+  }
+
+  /**
+   * A request waits for a silent node's sizes before it is proposed. Until it is answered, it may take effect after any
+   * later one, so neither the check nor the reset can start. Returns false if one is never answered.
+   */
+  async awaitAnswers(): Promise<boolean> {
+    const { world, machines } = this.cluster
+    const isRunning = (node: Node) => machines.some(machine => machine.node === node)
+    const areAnswered = () => ![...this.requests].some(({ node }) => isRunning(node))
+    return areAnswered() || world.run(world.nowMs + answersMs, areAnswered)
   }
 
   private async act(node: Node): Promise<void> {
