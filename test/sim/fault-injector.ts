@@ -647,7 +647,8 @@ export class FaultInjector {
   /** A stalled journal cannot seal data that may have been corrupted, so such a disk is spared briefly. */
   stall(machine: SimMachine, forMs: number): boolean {
     const { nowMs } = this.cluster.world
-    if (this.isSpared(machine)) return false
+    // Nothing would end a stall that starts after the healing.
+    if (this.isOver || this.isSpared(machine)) return false
     this.stalledUntilMs.set(machine, nowMs + forMs + sealedMs)
     machine.disk.stall()
     this.later(forMs, () => machine.disk.unstall())
