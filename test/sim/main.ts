@@ -5,6 +5,7 @@
  * processes, by default one per CPU. A seed produces the same run wherever it runs.
  */
 import { execFileSync, fork } from 'node:child_process'
+import { once } from 'node:events'
 import { availableParallelism } from 'node:os'
 import type { Logger } from '../../src/lib/logger.ts'
 import { parseCommandLine, usage } from '../command-line.ts'
@@ -65,12 +66,12 @@ const values = parseCommandLine(help, {
   transactions: { type: 'boolean', default: false },
   shrink: { type: 'boolean', default: true },
   jobs: { type: 'string' },
-  /** For a job: the stride between its seeds. */
-  step: { type: 'string' },
+  /** Marks a job, which gets its seeds from the parent process. */
+  job: { type: 'boolean', default: false },
 })
-for (const name of ['seed', 'seeds', 'from', 'jobs', 'step', 'chaos', 'minutes'] as const) {
+for (const name of ['seed', 'seeds', 'from', 'jobs', 'chaos', 'minutes'] as const) {
   const given = values[name]
-  const min = name === 'jobs' || name === 'step' ? 1 : 0
+  const min = name === 'jobs' ? 1 : 0
   if (
     given === undefined ||
     (Number(given) >= min && (name === 'minutes' || Number.isSafeInteger(Number(given))))
@@ -162,61 +163,60 @@ const summary: Summary = {
   seen: {},
 }
 
-async function runSeeds(step: number): Promise<void> {
-  const { total } = summary
-  for (let seed = first; seed < first + count * stride && Date.now() < untilMs; seed += step * stride) {
-    const options: RunOptions = {
-      seed,
-      ...(values.verbose ? { logs } : {}),
-      ...(values.chaos === undefined ? {} : { chaosMs: Number(values.chaos) }),
-      ...(values.only === undefined ? {} : { only: values.only.split(',') as FaultKind[] }),
-      ...(values.faults === undefined ? {} : { faults: values.faults.split(',').map(Number) }),
-    }
-    const result = await runSeed(options)
-    const { hash, events, simulatedMs, violations, elections } = result
-    const failed = violations.length > 0 ? 1 : 0
-    add(total, { seeds: 1, failed, events, simulatedMs, elections })
-    add(summary.faults, result.faults)
-    add(summary.workload, { ...result.workload })
-    add(summary.seen, Object.fromEntries(result.seen))
-    if (!values.brief || failed > 0)
-      console.log(
-        `seed ${seed} hash ${hash} events ${events} simulated ${simulatedMs} ms ${JSON.stringify({ nodes: result.swarm.nodes, faults: result.faults, workload: result.workload })}`,
-      )
-    if (failed > 0) await report(options, result)
-  }
+let seedsTaken = 0
+const takeSeed = () => (seedsTaken < count && Date.now() < untilMs ? first + stride * seedsTaken++ : null)
+
+async function askForSeed(): Promise<number | null> {
+  process.send!('next')
+  const [{ seed }] = await once(process, 'message')
+  return seed
 }
 
-/** Runs every `step`th seed in a child process. Rejects if the child exits without sending its summary. */
-function runJob(from: number, step: number): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const left = String(Math.max(0, count - (from - first) / stride))
-    const range = values.minutes === undefined ? ['--seeds', left] : ['--minutes', values.minutes]
-    const flags = (['brief', 'verbose', 'transactions'] as const)
-      .filter(name => values[name])
-      .map(name => `--${name}`)
-    const given = (['chaos', 'only', 'faults'] as const).flatMap(name =>
-      values[name] === undefined ? [] : [`--${name}`, values[name]],
+async function run(seed: number): Promise<void> {
+  const options: RunOptions = {
+    seed,
+    ...(values.verbose ? { logs } : {}),
+    ...(values.chaos === undefined ? {} : { chaosMs: Number(values.chaos) }),
+    ...(values.only === undefined ? {} : { only: values.only.split(',') as FaultKind[] }),
+    ...(values.faults === undefined ? {} : { faults: values.faults.split(',').map(Number) }),
+  }
+  const result = await runSeed(options)
+  const { hash, events, simulatedMs, violations, elections } = result
+  const failed = violations.length > 0 ? 1 : 0
+  add(summary.total, { seeds: 1, failed, events, simulatedMs, elections })
+  add(summary.faults, result.faults)
+  add(summary.workload, { ...result.workload })
+  add(summary.seen, Object.fromEntries(result.seen))
+  if (!values.brief || failed > 0)
+    console.log(
+      `seed ${seed} hash ${hash} events ${events} simulated ${simulatedMs} ms ${JSON.stringify({ nodes: result.swarm.nodes, faults: result.faults, workload: result.workload })}`,
     )
-    const shrinks = values.shrink ? [] : ['--no-shrink']
-    const own = ['--jobs', '1', '--from', String(from), '--step', String(step)]
+  if (failed > 0) await report(options, result)
+}
+
+/**
+ * Starts a process that takes one seed at a time. A fixed share would leave cores idle, because a seed's number decides its
+ * scenarios and so its cost. Rejects if the process exits without sending its summary.
+ */
+function runJob(): Promise<void> {
+  return new Promise((resolve, reject) => {
     const execArgv = [...process.execArgv, ...engineFlags]
-    const job = fork(process.argv[1]!, [...own, ...range, ...flags, ...given, ...shrinks], { execArgv })
-    let reported = false
-    job.on('message', ({ total, faults, workload, seen }: Summary) => {
-      reported = true
-      add(summary.total, total)
-      add(summary.faults, faults)
-      add(summary.workload, workload)
-      add(summary.seen, seen)
+    const job = fork(process.argv[1]!, ['--job', ...process.argv.slice(2)], { execArgv })
+    let seed: number | null = null
+    let hasReported = false
+    job.on('message', (message: Summary | 'next') => {
+      if (message === 'next') {
+        seed = takeSeed()
+        job.send({ seed })
+        return
+      }
+      hasReported = true
+      for (const name of ['total', 'faults', 'workload', 'seen'] as const) add(summary[name], message[name])
     })
     job.on('error', reject)
     job.on('close', (code, signal) => {
-      if (reported) resolve()
-      else
-        reject(
-          new Error(`the process for seeds from ${from} in steps of ${step} exited with ${signal ?? code}`),
-        )
+      if (hasReported) resolve()
+      else reject(new Error(`the process that ran seed ${seed} exited with ${signal ?? code}`))
     })
   })
 }
@@ -224,14 +224,15 @@ function runJob(from: number, step: number): Promise<void> {
 // Expected errors occur by the thousand, and their stacks cost 5% of a campaign. A single-seed run keeps them.
 if (values.seed === undefined) Error.stackTraceLimit = 0
 const started = Date.now()
-const jobs = values.seed !== undefined ? 1 : Math.min(Number(values.jobs ?? availableParallelism()), count)
-// A single job also gets a process, because V8 takes its flags only at the start.
-if (values.seed === undefined && values.step === undefined)
-  await Promise.all(Array.from({ length: jobs }, (_, i) => runJob(first + i * stride, jobs)))
-else await runSeeds(Number(values.step ?? 1))
-// The parent process evaluates a job's results.
-if (process.send !== undefined) process.send(summary, () => process.disconnect())
-else conclude()
+if (values.job) {
+  for (let seed = await askForSeed(); seed !== null; seed = await askForSeed()) await run(seed)
+  process.send!(summary, () => process.disconnect())
+} else {
+  const jobs = Math.min(Number(values.jobs ?? availableParallelism()), count)
+  // A single job also gets a process, because V8 takes its flags only at the start.
+  await (values.seed === undefined ? Promise.all(Array.from({ length: jobs }, runJob)) : run(first))
+  conclude()
+}
 
 function conclude(): void {
   const { total, faults, workload, seen } = summary
