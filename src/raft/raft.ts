@@ -153,6 +153,8 @@ type CampaignKind = 'preElection' | 'election' | 'transfer'
 
 /** The `rejectHint` of an acknowledgment from a follower that `acceptsLateCommits`. Earlier releases ignore it. */
 const lateCommitsHint = 1
+/** That of a follower whose log continues with entries of the leader's term. Earlier releases ignore it. */
+const moreEntriesHint = 2
 
 /** Marks a vote request for a leadership transfer, which voters handle even if they have a live leader. */
 const campaignTransfer = fromLatin1('CampaignTransfer')
@@ -722,8 +724,21 @@ export class Raft {
         response.logTerm = hint.term
       }
     }
+    if (!response.reject) this.limitToCompared(response, message.index + message.entries.length)
     this.sendAfterAppend(response)
     return 'ok'
+  }
+
+  /**
+   * Entries of the leader's term may stem from another leader of that term (fingerprint.ts), and then only their data tells
+   * them apart. So the follower acknowledges none after `comparedIndex`, and asks for probes, which carry fingerprints.
+   */
+  private limitToCompared(response: Draft, comparedIndex: number): void {
+    const index = Math.min(response.index, comparedIndex)
+    if (index === this.log.lastIndex() || this.log.lastTerm() !== this.term) return
+    if (!this.config.comparesHistory) return
+    response.index = index
+    response.rejectHint = moreEntriesHint
   }
 
   /** The index of an entry that the append names or carries and that contradicts this log; null if there is none. */
@@ -776,6 +791,7 @@ export class Raft {
     this.restoreSnapshot(message.snapshot)
     const response = this.draft('MsgAppResp', message.from)
     response.index = this.log.committed
+    this.limitToCompared(response, index)
     this.sendAfterAppend(response)
     return 'ok'
   }
@@ -869,14 +885,16 @@ export class Raft {
       progress.maybeUpdate(message.index) || (progress.match === message.index && progress.state === 'probe')
     if (!isUpdate) return
     progress.acceptsLateCommits = message.rejectHint === lateCommitsHint
+    // Pipelined appends carry no fingerprint, so they start only once the follower's whole log has been compared.
+    const isCompared = message.rejectHint !== moreEntriesHint
     if (progress.state === 'probe') {
-      progress.becomeReplicate()
+      if (isCompared) progress.becomeReplicate()
     } else if (progress.state === 'replicate') {
       progress.inflights.freeTo(message.index)
     } else if (progress.match + 1 >= this.log.firstIndex()) {
       // The follower has caught up to this log, through the snapshot or otherwise.
       progress.becomeProbe()
-      progress.becomeReplicate()
+      if (isCompared) progress.becomeReplicate()
     }
     if (this.maybeCommit()) {
       this.broadcastCommit()
@@ -1098,7 +1116,6 @@ export class Raft {
     message.logTerm = logTerm
     message.entries = entries
     message.commit = this.log.committed
-    // Once a probe has succeeded, the logs are known to agree, and appends need no fingerprint.
     if (progress.state === 'probe' && this.config.comparesHistory)
       message.rejectHint = this.log.fingerprint(index)
     this.messages.push(message)

@@ -120,7 +120,8 @@ export type MessageKind =
  * All kinds share one shape, which keeps the hot path monomorphic. The fields by kind:
  *
  *   MsgApp                    entries follow (logTerm, index); commit = the leader's commit index
- *   MsgAppResp                index = last acknowledged index; rejectHint = 1 if commits may be announced late
+ *   MsgAppResp                index = last acknowledged index; rejectHint = 1 if commits may be announced late,
+ *                             or 2 if the log continues with entries of this term
  *                             if reject: index = the rejected index; (logTerm, rejectHint) = conflict hint
  *   MsgVote, MsgPreVote       (logTerm, index) = the candidate's last entry; context = `campaignTransfer` or empty
  *   Msg(Pre)VoteResp          context = the candidate's last entry, or if reject, the commit position (position.ts)

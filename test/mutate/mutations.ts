@@ -1211,6 +1211,14 @@ export const mutations: readonly Mutation[] = [
     replace: 'return false',
   },
   {
+    name: 'uncompared-entries-acknowledged',
+    reason:
+      'A follower with a longer log from another leader of the same term acknowledges it, and keeps its own entries.',
+    file: 'src/raft/raft.ts',
+    find: 'if (!response.reject) this.limitToCompared(response, message.index + message.entries.length)',
+    replace: '',
+  },
+  {
     name: 'vote-despite-missing-commit',
     reason:
       'A candidate that lacks the committed entries of its voters wins, and the majority is quarantined.',

@@ -70,7 +70,7 @@ describe('a follower whose log agrees', () => {
   it('acknowledges a repeated append, with or without a fingerprint', () => {
     for (const rejectHint of [0, fingerprint('1/1')]) {
       const node = follower()
-      node.raft.step(append(2, { index: 1, logTerm: 1, rejectHint, entries: [entry(2, 2)], commit: 3 }))
+      node.raft.step(append(3, { index: 1, logTerm: 1, rejectHint, entries: [entry(2, 2)], commit: 3 }))
       assert.deepEqual(
         settle(node).map(({ index, reject }) => [index, reject]),
         [[3, false]],
@@ -83,6 +83,81 @@ describe('a follower whose log agrees', () => {
     assert.equal(node.raft.step(append(3, { index: 3, logTerm: 2, entries: [entry(4, 3)], commit: 4 })), 'ok')
     settle(node)
     assert.equal(node.storage.term(4), 3)
+  })
+})
+
+describe('two leaders of one term', () => {
+  const peers = { voters: [1, 2, 3] }
+  const config = { comparesHistory: true }
+
+  /** Replica 2 leads term 1, and replica 1 holds `texts` from an earlier leader of that term. */
+  function meet(texts: readonly string[], commit: number) {
+    const holder = testNode(peers, config)
+    const entries = ['', ...texts].map((text, i) => entry(i + 1, 1, text))
+    holder.raft.step({ ...draft('MsgApp', 1, 3, 1), entries, commit })
+    settle(holder)
+    const leader = testNode(peers, { ...config, id: 2, maxSizePerMsg: 1 })
+    leader.raft.campaign()
+    settle(leader)
+    leader.raft.step({ ...draft('MsgVoteResp', 2, 3, 1), ...voteFor(leader) })
+    let isDiverged = false
+    /** Delivers the leader's pending messages, and returns the holder's responses. */
+    const send = () => {
+      for (const message of settle(leader))
+        if (message.to === 1 && holder.raft.step(message) === 'diverged') isDiverged = true
+      return settle(holder)
+    }
+    const exchange = (responses = send()) => {
+      for (let pending = responses; pending.length > 0; pending = send())
+        for (const response of pending) leader.raft.step(response)
+    }
+    /** Replica 3 acknowledges the writes. */
+    const write = (written: readonly string[]) => {
+      for (const text of written) leader.raft.propose(fromUtf8(text))
+      leader.raft.step({ ...draft('MsgAppResp', 2, 3, 1), index: leader.raft.lastIndex })
+    }
+    const heartbeat = () => {
+      leader.raft.step(draft('MsgHeartbeatResp', 2, 1, 1))
+      exchange()
+    }
+    const outcome = () => ({ isDiverged, match: leader.raft.progressOf(1)!.match })
+    return { leader, send, exchange, write, heartbeat, outcome }
+  }
+
+  for (const commit of [1, 2, 3])
+    for (const isLate of [false, true]) {
+      const when = `a commit index of ${commit} and ${isLate ? 'a late' : 'a prompt'} response to the first probe`
+      const run = (written: readonly string[]) => {
+        const group = meet(['a', 'b'], commit)
+        const responses = group.send()
+        if (!isLate) group.exchange(responses)
+        group.write(written)
+        group.exchange(responses)
+        for (let i = 0; i < 2; i++) group.heartbeat()
+        return group
+      }
+
+      it(`are told apart with ${when}`, () => {
+        assert.deepEqual(run(['x', 'y', 'z']).outcome(), { isDiverged: true, match: 1 })
+        assert.deepEqual(run(['a', 'y', 'z']).outcome(), { isDiverged: true, match: 2 })
+      })
+
+      it(`are not suspected if the entries agree, with ${when}`, () => {
+        const { leader, outcome } = run(['a', 'b', 'c'])
+        assert.deepEqual(outcome(), { isDiverged: false, match: 4 })
+        assert.equal(leader.raft.progressOf(1)!.state, 'replicate')
+      })
+    }
+
+  it('are not taken to agree beyond a snapshot', () => {
+    const node = follower()
+    const confState = { ...emptyConfState, voters: [1, 2, 3] }
+    const snapshot = { meta: { index: 2, term: 2, confState }, data: emptyBytes }
+    node.raft.step({ ...draft('MsgSnap', 1, 2, 2), snapshot })
+    assert.deepEqual(
+      settle(node).map(({ index, rejectHint }) => [index, rejectHint]),
+      [[2, 2]],
+    )
   })
 })
 

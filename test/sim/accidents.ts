@@ -6,6 +6,7 @@
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { plainCall } from '../../src/node/ports.ts'
+import type { Message } from '../../src/raft/types.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
 const settleMs = 60_000
@@ -85,21 +86,30 @@ async function restoreImage(seed: number, term: 'later' | 'same' | 'earlier'): P
     await write(cluster, holder, 'tick', 1)
     for (const machine of [holder, restored]) replicaOf(machine)!.raft.stepDown()
   }
-  const [paid, later] = [1 + random.below(20), 1 + random.below(20)]
+  const isEarly = term === 'same' && seed % 2 === 1
+  const paid = 1 + random.below(20)
+  const later = 1 + random.below(20) + (isEarly ? paid : 0)
   if (!(await write(cluster, holder, 'paid', paid))) return 'writes failed before the restore'
   // The commit index reaches the disk with the next write.
   await runUntil(cluster, 500)
   await write(cluster, holder, 'tick', 1)
-  holder.crash()
+  if (isEarly) {
+    // After a clean stop, the holder knows that its whole log is committed.
+    await runUntil(cluster, 500)
+    void holder.stop()
+    await runUntil(cluster, settleMs, () => holder.node === null)
+  } else holder.crash()
   restored.restore(image)
   for (const machine of [absent, restored]) void machine.start()
+  const old = holder.savedReplicas.length
+  const release = isEarly ? await returnEarly(cluster, holder) : null
   if (!(await write(cluster, absent, 'later', later)))
     return `writes failed after the restore: ${JSON.stringify(cluster.describe())}`
   await runUntil(cluster, 500)
-  const old = holder.savedReplicas.length
-  void holder.start()
+  if (release === null) void holder.start()
+  else release()
   // The old holder campaigns while the others have no leader, which is when their votes could elect it.
-  if (term === 'earlier' || (term === 'same' && random.next() < 0.5)) {
+  if (term === 'earlier' || (term === 'same' && !isEarly && random.next() < 0.5)) {
     for (const { raft } of [replicaOf(absent)!, replicaOf(restored)!]) {
       raft.stepDown()
       raft.forgetLeader()
@@ -119,6 +129,31 @@ async function restoreImage(seed: number, term: 'later' | 'same' | 'earlier'): P
   if ((shown?.divergedReplicas ?? 0) === 0) return 'the status does not report the loss'
   cluster.compareReplicas()
   return cluster.violations[0] ?? null
+}
+
+/**
+ * Starts `holder` while the new leader's log is shorter than its own, and isolates it once it has responded to a probe. The
+ * returned function delivers that response, and ends the isolation.
+ */
+async function returnEarly(cluster: SimCluster, holder: SimMachine): Promise<() => void> {
+  const { machines, network } = cluster
+  const leading = () => machines.map(replicaOf).find(replica => replica?.isLeader)
+  await runUntil(cluster, settleMs, () => leading() !== undefined)
+  const leader = leading()!
+  const step = leader.step.bind(leader)
+  const held: Message[] = []
+  leader.step = message => {
+    if (message.kind !== 'MsgAppResp' || message.from !== replicaOf(holder)?.id) return step(message)
+    held.push(message)
+    network.isolate(holder.address)
+  }
+  void holder.start()
+  await runUntil(cluster, settleMs, () => held.length > 0)
+  return () => {
+    leader.step = step
+    held.forEach(step)
+    network.heal()
+  }
 }
 
 async function startClone(
