@@ -5,6 +5,8 @@ export function nearest(word: string, known: readonly string[]): string | null {
   let best: string | null = null
   let bestDistance = Math.min(distanceMax, Math.floor((word.length + 1) / 3)) + 1
   for (const each of known) {
+    // Each edit changes the length by at most one.
+    if (Math.abs(word.length - each.length) >= bestDistance) continue
     const distance = editDistance(word, each)
     if (distance >= bestDistance) continue
     best = each
