@@ -16,9 +16,8 @@ const tickMs = 50
 
 /** Each turn of the Node.js event loop costs a system call, but signals and uncaught errors are seen only there. */
 const eventsBetweenTurns = 100
-const turn = () => new Promise<void>(resolve => setImmediate(resolve))
-/** Resolves when all promises have settled, since Node.js runs the next tick only when none is left to run. */
-const settled = () => new Promise<void>(resolve => process.nextTick(resolve))
+/** Runs all pending promise callbacks. It is undocumented, but awaiting a tick after each event makes a campaign 8% slower. */
+const settlePromises = (process as unknown as { _tickCallback: () => void })._tickCallback
 
 /** The Unix time at which simulated time starts. */
 const epochMs = Date.UTC(2026, 0, 1)
@@ -75,23 +74,43 @@ export class World {
 
   /** Runs events until `isDone` or until simulated `untilMs` has passed. Returns true if done. */
   async run(untilMs: number, isDone: () => boolean = () => false): Promise<boolean> {
-    for (;;) {
-      if (isDone()) return true
-      if (this.isOver?.() === true) return false
-      const event = this.heap[0]
-      if (event === undefined || event.atMs > untilMs) {
-        this.nowMs = Math.max(this.nowMs, untilMs)
-        return isDone()
+    const outcome = this.step(untilMs, isDone)
+    if (outcome !== null) return outcome
+    return new Promise((resolve, reject) => {
+      // Promises cannot be settled from within one, so the other events run in turns of the event loop.
+      const turn = () => {
+        try {
+          for (let i = 0; i < eventsBetweenTurns; i++) {
+            settlePromises()
+            this.onEvent?.()
+            const outcome = this.step(untilMs, isDone)
+            if (outcome !== null) return resolve(outcome)
+          }
+          setImmediate(turn)
+        } catch (error) {
+          reject(error)
+        }
       }
-      this.pop()
-      this.nowMs = event.atMs
-      this.eventCount++
-      this.hash = Math.imul(this.hash ^ ((event.sequence * 31 + event.atMs * 1000) | 0), 0x01000193) >>> 0
-      this.current = null
-      event.run()
-      await (this.eventCount % eventsBetweenTurns === 0 ? turn() : settled())
-      this.onEvent?.()
+      setImmediate(turn)
+    })
+  }
+
+  /** Runs the next event and returns null, or returns the result of `run`. */
+  private step(untilMs: number, isDone: () => boolean): boolean | null {
+    if (isDone()) return true
+    if (this.isOver?.() === true) return false
+    const event = this.heap[0]
+    if (event === undefined || event.atMs > untilMs) {
+      this.nowMs = Math.max(this.nowMs, untilMs)
+      return isDone()
     }
+    this.pop()
+    this.nowMs = event.atMs
+    this.eventCount++
+    this.hash = Math.imul(this.hash ^ ((event.sequence * 31 + event.atMs * 1000) | 0), 0x01000193) >>> 0
+    this.current = null
+    event.run()
+    return null
   }
 
   /**
