@@ -25,6 +25,8 @@ export const pageFlags: readonly string[] = [
   ],
   ...['--follow-keys', '1000000', '--follow-type-keys', '50000', '--follow-duration', '20s'],
   ...['--follow-nodes', '1'],
+  // Loading 50 million keys takes over an hour.
+  ...['--large-keys', '5000000'],
   ...['--cpu-duration', '6s'],
   // Release 0.5.0.
   ...['--baseline', 'e74840d2'],
