@@ -528,7 +528,7 @@ export class FaultInjector {
         if (forMs > 2_000) cluster.coverage.see('diskStalled')
         return true
       case 'disk-full':
-        if (this.fullDisks.has(machine)) return false
+        if (this.fullDisks.has(machine) || this.isSpared(machine)) return false
         this.fullDisks.set(machine, machine.disk.fill(Math.floor(amount * 4_096)))
         this.later(forMs, () => this.freeSpace(machine))
         return true
@@ -703,9 +703,9 @@ export class FaultInjector {
     const { world } = this.cluster
     if (machine.clock.isPaused || this.emptied.has(machine) || !this.canLose(machine)) return false
     if ((this.stalledUntilMs.get(machine) ?? 0) > world.nowMs) return false
-    // If the process died right after its last frame, that frame has no seal, and corruption looks like a torn write.
-    if (machine.node === null && machine.stoppedAtMs - machine.wroteAtMs < this.sealMs(machine)) return false
-    if (machine.node !== null && this.failed.has(machine.node)) return false
+    // Corruption of a last frame without a seal looks like a torn write. A failing or full disk can prevent the seal.
+    if (machine.node === null && !machine.hasLeftSeal) return false
+    if (machine.node !== null && (this.failed.has(machine.node) || this.fullDisks.has(machine))) return false
     const names = machine.disk.list('journal').map(name => `journal/${name}`)
     const path = names[where % Math.max(1, names.length)]
     if (path === undefined) return false

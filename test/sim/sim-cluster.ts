@@ -112,9 +112,8 @@ export class SimMachine {
   private location: string
   disk: SimDisk
   readonly endpoint: Endpoint
-  /** When the journal last received a write, and when the process ended. */
-  wroteAtMs = 0
-  stoppedAtMs = 0
+  /** Whether the last process left a durable seal at the end of its journal. */
+  hasLeftSeal = false
   /** Whether its disk has lost or changed confirmed data. */
   isDamaged = false
   node: Node | null = null
@@ -274,10 +273,7 @@ export class SimMachine {
         copied = bytesCopied
       }
       watchJournal(journal, {
-        writing: batch => {
-          this.wroteAtMs = world.nowMs
-          invariants.journal.writing(nodeId, batch)
-        },
+        writing: batch => invariants.journal.writing(nodeId, batch),
         written: batch => {
           invariants.journal.written(batch)
           checkForCopies()
@@ -578,8 +574,16 @@ export class SimMachine {
   private stopProcess(): void {
     this.clock.isAlive = false
     this.node = null
-    this.stoppedAtMs = this.cluster.world.nowMs
+    const journal = this.journal as unknown as JournalInside | null
+    this.hasLeftSeal = journal?.isSealed === true && journal.inFlight === null && journal.failure === null
   }
+}
+
+/** The private members of a journal. */
+interface JournalInside {
+  readonly isSealed: boolean
+  readonly inFlight: object | null
+  readonly failure: Error | null
 }
 
 /** The nodes of a simulated cluster and the network between them. */
