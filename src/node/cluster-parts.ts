@@ -122,7 +122,7 @@ export abstract class ClusterParts {
       node: options,
       events: this.eventLog,
       leadsOf: node => this.detector.view.member(node)?.leads ?? [],
-      termOf: shard => this.view.leaderOf(shard)?.term ?? 0,
+      leaderOf: shard => this.view.leaderOf(shard),
       downCause: node => this.observer.downCause(node),
     })
     this.ticker = new Ticker({

@@ -7,8 +7,8 @@ import { backlogMax } from '../../src/node/event-log/event-log.ts'
 import { loggedEvents, wrongEventLog } from './event-log.ts'
 import { SimCluster, type SimMachine, type SimSettings } from './sim-cluster.ts'
 
-async function boot(nodes: number, settings: Partial<SimSettings> = {}) {
-  const cluster = new SimCluster(5, { isWatched: true, ...settings })
+async function boot(nodes: number, settings: Partial<SimSettings> = {}, seed = 5) {
+  const cluster = new SimCluster(seed, { isWatched: true, ...settings })
   assert.ok(await cluster.boot(nodes))
   const { world, machines } = cluster
   const pass = (ms: number) => world.run(world.nowMs + ms)
@@ -95,6 +95,17 @@ describe('the event log of a simulated cluster', () => {
       [],
     )
     await check()
+  })
+
+  it('names the meta shard among those of a silent node, whichever winner reports first', async () => {
+    for (let seed = 1; seed <= 6; seed++) {
+      const { machines, pass, metaLeader, events } = await boot(3, { shardCount: 8 }, seed)
+      metaLeader().clock.isPaused = true
+      await pass(4_000)
+      for (const machine of machines) machine.clock.resume()
+      await pass(3_000)
+      assert.match((await events('election')).map(({ message }) => message).join('\n'), /^[^\n]*, meta$/)
+    }
   })
 
   it('tells a shutdown from a crash', async () => {
