@@ -5,7 +5,7 @@ import { readSettings } from '../../src/config.ts'
 import { isError } from '../../src/errors.ts'
 import { type CertificateFiles, loadCertificates, namesHost } from '../../src/net/tls/certificates.ts'
 import { nodeOfUri, nodeUri } from '../../src/net/tls/node-uri.ts'
-import { CertificateDirectory, openssl } from './certificates.ts'
+import { CertificateDirectory, openssl, validFor } from './certificates.ts'
 
 describe('certificates of a node', () => {
   let certificates: CertificateDirectory
@@ -45,7 +45,7 @@ describe('certificates of a node', () => {
   })
 
   it('from an intermediate CA need its root in the CA file, and a valid path to it', () => {
-    const intermediate = (name: string, days: string) => {
+    const intermediate = (name: string, days: number) => {
       const [cert, key] = [certificates.file(`${name}.crt`), certificates.file(`${name}.key`)]
       const request = certificates.file(`${name}.csr`)
       writeFileSync(certificates.file('ca.ext'), 'basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign\n')
@@ -53,7 +53,15 @@ describe('certificates of a node', () => {
       openssl('req', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', request)
       openssl(
         ...['x509', '-req', '-in', request, '-CA', own().ca, '-CAkey', certificates.file('ca.key')],
-        ...['-set_serial', '7', '-days', days, '-extfile', certificates.file('ca.ext'), '-out', cert],
+        ...[
+          '-set_serial',
+          '7',
+          ...validFor(days),
+          '-extfile',
+          certificates.file('ca.ext'),
+          '-out',
+          cert,
+        ],
       )
       const below = new CertificateDirectory(certificates)
       below.replace('ca', { cert, key, ca: '' })
@@ -64,12 +72,12 @@ describe('certificates of a node', () => {
       writeFileSync(ca, [files.ca, ...others].map(path => readFileSync(path, 'utf8')).join(''))
       return problems(flagsOf({ ...files, ca })).join()
     }
-    const files = intermediate('issuing', '10')
+    const files = intermediate('issuing', 10)
     const noRoot = /issuing is not a root CA .*: add a valid certificate of its issuer/
     assert.equal(withCas(files, own().ca), '')
     assert.match(withCas(files), noRoot)
     assert.match(withCas(files, new CertificateDirectory('node9').file('ca.crt')), noRoot)
-    assert.match(withCas(intermediate('old', '-1'), own().ca), /cannot verify .*: the CA old expired on/)
+    assert.match(withCas(intermediate('old', -1), own().ca), /cannot verify .*: the CA old expired on/)
   })
 
   it('must be configured completely or not at all', () => {

@@ -72,7 +72,7 @@ export class CertificateDirectory {
     openssl('req', '-new', '-key', key, '-subj', subject, '-out', request)
     openssl(
       ...['x509', '-req', '-in', request, '-CA', ca, '-CAkey', this.file('ca.key')],
-      ...['-set_serial', String(++serials), '-days', String(days), '-extfile', extensions, '-out', cert],
+      ...['-set_serial', String(++serials), ...validFor(days), '-extfile', extensions, '-out', cert],
     )
     return { cert, key, ca }
   }
@@ -85,6 +85,14 @@ export class CertificateDirectory {
       renameSync(`${to[part]}.new`, to[part])
     }
   }
+}
+
+/** The options of `openssl x509`. Negative days give an expired certificate, for which OpenSSL 3.4 and later need dates. */
+export function validFor(days: number): string[] {
+  if (days >= 0 || /^OpenSSL (1|3\.[0-3])\./.test(openssl('version'))) return ['-days', String(days)]
+  const dateIn = (count: number) =>
+    new Date(Date.now() + count * 86_400_000).toISOString().replace(/[-:T]|\.\d+/g, '')
+  return ['-not_before', dateIn(days - 1), '-not_after', dateIn(days)]
 }
 
 export function openssl(...args: string[]): string {
