@@ -1,5 +1,5 @@
 /** Three nodes of a built checkout in this process, on the simulated clock, network and disk latency. */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -11,11 +11,12 @@ import { framePrefixBytes } from '../../src/net/grpc/frame.ts'
 import type { GrpcPeers } from '../../src/peer/transport.ts'
 import type { startNode } from '../../src/server/start-node.ts'
 import type { Checkpointer } from '../../src/shard/upkeep/checkpointer.ts'
+import type { FileLoader } from '../../src/system/file-loader.ts'
 import { grpcConnection, grpcRequest, respConnection, responseTo, respRequest } from './clients.ts'
 import { diskCounters, simulateDisk } from './disk.ts'
 import { simulateMachine } from './machine.ts'
 import { networkCounters, simulateNetwork } from './network.ts'
-import { elapse, hold, nowMs, simulateTime } from './world.ts'
+import { after, elapse, hold, nowMs, simulateTime } from './world.ts'
 
 export const ports = [8081, 8082, 8083] as const
 /** Spreads clients evenly over the nodes. */
@@ -56,6 +57,10 @@ export async function startCluster(checkout: string, directory: string): Promise
     'storage/lmdb-state.js',
   )
   holdDuringLmdbThread(state.LmdbStateStore.prototype)
+  if (existsSync(join(checkout, 'dist', 'system/file-loader.js')))
+    loadWithoutThread(
+      (await load<{ FileLoader: typeof FileLoader }>('system/file-loader.js')).FileLoader.prototype,
+    )
   resume()
   const messages = countMessages(transport.GrpcPeers.prototype)
   const checkpointers = new Set<Checkpointer>()
@@ -106,6 +111,17 @@ function holdDuringLmdbThread(store: Store): void {
       return openLater.call(this, each).finally(hold())
     }
     return open.call(this, replica)
+  }
+}
+
+/**
+ * The kernel may evict a node's pages during a run. The loader's thread does not reply to each message (disk.ts), and would
+ * then hold time still forever.
+ */
+function loadWithoutThread(loader: FileLoader): void {
+  loader.load = (extents, done) => {
+    for (const path of new Set(extents.map(({ path }) => path))) if (existsSync(path)) readFileSync(path)
+    after(0, done)
   }
 }
 
