@@ -53,15 +53,7 @@ describe('certificates of a node', () => {
       openssl('req', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', request)
       openssl(
         ...['x509', '-req', '-in', request, '-CA', own().ca, '-CAkey', certificates.file('ca.key')],
-        ...[
-          '-set_serial',
-          '7',
-          ...validFor(days),
-          '-extfile',
-          certificates.file('ca.ext'),
-          '-out',
-          cert,
-        ],
+        ...['-set_serial', '7', ...validFor(days), '-extfile', certificates.file('ca.ext'), '-out', cert],
       )
       const below = new CertificateDirectory(certificates)
       below.replace('ca', { cert, key, ca: '' })
