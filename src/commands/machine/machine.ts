@@ -182,6 +182,11 @@ export class StateMachine {
     return this.clockMs
   }
 
+  /** See `Overlay.endOfGap`. */
+  endOfGap(from: string): string {
+    return this.rows.endOfGap(from)
+  }
+
   /**
    * Applies one entry, whose index must be above all earlier ones, and returns the result of its last write. Empty bytes
    * are Raft's no-op. Throws UNSUPPORTED_ENTRY or CORRUPT.

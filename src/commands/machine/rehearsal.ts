@@ -26,13 +26,15 @@ export interface Stage {
   readonly rows: RowStore
   readonly revision: number
   readonly nowMs: number
+  /** The ranges that the state machine has drained (`Overlay.endOfGap`). */
+  readonly gaps: Pick<Overlay, 'endOfGap'>
 }
 
 const noRecords: RecordWriter = { append: () => {}, trim: () => {}, drop: () => {} }
 
 /** One instance serves any number of shards in turn. Its methods throw `Outlasted`, and whatever a hidden row causes. */
 export class Rehearsal {
-  private view: RowStore | null = null
+  private stage: Stage | null = null
   private readonly rows: Overlay
   private readonly keyspace: Keyspace
   private readonly events = new KeyEvents()
@@ -50,14 +52,15 @@ export class Rehearsal {
   }
 
   constructor(table: CommandTable) {
-    const view = () => this.view!
+    const view = () => this.stage!.rows
     this.rows = new Overlay({
       get records() {
         return view().records
       },
       get: (key, isHeaderOnly) => view().get(key, isHeaderOnly),
       getReplaced: key => getReplaced(view(), key),
-      range: (from, to) => view().range(from, to),
+      // The supervisor does not see tombstones, and each rehearsal of a sweep would pass over those of all earlier sweeps.
+      range: (from, to) => view().range(this.stage!.gaps.endOfGap(from), to),
       put: () => {},
       delete: () => {},
     })
@@ -66,10 +69,10 @@ export class Rehearsal {
     this.operations = new OperationRunner(this.rows, table, this.events, this.participant)
   }
 
-  read({ rows, revision, nowMs }: Stage, command: Command, args: readonly Bytes[], database: number): void {
-    this.view = rows
+  read(stage: Stage, command: Command, args: readonly Bytes[], database: number): void {
+    this.stage = stage
     try {
-      this.keyspace.startRead(revision, nowMs, null)
+      this.keyspace.startRead(stage.revision, stage.nowMs, null)
       this.participant.start('stale read')
       this.run(this.supervised(database), command, args)
     } finally {
@@ -77,10 +80,10 @@ export class Rehearsal {
     }
   }
 
-  write({ rows, revision, nowMs }: Stage, { operations, level, database = 0, timestampMs }: Envelope): void {
-    this.view = rows
+  write(stage: Stage, { operations, level, database = 0, timestampMs }: Envelope): void {
+    this.stage = stage
     try {
-      this.keyspace.startEntry(revision + 1, Math.max(nowMs, timestampMs), 0, level)
+      this.keyspace.startEntry(stage.revision + 1, Math.max(stage.nowMs, timestampMs), 0, level)
       this.participant.start('entry')
       this.events.start()
       const keyspace = this.supervised(database)
@@ -121,7 +124,7 @@ export class Rehearsal {
   /** Leaves nothing of one shard behind for the next. */
   private end(): void {
     const { rows, keyspace } = this
-    this.view = this.operations.inner.budget = rows.meter = null
+    this.stage = this.operations.inner.budget = rows.meter = null
     rows.discard()
     rows.forgetGaps()
     keyspace.sessions.store.clear()

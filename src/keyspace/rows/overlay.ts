@@ -192,10 +192,15 @@ export class Overlay implements RowStore {
     this.gaps.clear()
   }
 
+  /** The base has no row between `from` and the returned key. */
+  endOfGap(from: string): string {
+    const known = this.gaps.get(gapIdOf(from))
+    return known?.from === from ? known.to : from
+  }
+
   private *afterGap(from: string, to: string): Generator<readonly [string, Bytes]> {
     const id = gapIdOf(from)
-    const known = this.gaps.get(id)
-    const start = known?.from === from ? known.to : from
+    const start = this.endOfGap(from)
     if (start >= to) return
     let isFirst = true
     for (const row of this.base.range(start, to)) {

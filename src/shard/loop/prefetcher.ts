@@ -125,6 +125,7 @@ export class Prefetcher {
         rows,
         revision: replica.revision,
         nowMs: replica.logClockMs,
+        gaps: replica,
       })
       return rows.load(loaded)
     }

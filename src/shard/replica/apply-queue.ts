@@ -110,7 +110,7 @@ export class ApplyQueue {
         if (replica.appliedIndex > firstIndex && (wasPartial || clock.now() > untilMs)) return false
         const entry = committed.entries[committed.next]!
         // To Raft this is a slow state machine.
-        if (!replica.isPartial && this.loadingEntries.holds(entry.index)) return true
+        if (!replica.isPartial && this.loadingEntries.holds(entry)) return true
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.options.apply(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
         else {

@@ -29,6 +29,8 @@ export interface ReplicaView {
   /** See `Writes.isStalled`. */
   readonly isStalled: boolean
   advance(event: Event): void
+  /** See `Overlay.endOfGap`. */
+  endOfGap(from: string): string
   enqueueRead(read: Read): void
   noteBusy(): void
   nodeOf(replica: number): string | null

@@ -205,6 +205,10 @@ export class Replica {
     return this.machine.logClockMs
   }
 
+  endOfGap(from: string): string {
+    return this.machine.endOfGap(from)
+  }
+
   /** The revision of the last applied write (commands/machine/machine.ts). */
   get revision(): number {
     return this.machine.revision

@@ -1,4 +1,6 @@
 /** The writes of a replica that wait for their rows to be loaded (prefetcher.ts). */
+import { sessionlessCommandOf } from '../../commands/machine/envelope.ts'
+import { sweep } from '../../commands/server/sweep.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { Fifo } from '../../lib/fifo.ts'
 import type { Entry } from '../../raft/types.ts'
@@ -99,8 +101,11 @@ export class LoadingWrites {
   }
 }
 
-/** How far entries are rehearsed beyond the next one to apply: at most this many writes at a time, and this many entries. */
-const aheadLimits = { writesMax: 512, entriesMax: 256 } as const
+/** How far entries are rehearsed beyond the next one to apply. The writes and the time are those of one call. */
+const aheadLimits = { writesMax: 512, msMax: 10, entriesMax: 256 } as const
+
+/** A sweep continues where the previous one has ended, so its rows are unknown until that one is applied. */
+const isSweep = ({ kind, data }: Entry) => kind === 'normal' && sessionlessCommandOf(data) === sweep.name
 
 interface ApplyQueue {
   /** The committed entries, from the next one to apply. */
@@ -114,7 +119,9 @@ export class LoadingEntries {
   private readonly replica: ReplicaView
   private readonly options: ColdWritesOptions
   private readonly queue: ApplyQueue
+  /** All entries up to here have been rehearsed, except for sweeps. */
   private rehearsedIndex = 0
+  private rehearsedSweepIndex = 0
   /** The number of unfinished loads, by index. */
   private readonly loads = new Map<number, number>()
   /** Since when the next entry has waited, or null. */
@@ -130,13 +137,22 @@ export class LoadingEntries {
     return this.loads.size > 0
   }
 
-  /** Whether the next entry, at `index`, must wait. The replica gets a turn when it no longer does. */
-  holds(index: number): boolean {
-    const isNew = index > this.rehearsedIndex && this.options.prefetcher.isCold(this.replica, 'write')
+  /** Whether the next entry must wait. The replica gets a turn when it no longer does. */
+  holds(entry: Entry): boolean {
+    const { index } = entry
+    const isNew = index > this.rehearsedIndex && this.isCold
     if (isNew || (this.isLoading && this.loads.has(index))) this.rehearseFrom(index)
+    if (index <= this.rehearsedIndex && index > this.rehearsedSweepIndex && isSweep(entry)) {
+      this.rehearsedSweepIndex = index
+      if (isNew || this.isCold) this.rehearse(entry)
+    }
     const isHeld = this.isLoading && this.loads.has(index)
     if (isHeld || this.heldSinceMs !== null) this.noteHeld(isHeld)
     return isHeld
+  }
+
+  private get isCold(): boolean {
+    return this.options.prefetcher.isCold(this.replica, 'write')
   }
 
   private noteHeld(isHeld: boolean): void {
@@ -148,17 +164,25 @@ export class LoadingEntries {
   }
 
   private rehearseFrom(next: number): void {
-    const { replica, loads } = this
+    const { clock } = this.options
+    const untilMs = clock.now() + aheadLimits.msMax
     let writes = 0
-    for (const { index, kind, data } of this.queue.entries()) {
-      if (index > next + aheadLimits.entriesMax || writes >= aheadLimits.writesMax) return
+    for (const entry of this.queue.entries()) {
+      const { index } = entry
+      if (index > next + aheadLimits.entriesMax) return
       if (index <= this.rehearsedIndex) continue
       this.rehearsedIndex = index
-      if (kind !== 'normal' || this.queue.isRehearsed(index)) continue
-      const started = this.options.prefetcher.entry(replica, data, () => this.loaded(index))
-      if (started.loads > 0) loads.set(index, started.loads)
-      writes += started.writes
+      if (entry.kind !== 'normal' || isSweep(entry) || this.queue.isRehearsed(index)) continue
+      writes += this.rehearse(entry)
+      if (writes >= aheadLimits.writesMax || clock.now() >= untilMs) return
     }
+  }
+
+  /** Returns the number of writes in the entry. */
+  private rehearse({ index, data }: Entry): number {
+    const { writes, loads } = this.options.prefetcher.entry(this.replica, data, () => this.loaded(index))
+    if (loads > 0) this.loads.set(index, loads)
+    return writes
   }
 
   private loaded(index: number): void {

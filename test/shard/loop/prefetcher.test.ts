@@ -1,13 +1,18 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Operation } from '../../../src/commands/machine/envelope.ts'
+import { sweepEnvelope } from '../../../src/commands/machine/machine.ts'
+import { Rehearsal } from '../../../src/commands/machine/rehearsal.ts'
 import { commands } from '../../../src/commands/table.ts'
 import type { RoundhouseError } from '../../../src/errors.ts'
-import { systemRows } from '../../../src/keyspace/rows/rows.ts'
+import { endOf, prefixes, systemRows } from '../../../src/keyspace/rows/rows.ts'
 import { Prng } from '../../../src/lib/prng.ts'
+import type { Entry } from '../../../src/raft/types.ts'
 import { loadRoundsMax } from '../../../src/shard/loop/prefetcher.ts'
 import { replayMsMax } from '../../../src/shard/loop/recovery.ts'
+import { LoadingEntries } from '../../../src/shard/writes/cold-writes.ts'
 import type { Settled } from '../../../src/shard/writes/proposal.ts'
+import { Memtable } from '../../../src/storage/state/memtable.ts'
 import { textOf } from '../../sim/client.ts'
 import { SlowCache } from '../../storage/state/slow-cache.ts'
 import { leader, op, script } from '../leader.ts'
@@ -140,6 +145,59 @@ describe('a replica whose rows are not in memory', () => {
       names.map(name => host.get(1, name)),
       names.map(name => `${name}!`),
     )
+  })
+
+  it('rehearses slow entries a few at a time', async t => {
+    const { host, send, outcomeOf, cache, disk } = await coldLeader()
+    for (const name of names) await outcomeOf(send([op('INCRBY', `${name}:count`, '1')]))
+    const rehearsals = t.mock.method(Rehearsal.prototype, 'write').mock
+    const { holds } = LoadingEntries.prototype
+    const counts: number[] = []
+    t.mock.method(LoadingEntries.prototype, 'holds', function (this: LoadingEntries, entry: Entry) {
+      const before = rehearsals.callCount()
+      const isHeld = holds.call(this, entry)
+      counts.push(rehearsals.callCount() - before)
+      return isHeld
+    })
+    cache.evictAll()
+    disk.isHeld = true
+    await host.restart()
+    assert.equal(Math.max(...counts), 1)
+  })
+
+  it('rehearses each sweep of a series on the rows that the previous one has left', async t => {
+    const { host, replica } = await coldLeader()
+    const rehearsals = t.mock.method(Rehearsal.prototype, 'write').mock
+    const indexes = [1, 2, 3].map(
+      rows => replica().writes.proposeOwn(sweepEnvelope(replica().stampMs()!, rows, host.level))!,
+    )
+    host.host.touch(replica())
+    await host.run(1_000, () => replica().appliedIndex === indexes.at(-1))
+    const revisions = new Set(rehearsals.calls.map(({ arguments: [stage] }) => stage.revision + 1))
+    assert.deepEqual([...revisions], indexes)
+  })
+
+  it('does not pass over the tombstones of earlier sweeps in a rehearsal', async t => {
+    const { host, replica, send, outcomeOf } = await coldLeader()
+    const keys = Array.from({ length: 400 }, (_, i) => `expiring:${i}`)
+    await outcomeOf(send(keys.map(key => op('SET', key, '', 'PX', '60000'))))
+    await host.waitFor(host.host.checkpointer.checkpoint(replica()))
+    const dueRows = () => [...replica().state.range(prefixes.due, endOf(prefixes.due))].length
+    const { range } = Memtable.prototype
+    let passed = 0
+    t.mock.method(Memtable.prototype, 'range', function* (this: Memtable, from: string, to: string) {
+      for (const row of range.call(this, from, to)) {
+        passed++
+        yield row
+      }
+    })
+    host.world.nowMs += 60_000
+    for (let i = 0; i < keys.length / 4; i++)
+      replica().writes.proposeOwn(sweepEnvelope(replica().stampMs()!, 4, host.level))
+    host.host.touch(replica())
+    await host.run(5_000, () => replica().appliedIndex === replica().raft.lastIndex)
+    assert.ok(passed < 10 * keys.length, `${passed}`)
+    assert.equal(dueRows(), 0)
   })
 
   it('reports a replay until it is applied, but only for a limited time', async () => {
