@@ -27,7 +27,7 @@ import { nextRelease } from './releases.ts'
 import { checkRetries } from './retries.ts'
 import { returnLeader } from './return.ts'
 import { rollBack } from './rollback.ts'
-import { SimCluster, type SimMachine } from './sim-cluster.ts'
+import { SimCluster, type SimMachine, type SimSettings } from './sim-cluster.ts'
 import type { Sometimes } from './sometimes.ts'
 import { runStall } from './stall/stall.ts'
 import {
@@ -213,6 +213,17 @@ function isPlain({ only, faults, chaosMs }: RunOptions, { violations }: RunResul
 const pulledBytes = ({ machines }: SimCluster) =>
   machines.reduce((sum, { node }) => sum + (node?.host.snapshotReceiver.counters.bytesReceived ?? 0), 0)
 
+/**
+ * Whether a follower gets one entry per round trip, or waits for its disk for one entry at a time. Its leader has neither
+ * limit, because it loads the rows of many writes at once before it proposes them.
+ */
+function throttlesFollowers({ raftLimits, coldStore }: SimSettings): boolean {
+  const { maxInflightMsgs, maxSizePerMsg, maxCommittedSizePerReady } = raftLimits
+  return (
+    (maxInflightMsgs === 1 && maxSizePerMsg === 1) || (coldStore !== null && maxCommittedSizePerReady === 1)
+  )
+}
+
 async function run(
   seed: number,
   swarm: Swarm,
@@ -348,10 +359,8 @@ async function run(
     const wait = (ms: number) => world.runPatiently(world.nowMs + ms, () => isLong() || isHealthy())
     let isEnded = await wait(healMs)
     const pullMs = (1_000 * (pulledBytes(cluster) - pulledBefore)) / cluster.settings.rebalanceBytesPerSecond
-    const { maxInflightMsgs, maxSizePerMsg } = cluster.settings.raftLimits ?? {}
-    // Throttled moves, and a replica that gets one entry per round trip, may be slower than the clients' writes. They must
-    // finish once the clients stop.
-    const isThrottled = pullMs > healMs / 4 || (maxInflightMsgs === 1 && maxSizePerMsg === 1)
+    // Throttled moves and followers may be slower than the clients' writes. They must finish once the clients stop.
+    const isThrottled = pullMs > healMs / 4 || throttlesFollowers(cluster.settings)
     if (!isEnded && !isBroken() && isThrottled) {
       workload!.stop()
       isEnded = await wait(4 * healMs)
