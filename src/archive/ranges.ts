@@ -17,7 +17,7 @@ import {
   readImage,
   startOf,
 } from './format.ts'
-import { corruptFile } from './items.ts'
+import { corruptFile, readItems } from './items.ts'
 import type { ArchiveStorage } from './ports.ts'
 
 /** A backup from which an archive can roll forward. */
@@ -79,18 +79,29 @@ export async function survey(
     const mayContinue = next?.run === header.run
     if (mayContinue && !isThorough && ((await storage.size(name)) ?? 0) >= next.previous_bytes) continue
     const end = startOf(header)
-    const damage = await check(storage, file, end, isThorough).catch(ifCorrupt)
-    if (damage instanceof Error) report(damage)
-    else if (mayContinue && isBefore(next.positions, end.positions)) continue
-    else if (mayContinue) report(corruptFile(storage, name, 'it ends before the next file starts'))
-    else if (
-      following === undefined ? !isOpen || sequence < listed.at(-1)!.sequence : following === null && !isOpen
-    )
-      report(corruptFile(storage, fileName(sequence + 1, false), 'it is missing'))
-    spans.push({ files, throughMs: end.throughMs })
+    let problem = await check(storage, file, end, isThorough).catch(ifCorrupt)
+    if (problem === undefined && mayContinue) {
+      if (isBefore(next.positions, end.positions)) continue
+      problem = corruptFile(storage, name, 'it ends before the next file starts')
+    }
+    const isLast = sequence === listed.at(-1)!.sequence
+    if (following === undefined ? !isOpen || !isLast : following === null && !isOpen)
+      problem ??= corruptFile(storage, fileName(sequence + 1, false), 'it is missing')
+    // A replaced writer may still create the file that it was about to start. It succeeds if that number has been pruned.
+    const mayBeStray = problem !== undefined && isOpen && !isLast && spans.length + files.length === 1
+    if (!mayBeStray || (await hasMoreThanHeader(storage, name))) {
+      if (problem !== undefined) report(problem)
+      spans.push({ files, throughMs: end.throughMs })
+    }
     files = []
   }
   return { spans, problems, hasEnd }
+}
+
+async function hasMoreThanHeader(storage: ArchiveStorage, name: string): Promise<boolean> {
+  const size = await storage.size(name)
+  for await (const { end } of readItems(storage, name, null)) return end !== size
+  return true
 }
 
 function ifCorrupt(error: unknown): Error {
@@ -98,7 +109,12 @@ function ifCorrupt(error: unknown): Error {
   throw error
 }
 
-async function check(storage: ArchiveStorage, file: ArchiveFile, end: FileEnd, isThorough: boolean) {
+async function check(
+  storage: ArchiveStorage,
+  file: ArchiveFile,
+  end: FileEnd,
+  isThorough: boolean,
+): Promise<undefined> {
   for await (const block of readBlocks(storage, file, end))
     if (isThorough)
       await checkBlock(storage, file.header.run, block, end).catch(error => {

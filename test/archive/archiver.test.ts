@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
+import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
 import { Archiver } from '../../src/archive/archiver.ts'
-import { imageName } from '../../src/archive/format.ts'
+import { fileName, imageName } from '../../src/archive/format.ts'
+import { readItems } from '../../src/archive/items.ts'
 import { type Base, periodsOf, prune, rangeAt, rangesOf, survey } from '../../src/archive/ranges.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
@@ -232,6 +234,25 @@ describe('the files of an archive', () => {
     assert.deepEqual([(await found()).problems, (await found()).hasEnd], [[], true])
     storage.files.delete('000000004.open')
     assert.equal((await found(false)).hasEnd, false)
+  })
+
+  it('are intact if a replaced writer creates one that has been pruned', async () => {
+    const { storage, found, first, second } = await fourFiles()
+    const earlier = new Map(storage.files)
+    await prune(storage, clusterId, [second], first.run)
+    const intact = await found()
+    for (const sequence of [1, 2]) {
+      const bytes = earlier.get(fileName(sequence, false))!
+      const name = fileName(sequence, true)
+      storage.files.set(name, bytes)
+      const [header, block] = await Readable.from(readItems(storage, name, null)).toArray()
+      storage.files.set(name, bytes.subarray(0, header.end))
+      for (const isThorough of [false, true]) assert.deepEqual(await found(isThorough), intact)
+      // With a block, it is an incomplete copy of a file that was part of the archive.
+      storage.files.set(name, bytes.subarray(0, block.end))
+      assert.match((await found()).problems.join(), /missing|truncated/)
+      storage.files.delete(name)
+    }
   })
 
   it('can be read while the writer completes one', async () => {
