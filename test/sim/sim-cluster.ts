@@ -659,8 +659,8 @@ export class SimCluster {
     const { led } = host.catchUp as unknown as { led: Map<Replica, { followers: Map<number, FollowerLag> }> }
     const isKeeping = (replica: Replica) =>
       [...(led.get(replica)?.followers.values() ?? [])].some(
-        ({ sync, neededAfter }) =>
-          sync !== 'behind' && neededAfter + trailingEntriesMin < replica.appliedIndex,
+        ({ isExpected, neededAfter }) =>
+          isExpected && neededAfter + trailingEntriesMin < replica.appliedIndex,
       )
     if (
       isPaused ||

@@ -98,14 +98,14 @@ export class CatchUp {
 
   /**
    * The entries after this index stay even in a journal beyond its budget, or none if it is infinite. Besides the protected ones, a
-   * leader keeps those that a follower lacks until it counts as behind, which are at most 3 s of writes. A follower would
-   * otherwise lose them just after it has caught up, or before its first response to a new leader.
+   * leader keeps those that a follower lacks while its next acknowledgment is expected, which are a few seconds of writes.
+   * A follower would otherwise lose them just after it has caught up, or before its first response to a new leader.
    */
   keptAfter(replica: Replica): number {
     let index = this.retentionOf(replica).protectedAfter || Number.POSITIVE_INFINITY
     if (!replica.isLeader) return index
-    for (const { sync, neededAfter } of this.ledBy(replica).followers.values())
-      if (sync !== 'behind') index = Math.min(index, neededAfter)
+    for (const { isExpected, neededAfter } of this.ledBy(replica).followers.values())
+      if (isExpected) index = Math.min(index, neededAfter)
     return index
   }
 

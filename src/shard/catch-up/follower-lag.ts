@@ -12,6 +12,8 @@ import type { TransferProgress } from './snapshotter.ts'
 export const reviewMs = 500
 const behindAfterReviews = 6
 const inSyncWithinReviews = 4
+/** On a busy link, one shard's acknowledgments can pause for longer than it takes to fall behind. */
+const expectedForReviews = 12
 /** A follower that has made no progress for 30 s no longer counts as catching up. */
 const stalledAfterReviews = 60
 
@@ -28,6 +30,9 @@ export interface Observation {
   readonly appliedIndex: number
   readonly transfer: TransferProgress | null
 }
+
+const followsLog = ({ isResponsive, transfer, match }: Observation) =>
+  isResponsive && transfer === null && match > 0
 
 export class FollowerLag {
   sync: Sync = 'unconfirmed'
@@ -59,7 +64,7 @@ export class FollowerLag {
     const before = this.seen
     this.seen = now
     const { isResponsive, transfer, appliedIndex } = now
-    const follows = isResponsive && transfer === null && now.match > 0
+    const follows = followsLog(now)
     if (follows && appliedIndex >= this.targetIndex) {
       const isInTime = this.reviewsSinceTarget <= inSyncWithinReviews || appliedIndex >= leaderIndex
       if (isInTime || this.sync === 'unconfirmed') this.sync = 'in_sync'
@@ -86,6 +91,13 @@ export class FollowerLag {
     if (this.sync !== 'in_sync') return
     this.measured = null
     this.bytesPerSecond = null
+  }
+
+  /** Whether its next acknowledgment may be on its way: it is not behind, or it responds and has made progress within 6 s. */
+  get isExpected(): boolean {
+    return (
+      this.sync !== 'behind' || (followsLog(this.seen) && this.reviewsSinceProgress <= expectedForReviews)
+    )
   }
 
   /** The follower needs the entries after this index: directly, or once it has installed its snapshot. */

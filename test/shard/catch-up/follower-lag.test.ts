@@ -56,6 +56,7 @@ describe('a follower', () => {
     bench.review({})
     assert.equal(bench.review({ isResponsive: false }, 7), 'behind')
     assert.deepEqual([bench.follower.state, bench.follower.isCatchingUp], ['absent', false])
+    assert.equal(bench.follower.isExpected, false)
   })
 
   it('is behind as soon as it needs a snapshot', () => {
@@ -79,6 +80,15 @@ describe('a follower', () => {
     assert.equal(bench.follower.isCatchingUp, true)
     bench.review({ match: 1_100 }, 62)
     assert.deepEqual([bench.follower.state, bench.follower.isCatchingUp], ['waiting', false])
+  })
+
+  it('is expected through a pause of 6 s while it responds, without slowing the writers', () => {
+    const bench = new Bench()
+    bench.review({})
+    assert.equal(bench.review({ match: 1_100 }, 6_000 / reviewMs), 'behind')
+    assert.deepEqual([bench.follower.isExpected, bench.follower.isCatchingUp], [true, false])
+    bench.review({ match: 1_100 })
+    assert.equal(bench.follower.isExpected, false)
   })
 
   it('has a time remaining only while it gains on the writers', () => {
