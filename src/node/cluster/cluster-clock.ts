@@ -81,8 +81,8 @@ export class ClusterClock {
     const nowMs = this.options.clock.now()
     const isResuming = nowMs < this.steersFromMs || nowMs - this.tickedAtMs > clockLimits.stepMs
     if (node === this.options.nodeId || (isResuming && this.origin !== null)) return
-    const cluster = clusterMs > 0 ? clusterMs - nowMs : null
-    this.readings.set(node, { wall: wallMs - nowMs, cluster, atMs: nowMs })
+    const reading = { wall: wallMs - nowMs, cluster: clusterMs > 0 ? clusterMs - nowMs : null, atMs: nowMs }
+    if (!isDelayed(reading, this.readings.get(node))) this.readings.set(node, reading)
   }
 
   forget(node: string): void {
@@ -239,6 +239,16 @@ export class ClusterClock {
 
 function isFresh(reading: Reading | undefined, nowMs: number): boolean {
   return reading !== undefined && nowMs - reading.atMs < clockLimits.freshMs
+}
+
+/**
+ * Whether a heartbeat was held back, as by a partition. Both of its clocks then seem to have lost the same time, and `steer` would
+ * take that for a step that the sender has followed. A real step is followed only after `previous` has expired.
+ */
+function isDelayed({ wall, cluster, atMs }: Reading, previous: Reading | undefined): boolean {
+  if (cluster === null || previous?.cluster == null || !isFresh(previous, atMs)) return false
+  const lostMs = previous.cluster - cluster
+  return lostMs > clockLimits.stepMs / 2 && Math.abs(previous.wall - wall - lostMs) <= ownClockToleranceMs
 }
 
 /** Returns the median. Given two middle values, it returns the one closer to `known`. */

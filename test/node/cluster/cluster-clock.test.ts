@@ -273,6 +273,19 @@ describe('the cluster time', () => {
     assert.equal(machines.aheadMs(0), 0)
   })
 
+  it('is not set back by heartbeats that a partition has held back', () => {
+    for (const delayMs of [3_000, 5_001, 9_000, minuteMs]) {
+      const machines = running()
+      const [{ clock }, ...others] = machines.all as [Machine, ...Machine[]]
+      for (const other of others) other.isUp = false
+      const sentMs = machines.trueMs + 1_000
+      machines.pass(1_000 + delayMs)
+      for (const { node } of others) clock.receive(node, sentMs, sentMs)
+      machines.pass(3_000)
+      assert.equal(machines.aheadMs(), 0)
+    }
+  })
+
   it('survives a process restart and keeps advancing while the machine sleeps', () => {
     const machines = running([0])
     let sleptMs = 0
