@@ -103,9 +103,14 @@ export class Volume {
       list: () => later(() => storage.list()),
       size: name => later(() => storage.size(name)),
       read: (name, position, length) => later(() => storage.read(name, position, length)),
-      async write(name, position, chunks) {
+      write: async (name, position, chunks) => {
         await later(() => write(name, position, chunks))
-        await later(async () => syncedBytes.delete(name))
+        const lossesBefore = this.powerLosses
+        await later(async () => {
+          // The sync reports the loss of its own data, even if another operation has failed for that power loss already.
+          if (this.powerLosses !== lossesBefore) throw failure('EIO')
+          syncedBytes.delete(name)
+        })
       },
       sync: name => later(() => storage.sync(name).then(() => void syncedBytes.delete(name))),
       rename: (from, to) =>
