@@ -6,6 +6,7 @@
  * format), an older replica must stop at the first entry that it does not understand, and skip nothing.
  */
 
+import { isImageEntry } from '../../src/commands/machine/envelope.ts'
 import type { StateMachine } from '../../src/commands/machine/machine.ts'
 import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
 import { incr } from '../../src/commands/strings/strings.ts'
@@ -59,8 +60,9 @@ export function teachNextVersion(node: Node, random: Random, isWriting: () => bo
       const apply = machine.applyEntry.bind(machine)
       machine.applyEntry = (index, bytes, term) => apply(index, asRead(bytes), term)
       const { raft } = replica
+      // Only the state machine is taught. The host would not recognize the entry of an image, and would delete its files.
       const written = (data: Bytes) =>
-        isWriting() && random.next() < nextVersionRate ? withOtherVersion(data) : data
+        isWriting() && random.next() < nextVersionRate && !isImageEntry(data) ? withOtherVersion(data) : data
       const propose = raft.propose.bind(raft)
       raft.propose = data => propose(written(data))
       const proposeAll = raft.proposeAll.bind(raft)
