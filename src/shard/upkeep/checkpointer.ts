@@ -233,6 +233,8 @@ export class Checkpointer {
     for (const replica of this.replicas.all()) {
       while (this.isRunning && clock.now() < untilMs) await sleep(clock, 2)
       if (clock.now() >= untilMs || this.loop.isStopped || clock.now() < this.nextMs) return
+      // The replica may have moved to another node during the wait.
+      if (this.replicas.get(replica.id) !== replica) continue
       if (!this.isRunning && this.isBehind(replica)) await this.checkpoint(replica)
     }
   }
@@ -263,12 +265,12 @@ export class Checkpointer {
     this.isRunning = true
     const { clock, log, onFatal } = this.options
     const started = clock.now()
-    const meta = replica.prepareCheckpoint()
+    const index = replica.appliedIndex
     replica.checkpointedAtMs = this.startedMs = started
     replica.appliedBytes = replica.sharingWrites = 0
     try {
       // The rows are frozen when the call returns, so applying can continue.
-      const durable = replica.state.checkpoint(meta)
+      const durable = replica.state.checkpoint(replica.prepareCheckpoint())
       replica.marks.frozen()
       this.loop.touch(replica)
       await durable
@@ -294,7 +296,7 @@ export class Checkpointer {
       log.debug('checkpoint', {
         group: replica.group,
         replica: replica.id,
-        index: meta.index,
+        index,
         ms: Math.round(ms),
       })
       if (this.replicas.get(replica.id) === replica) this.compactor.compact(replica)

@@ -24,6 +24,18 @@ describe('the checkpoints of a node', () => {
     assert.ok(Math.max(...behind) < 100, behind.join())
   })
 
+  it('of all replicas leave out one that is removed while they wait, and continue afterward', async () => {
+    const host = await started({})
+    for (const id of replicas) await host.put(id, 'k', 'v')
+    const { checkpointer } = host.host
+    const running = checkpointer.checkpoint(host.host.replica(2)!)
+    const all = checkpointer.checkpointAll(host.incarnation.clock.now() + 5_000)
+    await host.waitFor(Promise.all([running, all, host.host.destroy(1)]))
+    await host.run(10)
+    assert.deepEqual([host.incarnation.fatal, checkpointer.isRunning], [[], false])
+    for (const each of host.host.all()) assert.equal(each.state.checkpointed?.index, each.appliedIndex)
+  })
+
   it('hold up writes that would take the memtables beyond their total limit, and lose none', async () => {
     const peakOf = async (limit: number) => {
       const host = new SingleHost()
