@@ -378,7 +378,7 @@ function isTransient({ code, kind }: RoundhouseError | RemoteError): boolean {
 }
 
 function isFromStateMachine({ code, kind }: RoundhouseError | RemoteError): boolean {
-  if (code === 'SESSION_STALE' || code === 'CROSS_SHARD') return false
+  if (code === 'SESSION_STALE' || code === 'CROSS_SHARD' || code === 'LEVEL_TOO_LOW') return false
   return kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
 }
 

@@ -124,11 +124,14 @@ function rejection(code: string, text: string, leader: string): Failure {
     // The shard no longer applies this sequence number, and has forgotten what an earlier attempt did.
     case 'SESSION_STALE':
       return { ...failure, outcome: 'refused', retry: 'never' }
+    // These depend on the node's release, or on the feature level that it has seen. Another node may have run an earlier attempt.
+    case 'CROSS_SHARD':
+    case 'LEVEL_TOO_LOW':
+    case 'UNKNOWN_COMMAND':
+      return { ...failure, outcome: 'refused', retry: 'never' }
     default: {
       const kind = kindOf(code)
-      // CROSS_SHARD can come from a node that has not yet seen the feature level at which an earlier attempt committed.
-      const isFromStateMachine =
-        code !== 'CROSS_SHARD' && (kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range')
+      const isFromStateMachine = kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
       return { ...failure, outcome: 'refused', retry: 'never', isFromStateMachine }
     }
   }
