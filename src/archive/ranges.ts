@@ -89,7 +89,9 @@ export async function survey(
       problem ??= corruptFile(storage, fileName(sequence + 1, false), 'it is missing')
     // A replaced writer may still create the file that it was about to start. It succeeds if that number has been pruned.
     const mayBeStray = problem !== undefined && isOpen && !isLast && spans.length + files.length === 1
-    if (!mayBeStray || (await hasMoreThanHeader(storage, name))) {
+    // It has no entry to lose. A file that was renamed or deleted meanwhile cannot be checked, so its problem is reported.
+    const isStray = mayBeStray && (await hasOnlyHeader(storage, name).catch(ifCorrupt)) === true
+    if (!isStray) {
       if (problem !== undefined) report(problem)
       spans.push({ files, throughMs: end.throughMs })
     }
@@ -98,10 +100,10 @@ export async function survey(
   return { spans, problems, hasEnd }
 }
 
-async function hasMoreThanHeader(storage: ArchiveStorage, name: string): Promise<boolean> {
+async function hasOnlyHeader(storage: ArchiveStorage, name: string): Promise<boolean> {
   const size = await storage.size(name)
-  for await (const { end } of readItems(storage, name, null)) return end !== size
-  return true
+  for await (const { end } of readItems(storage, name, null)) return end === size
+  return false
 }
 
 function ifCorrupt(error: unknown): Error {

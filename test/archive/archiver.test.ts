@@ -253,6 +253,13 @@ describe('the files of an archive', () => {
       assert.match((await found()).problems.join(), /missing|truncated/)
       storage.files.delete(name)
     }
+    // The writer can complete such a file while it is being read.
+    storage.files.set(fileName(2, true), earlier.get(fileName(2, false))!.subarray(0, -1))
+    storage.before = (operation, name) => {
+      const bytes = operation === 'size' && name === fileName(2, true) ? storage.files.get(name) : undefined
+      if (bytes !== undefined && storage.files.delete(name)) storage.files.set(fileName(2, false), bytes)
+    }
+    assert.match((await found()).problems.join(), /truncated/)
   })
 
   it('can be read while the writer completes one', async () => {
