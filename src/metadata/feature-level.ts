@@ -8,7 +8,8 @@ import type { ClusterMetadata, NodeRecord } from './metadata.ts'
 /**
  * The cluster's feature level defines what every member understands, and therefore what may be written to a log
  * (feature-levels.ts). A node reads it from its local metadata. A stale copy can only understate it, because
- * the level never falls and rises only when every member has registered support for it.
+ * the level never falls and rises only when every member has registered support for it. A node without metadata throws
+ * NOT_READY wherever these checks would throw LEVEL_TOO_LOW.
  */
 
 /** A node that registered before feature levels existed has level 1. */
@@ -56,8 +57,10 @@ function rejectLevel(
   command: string,
   needed: number,
 ): never {
-  const level = metadata?.level ?? 1
-  const behind = (metadata?.nodes ?? []).filter(node => node.state !== 'left' && levelOfNode(node) < needed)
+  // LEVEL_TOO_LOW would be a guess, and callers take it as final or fall back to an older command.
+  if (metadata === null) throw new RoundhouseError('NOT_READY', { why: 'it has not joined a cluster yet' })
+  const { level, nodes } = metadata
+  const behind = nodes.filter(node => node.state !== 'left' && levelOfNode(node) < needed)
   throw new RoundhouseError('LEVEL_TOO_LOW', {
     command,
     needed,

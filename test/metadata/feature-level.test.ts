@@ -1,6 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { commonLevel } from '../../src/metadata/feature-level.ts'
+import { metaCommands } from '../../src/metadata/commands.ts'
+import {
+  commonLevel,
+  rejectAbove,
+  rejectEarlyDatabase,
+  requireLevel,
+} from '../../src/metadata/feature-level.ts'
 import { joinRequest, MetaShard } from '../node/meta-shard.ts'
 
 const rejection = (code: string) => ({ name: 'RoundhouseError', code })
@@ -59,6 +65,16 @@ describe('the feature level', () => {
     meta.join('node2', { level: 1 })
     meta.run('META.LEVEL', {})
     assert.equal(meta.metadata.level, 1)
+  })
+
+  it('is unknown to a node that has not joined, which is not ready instead of too old', () => {
+    const checks = (metadata: Parameters<typeof requireLevel>[0]) => [
+      () => requireLevel(metadata, 'a large write', 2),
+      () => rejectEarlyDatabase(metadata, 1),
+      () => rejectAbove(metadata, Array(1_001).fill({ command: 'META.LEVEL' }), metaCommands),
+    ]
+    for (const check of checks(null)) assert.throws(check, rejection('NOT_READY'))
+    for (const check of checks(clusterOf(1).metadata)) assert.throws(check, rejection('LEVEL_TOO_LOW'))
   })
 
   it('defaults to that of the first release', () => {

@@ -34,7 +34,7 @@ export class ImageInstalls implements ImageService {
   }
 
   async write(chunk: ImageChunk): Promise<void> {
-    requireLevel(requireJoined(this.options.metadata()), 'installing an image', featureLevels.images)
+    requireLevel(this.options.metadata(), 'installing an image', featureLevels.images)
     if (chunk.position === 0) checkedId(chunk.id)
     await this.uploads.write(chunk)
   }

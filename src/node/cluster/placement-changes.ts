@@ -120,7 +120,7 @@ export class PlacementChanges {
 
   private async current(description: string): Promise<ClusterMetadata> {
     const { metadata } = this.options
-    requireLevel(requireJoined(metadata()), description, featureLevels.placement)
+    requireLevel(metadata(), description, featureLevels.placement)
     await this.catchUp()
     return requireJoined(metadata())
   }

@@ -106,7 +106,7 @@ export class Scripts {
       const scripting = called.find(each => each?.redis?.group === 'scripting')
       if (scripting === undefined) return null
       // A node of an earlier release would not know the command that this one forwards.
-      rejectAbove(requireJoined(this.options.metadata()), [{ command: scripting.name }], commands)
+      rejectAbove(this.options.metadata(), [{ command: scripting.name }], commands)
       if (isScriptFlush(command, call.args)) return this.flush(call)
       if (isScriptKill(command, call.args)) return this.options.kill()
       if (!called.some(isEvaluation)) return null

@@ -63,7 +63,7 @@ export class CatalogChanges {
     const hashing = partitionerField(options.partitioner)
     // A metadata leader of an earlier release would ignore the setting instead of rejecting it.
     if ('partitioner' in hashing)
-      requireLevel(requireJoined(this.options.metadata()), 'a partitioner', featureLevels.partitioners)
+      requireLevel(this.options.metadata(), 'a partitioner', featureLevels.partitioners)
     const configured = configsField(options.configs)
     if ('configs' in configured) this.requireAlteration('a stream with compression or Kafka configs')
     const hasMore =
@@ -219,6 +219,6 @@ export class CatalogChanges {
 
   /** A metadata leader of an earlier release would ignore the new fields of a request instead of rejecting them. */
   private requireAlteration(description: string): void {
-    requireLevel(requireJoined(this.options.metadata()), description, featureLevels.streamAlteration)
+    requireLevel(this.options.metadata(), description, featureLevels.streamAlteration)
   }
 }
