@@ -257,12 +257,15 @@ async function renewSlowly(scene: Scene): Promise<string | null> {
   const stale = { ...callOf('GET', key), read: 'stale' } as const
   const before = machines.map(machine => send(machine, stale))
   let during: Sent[] = []
+  let hadKey: boolean[] = []
   const play = async () => {
     const sent = send(leader, evalOf(persist, key))
     await world.run(world.nowMs + slowRunMs - 300)
     replica.proposeVerify()
     leader.node?.host.touch(replica)
     await world.run(world.nowMs + 100)
+    // A replica whose first read still waits is catching up, and may answer the second from rows older than the key.
+    hadKey = before.map(({ text }) => text === 'alive')
     during = machines.map(machine => send(machine, stale))
     await settle(cluster, [sent, ...before, ...during])
     return sent
@@ -272,7 +275,7 @@ async function renewSlowly(scene: Scene): Promise<string | null> {
   if (!areDone(set, renewed) || renewed.text !== '1' || !leadsSince(scene, term)) return null
   const hasExpired = (sent: Sent, i: number) =>
     machines[i]!.node?.host.group(replica.group) !== undefined &&
-    before[i]!.text === 'alive' &&
+    hadKey[i] &&
     areDone(sent) &&
     sent.text === ''
   return during.some(hasExpired) ? `a stale read sees ${key} expire, although a script renews it` : null
