@@ -67,6 +67,8 @@ export class ResultChecks {
   private readonly evidence = new Map<number, Evidence>()
   private order = 0
   private readonly arrivals = new WeakMap<Read, number>()
+  /** These reads use their replica's own clock, even if it was a follower when they arrived and is one again by now. */
+  private readonly confirmedAsLeader = new WeakSet<Read>()
   private readonly nodes = new WeakSet<Node>()
   /** The queries of each request that was received, by route and round. */
   private readonly queries = new Map<string, readonly number[]>()
@@ -160,7 +162,8 @@ export class ResultChecks {
       const isAtFollower = read.mayFollow === true && replica.reads.mayFollow
       const arrival = ++this.order
       const settle: typeof read.settle = result => {
-        if (result.ok && !replica.isLeader && isAtFollower) this.checkClock(node, replica, arrival, usedMs)
+        if (result.ok && isAtFollower && !this.confirmedAsLeader.has(watched))
+          this.checkClock(node, replica, arrival, usedMs)
         if (result.ok) this.showed(node, replica, due)
         if (isAtFollower) this.ledgers.coverage.see(result.ok ? 'readAtFollower' : 'followerAbandonedRead')
         read.settle(result)
@@ -211,9 +214,11 @@ export class ResultChecks {
       step(message)
     }
     reads.confirm = (number, index, leaderMs = null) => {
-      const last = (reads as unknown as ReadsInside).requested
-        .findLast(batch => batch.number <= number)
-        ?.reads.at(-1)
+      const confirmed = (reads as unknown as ReadsInside).requested
+        .filter(batch => batch.number <= number)
+        .flatMap(batch => batch.reads)
+      if (replica.isLeader) for (const read of confirmed) this.confirmedAsLeader.add(read)
+      const last = confirmed.at(-1)
       const arrival = last && this.arrivals.get(last)
       if (arrival !== undefined) {
         const granted = [...evidence.grants].flatMap(([config, order]) => (order > arrival ? [config] : []))
