@@ -12,6 +12,8 @@ class Cluster {
   readonly shards: readonly Shard[]
   /** Runs before each round of a multi-shard call. */
   between = () => {}
+  /** Whether reads get the time as the leader's wall clock. Otherwise it replaces the log clock, as in a stale read. */
+  isLinearizable = false
 
   constructor(shards = 4) {
     this.shards = Array.from({ length: shards }, () => new Shard())
@@ -38,7 +40,11 @@ class Cluster {
     const { machine, nowMs } = this.shards[shard]!
     const command = commands.get(name)!
     if (command.access === 'read') {
-      const result = machine.read(command, args, { wallNowMs: null, nowMs })
+      const result = machine.read(
+        command,
+        args,
+        this.isLinearizable ? { wallNowMs: nowMs } : { wallNowMs: null, nowMs },
+      )
       assert.ok(result.kind === 'reply')
       return result.reply
     }
@@ -210,6 +216,18 @@ describe('geo objects', () => {
       const found = cluster.within('a', 'BOX', '0', west, '2', east, 'LIMIT', '9')
       assert.deepEqual(found.sort(), Array.from({ length: 50 }, (_, id) => `t${id}`).sort())
     }
+  })
+
+  it('are read at one revision also if the shard has had no write for a long time', () => {
+    const cluster = new Cluster(1)
+    cluster.isLinearizable = true
+    for (const id of ['t1', 't2']) cluster.call('GEO.SAVE', 'a', id, '1', '5')
+    cluster.shards[0]!.nowMs += 3_600_000
+    let round = 0
+    cluster.between = () => {
+      if (round++ > 0) cluster.call('GEO.DELETE', 'a', 't2')
+    }
+    assert.deepEqual(cluster.within('a', 'BOX', '0', '0', '2', '10', 'LIMIT', '1'), ['t1', 't2'])
   })
 
   it('are returned nearest first across all shards', () => {

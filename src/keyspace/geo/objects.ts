@@ -180,7 +180,7 @@ export class GeoObjects {
     const next = isTruncated ? found[count - 1]!.id : upTo
     // A read that set `clockWanted` is discarded and retried, so it must not open a view.
     if (next !== null && view !== null && past === undefined && !keys.clockWanted)
-      views.open(namespace, keys.revision, keys.logNowMs)
+      views.open(namespace, keys.revision, keys.logNowMs, keys.nowMs)
     return { objects: isTruncated ? found.slice(0, count) : found, after: next, view: pageView }
   }
 

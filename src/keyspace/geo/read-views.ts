@@ -28,10 +28,13 @@ export class ReadViews {
   /** Ordered from least to most recently used. */
   private readonly views = new Map<string, RetainedView>()
 
-  /** Opens a view of the current state. Several queries may share it. */
-  open(namespace: string, revision: number, nowMs: number): void {
+  /**
+   * Opens a view of the current state. Several queries may share it. Its idle time counts from `nowMs`, because the log
+   * clock stands still in a shard without writes, and the next write would find the view too old.
+   */
+  open(namespace: string, revision: number, logNowMs: number, nowMs: number): void {
     if (this.find(namespace, revision, nowMs) !== undefined) return
-    const view = { namespace, revision, nowMs, old: new Map(), usedMs: nowMs }
+    const view = { namespace, revision, nowMs: logNowMs, old: new Map(), usedMs: nowMs }
     this.views.set(nameOf(namespace, revision), view)
     if (this.views.size <= readViewLimits.viewsMax) return
     const [oldest] = this.views.keys()
