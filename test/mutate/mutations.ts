@@ -393,6 +393,21 @@ export const mutations: readonly Mutation[] = [
       'if (record === undefined) return false; if (record.operation !== null) return ![...record.operation.voters, ...record.operation.learners].some(each => each.replica === replica)',
   },
   {
+    name: 'absent-learner-never-created',
+    reason:
+      'A node that was down while it got a learner never creates it, so the shard has one copy too few.',
+    file: 'src/node/cluster/controller.ts',
+    find: 'operation === null ? learners :',
+    replace: 'operation === null ? [] :',
+  },
+  {
+    name: 'lost-replica-created-again',
+    reason: 'A node that has lost its directory creates a voter again, empty and under its old ID.',
+    file: 'src/node/cluster/controller.ts',
+    find: ' || unfit.includes(replica)) continue',
+    replace: ') continue',
+  },
+  {
     name: 'promote-unconfirmed',
     reason: 'A learner becomes a voter when it has responded, although it has no entry of a short log.',
     file: 'src/node/cluster/controller.ts',

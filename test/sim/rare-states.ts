@@ -43,6 +43,8 @@ const rareStates = {
   'a new replica responds before it has received any entry': withholdEntries,
   'a transfer of leadership is aborted in the middle of a pipeline': abortTransfer,
   'all clocks step forward and stay there': stepClocks,
+  'a node is down while it gets a learner': missOperation,
+  'a node loses its directory while a move names its replica': wipeDuringMove,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -214,12 +216,64 @@ async function replaceUnwritten({ cluster, random, leader, followers }: Scene): 
   return isWrong ? 'a replica takes an entry for durable that is not' : null
 }
 
-/** The leaving node must keep its replica for as long as the group counts on it. */
-async function stallMove({ cluster, leader, followers: [leaver] }: Scene): Promise<string | null> {
+/** Adds a fourth node, and returns it and the node that then has no replica. */
+async function addNode({ cluster, leader }: Scene): Promise<{ joiner: SimMachine; spare: SimMachine }> {
   const joiner = cluster.add()
   void joiner.start({ seeds: [leader.address] })
   await wait(cluster, settleMs, () => cluster.isSettled(4))
-  const spare = cluster.machines.find(each => replicaOf(each) === undefined)!
+  return { joiner, spare: cluster.machines.find(each => replicaOf(each) === undefined)! }
+}
+
+const recordAt = ({ node }: SimMachine) => node!.controller.metadata!.shards.get(0)!
+
+/** The operation closes without that node, so it never sees the operation. */
+async function missOperation(scene: Scene): Promise<string | null> {
+  const { cluster, leader } = scene
+  const { spare } = await addNode(scene)
+  spare.crash()
+  const request = { factor: 4, allowLowering: false, allowUnderReplicated: true }
+  leader.node!.placement.setFactor(request).catch(() => {})
+  if (!(await wait(cluster, settleMs, () => recordAt(leader).learners.length > 0)))
+    return 'no learner was added'
+  void spare.start({ seeds: [leader.address] })
+  const hasCaughtUp = () => (replicaOf(spare)?.appliedIndex ?? 0) >= recordAt(leader).index
+  return (await wait(cluster, settleMs, hasCaughtUp)) ? null : 'the learner has no data'
+}
+
+/** An empty replica with the old ID would vote as if it had never acknowledged an entry. */
+async function wipeDuringMove(scene: Scene): Promise<string | null> {
+  const { cluster, leader } = scene
+  const { spare } = await addNode(scene)
+  const [leaver, victim] = cluster.machines.filter(each => each !== spare && each !== leader) as [
+    SimMachine,
+    SimMachine,
+  ]
+  const { administration } = leader.node!
+  const { id } = replicaOf(victim)!
+  spare.node!.host.replicas.create = async () => {}
+  administration.leave(leaver.nodeId, false).catch(() => {})
+  if (!(await wait(cluster, settleMs, () => recordAt(leader).operation !== null)))
+    return 'no move has started'
+  // Otherwise the operation is replaced soon, and the node may or may not see it.
+  administration.pauseRebalance(true).catch(() => {})
+  await wait(cluster, electionsMs)
+  victim.isDamaged = true
+  victim.wipe()
+  await wait(cluster, 3 * electionsMs)
+  administration.replace(victim.nodeId, victim.nodeId).catch(() => {})
+  if (!(await wait(cluster, settleMs, () => recordAt(leader).unfit.includes(id))))
+    return 'the node was not replaced'
+  void victim.start({ seeds: [leader.address] })
+  await wait(cluster, electionsMs)
+  if (victim.node?.controller.metadata == null) return 'the node has not joined again'
+  return victim.node.host.replicas.has(id) ? `the lost replica ${id} was created again` : null
+}
+
+/** The leaving node must keep its replica for as long as the group counts on it. */
+async function stallMove(scene: Scene): Promise<string | null> {
+  const { cluster, leader } = scene
+  const [leaver] = scene.followers
+  const { joiner, spare } = await addNode(scene)
   const { nodeId } = spare === leaver ? joiner : leaver
   spare.disk.stall()
   leader.node!.administration.leave(nodeId, false).catch(() => {})

@@ -177,20 +177,11 @@ export class Controller {
   // --- Every node ---------------------------------------------------------------------------------------------------
 
   private reconcile(metadata: ClusterMetadata): void {
-    const { host, nodeId, log } = this.options
+    const { host } = this.options
     // After a restart, the metadata may be older than this node's actions. A replica that was destroyed would be
     // created again without its votes and, if it was the first of its group, as the only voter of an empty group.
-    const isFresh = host.group(metaGroup)?.isFresh === true
-    for (const [group, { operation, birth }] of isFresh && this.hasOpenWork ? metadata.shards : []) {
-      if (operation === null) continue
-      for (const { node, replica } of [...operation.voters, ...operation.learners]) {
-        if (node !== nodeId || host.replicas.has(replica)) continue
-        this.once(`create ${replica}`, async () => {
-          await host.replicas.create(group, replica, birth)
-          log.debug('replica created', { group, replica })
-        })
-      }
-    }
+    if (host.group(metaGroup)?.isFresh === true)
+      for (const [group, record] of metadata.shards) this.createMissing(group, record)
     for (const [id, { group }] of host.replicas.unreadable)
       if (group !== null) this.destroyIfOut(metadata, group, id)
     for (const [id, unfit] of host.replicas.quarantined) {
@@ -203,6 +194,21 @@ export class Controller {
     for (const replica of host.all()) {
       if (replica.isDiverged) this.saveDiverged(metadata, replica)
       else this.destroyIfOut(metadata, replica.group, replica.id)
+    }
+  }
+
+  private createMissing(group: number, { operation, learners, unfit, birth }: ShardRecord): void {
+    const { host, nodeId, log } = this.options
+    // An operation closes without a learner whose node is down, so that node may never see the operation.
+    const wanted = operation === null ? learners : [...operation.voters, ...operation.learners]
+    for (const { node, replica } of wanted) {
+      // An operation can still name a replica that was lost with this node's directory. An empty one with its ID would
+      // vote for a candidate that lacks the entries which the lost one has acknowledged.
+      if (node !== nodeId || host.replicas.has(replica) || unfit.includes(replica)) continue
+      this.once(`create ${replica}`, async () => {
+        await host.replicas.create(group, replica, birth)
+        log.debug('replica created', { group, replica })
+      })
     }
   }
 
