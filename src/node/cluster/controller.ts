@@ -402,7 +402,9 @@ export class Controller {
       if (group === metaGroup) continue
       const wanted =
         record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
-      if ([...membersOf(record), ...wanted].some(member => member.node === nodeId)) return false
+      // A replaced operation may have promoted its replicas already, so the group may depend on them.
+      if ([...membersOf(record), ...record.former, ...wanted].some(member => member.node === nodeId))
+        return false
     }
     return true
   }

@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { callOf, send, settle } from './scripted-calls.ts'
+import { SimCluster, type SimMachine } from './sim-cluster.ts'
+
+const settleMs = 60_000
+/** Long enough for a stopped node to be considered dead. */
+const deadMs = 24_000
+
+const replicaOf = (machine: SimMachine) => machine.node?.host.group(0)
+
+const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
+  world.run(world.nowMs + ms, isDone)
+
+async function call(cluster: SimCluster, machine: SimMachine, ...[name, ...args]: [string, ...string[]]) {
+  const sent = send(machine, callOf(name, ...args))
+  await settle(cluster, [sent])
+  return sent.text
+}
+
+/** Starts a cluster with one shard, in which `key` is set. */
+async function boot(count: number, replicationFactor: number): Promise<SimCluster> {
+  const cluster = new SimCluster(1, { shardCount: 1, replicationFactor, isWatched: true })
+  assert.ok(await cluster.boot(count))
+  await wait(cluster, 1_000)
+  await call(cluster, cluster.machines[0]!, 'SET', 'key', 'precious')
+  return cluster
+}
+
+function move({ machines }: SimCluster, from: SimMachine, to: SimMachine): void {
+  void machines[0]!.node!.placement.move({ shard: 0, role: 'replica', from: from.nodeId, to: to.nodeId })
+}
+
+describe('a leaving node', () => {
+  it('stays while it may vote because of a move that was replaced', async () => {
+    const cluster = await boot(5, 1)
+    const [first, receiver] = [cluster.machines[0]!, cluster.machines[4]!]
+    move(cluster, first, receiver)
+    assert.ok(await wait(cluster, settleMs, () => replicaOf(receiver)?.isLeader === true))
+    receiver.crash()
+    await wait(cluster, deadMs)
+    void first.node!.administration.leave(receiver.nodeId, false)
+    await wait(cluster, 10_000)
+    void receiver.start({ seeds: [first.address] })
+    await wait(cluster, settleMs, () => receiver.ended === 'left' && cluster.isSettled(4))
+    assert.equal(await call(cluster, first, 'GET', 'key'), 'precious')
+    assert.equal(receiver.ended, 'left')
+    assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+  })
+})
