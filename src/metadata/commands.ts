@@ -278,6 +278,18 @@ const stay: Command = {
   since: featureLevels.canceledLeaves,
 }
 
+/** Whether a late plan names a replica that has left its group. Its node would create it again, without its votes. */
+function namesRemoved(
+  keyspace: Keyspace,
+  { group, voters, learners }: OpenRequest,
+  record: ShardRecord,
+): boolean {
+  const current = new Set(named(record).map(member => member.replica))
+  // A meta replica has its ID before an operation names it.
+  if (group === metaGroup) for (const node of loadNodes(keyspace)) current.add(node.metaReplica)
+  return [...voters, ...learners].some(({ replica }) => replica !== null && !current.has(replica))
+}
+
 const open = define<OpenRequest>(
   'META.OPEN',
   { group: id, replaces: id, voters: requestedMembers, learners: requestedMembers, cause: optional(text) },
@@ -293,6 +305,8 @@ const open = define<OpenRequest>(
     )
     // A late plan from a former meta leader may name a node that has since been removed.
     if (![...request.voters, ...request.learners].every(member => nodes.has(member.node)))
+      return json({ operation: null })
+    if (keyspace.level >= featureLevels.latePlans && namesRemoved(keyspace, request, record))
       return json({ operation: null })
     let { nextReplica } = cluster
     const withIds = (members: OpenRequest['voters']): Member[] =>

@@ -48,3 +48,31 @@ describe('a leaving node', () => {
     assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
   })
 })
+
+describe('a late plan', () => {
+  it('does not bring back the first replica of a shard as the only voter of an empty one', async () => {
+    const cluster = await boot(4, 3)
+    const first = cluster.machines[0]!
+    const spare = cluster.machines.find(each => replicaOf(each) === undefined)!
+    const other = cluster.machines.find(each => each !== first && each !== spare)!
+    const plans: unknown[] = []
+    for (const { node } of cluster.machines) {
+      const execute = node!.controller.execute.bind(node!.controller)
+      node!.controller.execute = (command, request, hops) => {
+        if (command === 'META.OPEN') plans.push(request)
+        return execute(command, request, hops)
+      }
+    }
+    for (const [from, to] of [
+      [other, spare],
+      [first, other],
+    ] as const) {
+      move(cluster, from, to)
+      assert.ok(await wait(cluster, settleMs, () => replicaOf(from) === undefined && cluster.isSettled(4)))
+    }
+    void other.node!.controller.execute('META.OPEN', plans[0])
+    await wait(cluster, 10_000)
+    assert.equal(await call(cluster, first, 'GET', 'key'), 'precious')
+    assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+  })
+})
