@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { JournalWriter } from '../../src/shard/loop/journal-writer.ts'
+import { encodeConfiguration } from '../../src/shard/replica/configuration.ts'
+import { forceConfiguration } from '../../src/shard/replica/forced.ts'
 import { callOf, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
@@ -19,8 +22,8 @@ async function call(cluster: SimCluster, machine: SimMachine, ...[name, ...args]
 }
 
 /** Starts a cluster with one shard, in which `key` is set. */
-async function boot(count: number, replicationFactor: number): Promise<SimCluster> {
-  const cluster = new SimCluster(1, { shardCount: 1, replicationFactor, isWatched: true })
+async function boot(count: number, replicationFactor: number, isWatched = true): Promise<SimCluster> {
+  const cluster = new SimCluster(1, { shardCount: 1, replicationFactor, isWatched })
   assert.ok(await cluster.boot(count))
   await wait(cluster, 1_000)
   await call(cluster, cluster.machines[0]!, 'SET', 'key', 'precious')
@@ -74,5 +77,44 @@ describe('a late plan', () => {
     await wait(cluster, 10_000)
     assert.equal(await call(cluster, first, 'GET', 'key'), 'precious')
     assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+  })
+})
+
+/** Writes what `recover` writes, and stops the node. */
+async function force(cluster: SimCluster, survivor: SimMachine, lost: readonly SimMachine[]): Promise<void> {
+  const { host } = survivor.node!
+  const { journal } = host as unknown as { journal: JournalWriter }
+  for (const { id, configuration, state, raft } of host.all()) {
+    const applied = state.checkpointed ?? { index: 1, term: 1 }
+    const replica = { replica: id, configuration, applied, lastIndex: raft.lastIndex }
+    const verdict = forceConfiguration(replica, new Set(lost.map(each => each.nodeId)), false, 1)
+    assert.ok(verdict.kind === 'forced')
+    const bytes = encodeConfiguration(verdict.configuration)
+    void journal.persist({ replica: id, hardState: null, entries: [], configuration: bytes })
+  }
+  await wait(cluster, 100)
+  survivor.crash()
+}
+
+describe('a shard with a short log and a forced configuration', () => {
+  it('outlives its survivor once it has new voters', async () => {
+    // Forcing breaks the invariants of Raft on purpose.
+    const cluster = await boot(3, 3, false)
+    const [survivor, ...lost] = cluster.machines as [SimMachine, SimMachine, SimMachine]
+    for (const machine of lost) machine.wipe()
+    await wait(cluster, 3_000)
+    await force(cluster, survivor, lost)
+    void survivor.start()
+    await wait(cluster, deadMs)
+    for (const machine of lost) {
+      void survivor.node!.administration.replace(machine.nodeId, machine.nodeId)
+      await wait(cluster, 3_000)
+      void machine.start({ seeds: [survivor.address] })
+    }
+    assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(3)))
+    await wait(cluster, 3_000)
+    survivor.crash()
+    assert.ok(await wait(cluster, settleMs, () => lost.some(each => replicaOf(each)?.isLeader)), 'no leader')
+    assert.equal(await call(cluster, lost[0], 'GET', 'key'), 'precious')
   })
 })

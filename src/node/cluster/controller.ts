@@ -283,6 +283,7 @@ export class Controller {
     }
     // The group has already taken a step of a newer operation, so the local metadata is stale.
     if (operation.id < replica.configuration.operation) return
+    if (!this.dropLogBeforeForced(replica)) return
     const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
     const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, this.options.isDown)
     switch (step.kind) {
@@ -326,6 +327,21 @@ export class Controller {
       leader.isCaughtUp(member, lagEntriesMax) &&
       this.options.host.catchUp.syncOf(leader, member) === 'in_sync'
     )
+  }
+
+  /**
+   * No entry holds a forced configuration, so a member that replayed the log would miss it and ignore every later change.
+   * Returns true once new members can only catch up by a snapshot.
+   */
+  private dropLogBeforeForced(replica: Replica): boolean {
+    const { forced, members, index } = replica.configuration
+    if (forced === undefined || members.length > 1 || replica.raft.firstIndex > index) return true
+    const { checkpointer, compactor } = this.options.host
+    this.once(`compact ${replica.id}`, async () => {
+      await checkpointer.cover(replica, index)
+      compactor.compactThrough(replica, index)
+    })
+    return false
   }
 
   private reportForced(record: ShardRecord, replica: Replica): void {

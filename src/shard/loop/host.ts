@@ -62,7 +62,7 @@ export class Host implements Loop {
   private readonly journal: JournalWriter
   /** Destroy a replica with the host's `destroy`, which also makes the other components forget it. */
   readonly replicas: Replicas
-  private readonly compactor: Compactor
+  readonly compactor: Compactor
   readonly recovery: Recovery
   readonly elections: Elections
   private readonly sweeps: SweepScheduler
