@@ -6,6 +6,8 @@
  * wall clock can be changed. If the two disagree, the client must query a node before it starts another session.
  */
 const apartMsMax = 30_000
+/** A node's status is too expensive to build for each write. */
+const outdatedMs = 1_000
 
 export class ClusterTime {
   private readonly wall: () => number
@@ -29,9 +31,23 @@ export class ClusterTime {
 
   /** True if a node should be queried before `now` is used. */
   get isUnsure(): boolean {
+    return this.isUnsureAfter(Number.POSITIVE_INFINITY)
+  }
+
+  /**
+   * Like `isUnsure`, for the sessions of a node, which no map refreshes. The cluster time follows a step of the wall
+   * clocks only later, and neither local clock shows when it does.
+   */
+  get isOutdated(): boolean {
+    return this.isUnsureAfter(outdatedMs)
+  }
+
+  private isUnsureAfter(ageMsMax: number): boolean {
     const { last } = this
     if (last === null) return true
-    const apartMs = this.wall() - last.wallMs - (performance.now() - last.atMs)
+    const ageMs = performance.now() - last.atMs
+    if (ageMs > ageMsMax) return true
+    const apartMs = this.wall() - last.wallMs - ageMs
     return last.clusterMs !== null && Math.abs(apartMs) > apartMsMax
   }
 

@@ -157,7 +157,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     )
     if (this.port === 'read') return service.execute({ ...call, signal: this.abort.signal })
     const { time } = this.sessions
-    if (time.isUnsure) time.set(node.status().timeMs)
+    if (time.isOutdated) time.set(node.status().timeMs)
     const sequence = this.sessions.take()
     try {
       const session = sequence && { ...sequence, ackedBelow: sequence.ackedBelow() }

@@ -223,7 +223,7 @@ export class Dispatcher {
   /** Returns null if too many writes are pending. The write then gets a single attempt. */
   private takeSequence(): SequenceNumber | null {
     const { time } = this.sessions
-    if (time.isUnsure) time.set(this.options.node.status().timeMs)
+    if (time.isOutdated) time.set(this.options.node.status().timeMs)
     return this.sessions.take()
   }
 
