@@ -7,7 +7,7 @@
  */
 const apartMsMax = 30_000
 /** A node's status is too expensive to build for each write. */
-const outdatedMs = 1_000
+const outdatedMs = 10_000
 
 export class ClusterTime {
   private readonly wall: () => number
