@@ -121,6 +121,6 @@ export const featureLevels = {
   restoreTimes: 7,
   /** GEO.GET WITHEXPIRY and GEO.FENCE.NAMESPACES, which a copy of the geo objects and fences needs. */
   geoReads: 7,
-  /** META.OPEN ignores a plan that names a removed replica. */
+  /** META.OPEN ignores a plan that names a removed replica, and META.REPORT ends an operation that its group ignores. */
   latePlans: 7,
 } as const

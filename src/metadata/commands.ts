@@ -64,7 +64,7 @@ import { nextStreamOf, streamCommands } from './streams.ts'
 export interface BootstrapRequest {
   readonly clusterId: string
   readonly settings: ClusterSettings
-  readonly node: Omit<NodeRecord, 'state'>
+  readonly node: Omit<NodeRecord, 'state' | 'cancels'>
   /** The first replica of shard i has the ID `firstReplica + i`. */
   readonly firstReplica: number
   /** Holds off clients from the start. It needs a node of feature level 7. */
@@ -88,6 +88,8 @@ export interface StateRequest {
   readonly state: MembershipState
   /** The members when the change was decided. If they are others by now, nothing changes. */
   readonly members?: readonly string[]
+  /** The same for the node's `cancels`, because a canceled leave restores the members. */
+  readonly cancels?: number | undefined
 }
 
 export interface OpenRequest {
@@ -119,6 +121,8 @@ export interface ReplaceRequest {
 
 export interface ReportRequest extends Omit<CloseRequest, 'operation'> {
   readonly forcedAt: number
+  /** The latest operation of which the group has taken a step. Absent in earlier releases. */
+  readonly lastOperation?: number
 }
 
 export interface CloseRequest {
@@ -243,14 +247,20 @@ const states: readonly MembershipState[] = ['joining', 'member', 'leaving', 'lef
 
 const setState = define<StateRequest>(
   'META.STATE',
-  { nodeId: text, state: value => states.includes(value as MembershipState), members: optional(list(text)) },
-  (keyspace, { nodeId, state, members }) => {
+  {
+    nodeId: text,
+    state: value => states.includes(value as MembershipState),
+    members: optional(list(text)),
+    cancels: optional(id),
+  },
+  (keyspace, { nodeId, state, members, cancels }) => {
     const cluster = loadCluster(keyspace)
     const nodes = loadNodes(keyspace)
     const known = nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) throw unknownNode(nodeId, nodes)
     // Two removals that each leave enough members may not do so together, and a leave may have been canceled.
-    const isOutdated = members !== undefined && members.join() !== memberIdsOf(nodes).join()
+    const isOutdated =
+      members !== undefined && (members.join() !== memberIdsOf(nodes).join() || cancels !== known.cancels)
     if (isOutdated && keyspace.level >= featureLevels.canceledLeaves) return json(known)
     // The state only moves forward here (joining → member → leaving → left), so a late command changes nothing.
     const order = states
@@ -270,7 +280,7 @@ const stay: Command = {
     const known = nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) throw unknownNode(nodeId, nodes)
     if (known.state !== 'leaving') return json(known)
-    const node: NodeRecord = { ...known, state: 'member' }
+    const node: NodeRecord = { ...known, state: 'member', cancels: (known.cancels ?? 0) + 1 }
     storeNode(keyspace, node)
     storeCluster(keyspace, loadCluster(keyspace))
     return json(node)
@@ -373,16 +383,18 @@ function named(record: ShardRecord): Member[] {
  */
 const report = define<ReportRequest>(
   'META.REPORT',
-  { forcedAt: id, ...configuration },
+  { forcedAt: id, lastOperation: optional(id), ...configuration },
   (keyspace, request) => {
     const { forcedAt } = request
     const cluster = loadCluster(keyspace)
     const record = loadShard(keyspace, request.group)
-    if (record === undefined || record.operation !== null || (record.forcedAt ?? 0) >= forcedAt)
-      return json({})
+    // A forced meta shard may have forgotten operations that the group has seen. The group ignores all with a lower ID.
+    const lastOperation = keyspace.level >= featureLevels.latePlans ? (request.lastOperation ?? 0) : 0
+    if (record === undefined || (record.forcedAt ?? 0) >= forcedAt) return json({})
+    if (record.operation !== null && record.operation.id >= lastOperation) return json({})
     storeShard(keyspace, request.group, { ...settled(record, request), forcedAt })
     appendEvent(keyspace, forcedEvent(request.group, request))
-    storeCluster(keyspace, cluster)
+    storeCluster(keyspace, { ...cluster, nextOperation: Math.max(cluster.nextOperation, lastOperation + 1) })
     return json({})
   },
 )

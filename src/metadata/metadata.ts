@@ -71,6 +71,8 @@ export interface NodeRecord {
   readonly metaReplica: number
   /** The feature level that the node supports. The default is 1. */
   readonly level?: number
+  /** How often its leave was canceled. Absent: never. */
+  readonly cancels?: number
 }
 
 /**

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { JournalWriter } from '../../src/shard/loop/journal-writer.ts'
 import { encodeConfiguration } from '../../src/shard/replica/configuration.ts'
 import { forceConfiguration } from '../../src/shard/replica/forced.ts'
@@ -35,6 +36,25 @@ function move({ machines }: SimCluster, from: SimMachine, to: SimMachine): void 
 }
 
 describe('a leaving node', () => {
+  it('stays if a copy of its leave arrives after the cancellation, and can still leave later', async () => {
+    const cluster = await boot(4, 3)
+    const { administration, controller } = cluster.machines[0]!.node!
+    const leaver = cluster.machines.findLast(each => replicaOf(each) !== undefined)!
+    const execute = controller.execute.bind(controller)
+    const requests: unknown[] = []
+    controller.execute = (command, request, hops) => {
+      if (command === 'META.STATE') requests.push(request)
+      return execute(command, request, hops)
+    }
+    void administration.leave(leaver.nodeId, false).then(() => administration.cancelLeave(leaver.nodeId))
+    await wait(cluster, 5_000)
+    void execute('META.STATE', requests[0])
+    await wait(cluster, 10_000)
+    assert.equal(leaver.ended, null)
+    void administration.leave(leaver.nodeId, false)
+    assert.ok(await wait(cluster, settleMs, () => leaver.ended === 'left'))
+  })
+
   it('stays while it may vote because of a move that was replaced', async () => {
     const cluster = await boot(5, 1)
     const [first, receiver] = [cluster.machines[0]!, cluster.machines[4]!]
@@ -96,22 +116,53 @@ async function force(cluster: SimCluster, survivor: SimMachine, lost: readonly S
   survivor.crash()
 }
 
-describe('a shard with a short log and a forced configuration', () => {
-  it('outlives its survivor once it has new voters', async () => {
+/** Follows the documented recovery from a lost majority, until the lost nodes are back with empty directories. */
+async function rebuild(
+  cluster: SimCluster,
+  survivor: SimMachine,
+  lost: readonly SimMachine[],
+): Promise<void> {
+  for (const machine of lost) machine.wipe()
+  await wait(cluster, 3_000)
+  await force(cluster, survivor, lost)
+  void survivor.start()
+  await wait(cluster, deadMs)
+  for (const machine of lost) {
+    void survivor.node!.administration.replace(machine.nodeId, machine.nodeId)
+    await wait(cluster, 3_000)
+    void machine.start({ seeds: [survivor.address] })
+  }
+  assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(lost.length + 1)), 'it is not rebuilt')
+}
+
+describe('a shard with a forced configuration', () => {
+  it('is rebuilt although the surviving metadata lacks its last moves', async () => {
+    const cluster = await boot(4, 3, false)
+    const { machines } = cluster
+    const metaOf = ({ node }: SimMachine) => node!.host.group(metaGroup)!
+    const { voters } = machines[0]!.node!.controller.metadata!.shards.get(metaGroup)!
+    const followers = machines.slice(1).filter(each => replicaOf(each) !== undefined)
+    const survivor = followers.find(each => voters.some(({ node }) => node === each.nodeId))!
+    let [from, to] = [followers.find(each => each !== survivor)!, machines.find(each => !replicaOf(each))!]
+    metaOf(survivor).raft.step = () => 'ok'
+    for (let i = 0; i < 20; i++) {
+      move(cluster, from, to)
+      await wait(cluster, 3_000)
+      ;[from, to] = [to, from]
+    }
+    await rebuild(
+      cluster,
+      survivor,
+      machines.filter(each => each !== survivor),
+    )
+    assert.equal(await call(cluster, survivor, 'GET', 'key'), 'precious')
+  })
+
+  it('outlives its survivor once it has new voters, even if its log is short', async () => {
     // Forcing breaks the invariants of Raft on purpose.
     const cluster = await boot(3, 3, false)
     const [survivor, ...lost] = cluster.machines as [SimMachine, SimMachine, SimMachine]
-    for (const machine of lost) machine.wipe()
-    await wait(cluster, 3_000)
-    await force(cluster, survivor, lost)
-    void survivor.start()
-    await wait(cluster, deadMs)
-    for (const machine of lost) {
-      void survivor.node!.administration.replace(machine.nodeId, machine.nodeId)
-      await wait(cluster, 3_000)
-      void machine.start({ seeds: [survivor.address] })
-    }
-    assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(3)))
+    await rebuild(cluster, survivor, lost)
     await wait(cluster, 3_000)
     survivor.crash()
     assert.ok(await wait(cluster, settleMs, () => lost.some(each => replicaOf(each)?.isLeader)), 'no leader')

@@ -78,7 +78,8 @@ export class Administration {
     for (let attempt = 0; attempt < removalAttemptsMax; attempt++) {
       const { nodes } = await this.current()
       const members = memberIdsOf(nodes)
-      if (recordOf(nodes, node).state === 'leaving') return
+      const known = recordOf(nodes, node)
+      if (known.state === 'leaving') return
       if (members.every(member => member === node)) throw reject('it is the last member')
       const { brokenRules } = await this.parts.placement.preview({
         add: [],
@@ -88,7 +89,7 @@ export class Administration {
       // A move to a node that is down only waits, and the leaving node keeps its votes meanwhile.
       const why = objection(brokenRules, { ...waivers, nodes_up: true })
       if (why !== null) throw reject(why)
-      const request: StateRequest = { nodeId: node, state: 'leaving', members }
+      const request: StateRequest = { nodeId: node, state: 'leaving', members, cancels: known.cancels }
       const { state } = await this.execute<NodeRecord>('META.STATE', request)
       if (state === 'leaving' || state === 'left') return
     }

@@ -277,12 +277,11 @@ export class Controller {
     const record = metadata.shards.get(replica.group)
     if (record === undefined) return
     const { operation } = record
-    if (operation === null) {
+    // If the group has already taken a step of a newer operation, the local metadata is stale or was forced.
+    if (operation === null || operation.id < replica.configuration.operation) {
       this.reportForced(record, replica)
       return
     }
-    // The group has already taken a step of a newer operation, so the local metadata is stale.
-    if (operation.id < replica.configuration.operation) return
     if (!this.dropLogBeforeForced(replica)) return
     const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
     const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, this.options.isDown)
@@ -350,6 +349,7 @@ export class Controller {
     this.once(`report of group ${replica.group}`, async () => {
       await this.execute('META.REPORT', {
         forcedAt: forced.at,
+        lastOperation: replica.configuration.operation,
         ...currentConfiguration(replica),
       } satisfies ReportRequest)
       this.options.log.warn('the configuration was forced', { group: replica.group, replica: replica.id })
@@ -383,7 +383,7 @@ export class Controller {
     const replica = this.options.host.group(metaGroup)
     // A node has joined once it replicates the metadata, because it can then carry out its part.
     const follows = (id: number) => replica?.isCaughtUp(id, lagEntriesMax) === true
-    for (const { nodeId, state, metaReplica } of metadata.nodes) {
+    for (const { nodeId, state, metaReplica, cancels } of metadata.nodes) {
       if (state === 'joining' && follows(metaReplica)) {
         const measuring = this.options.measureForJoin()
         if (measuring !== null) await measuring
@@ -391,7 +391,7 @@ export class Controller {
         this.options.log.info('member joined', { member: nodeId })
       }
       if (state === 'leaving' && this.isDrained(metadata, nodeId)) {
-        const request: StateRequest = { nodeId, state: 'left', members: memberIdsOf(metadata.nodes) }
+        const request: StateRequest = { nodeId, state: 'left', members: memberIdsOf(metadata.nodes), cancels }
         const node = await this.execute<NodeRecord>('META.STATE', request)
         if (node.state === 'left') this.options.log.info('member left', { member: nodeId })
       }
