@@ -241,7 +241,8 @@ function difference(
   voterCount: number,
   zones: ReadonlyMap<string, string>,
 ): OpenRequest | null {
-  const present = record.operation === null ? membersOf(record) : operationMembers(record)
+  // A node that the open operation drops still has its replica. A second one would hide it, even while it leads.
+  const present = [...operationMembers(record), ...membersOf(record)]
   const byNode = new Map<string, Member>()
   for (const member of present) {
     if (!byNode.has(member.node) && !record.unfit.includes(member.replica)) byNode.set(member.node, member)

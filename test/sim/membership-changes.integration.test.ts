@@ -1,0 +1,68 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { callOf, send, settle } from './scripted-calls.ts'
+import { SimCluster, type SimMachine } from './sim-cluster.ts'
+
+const settleMs = 60_000
+/** Long enough for a stopped node to be considered dead. */
+const deadMs = 24_000
+
+const replicaOf = (machine: SimMachine) => machine.node?.host.group(0)
+
+const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
+  world.run(world.nowMs + ms, isDone)
+
+async function call(cluster: SimCluster, machine: SimMachine, ...[name, ...args]: [string, ...string[]]) {
+  const sent = send(machine, callOf(name, ...args))
+  await settle(cluster, [sent])
+  return sent.text
+}
+
+/** Starts a cluster with one shard, in which `key` is set. */
+async function boot(count: number, replicationFactor: number): Promise<SimCluster> {
+  const cluster = new SimCluster(1, { shardCount: 1, replicationFactor, isWatched: true })
+  assert.ok(await cluster.boot(count))
+  await wait(cluster, 1_000)
+  await call(cluster, cluster.machines[0]!, 'SET', 'key', 'precious')
+  return cluster
+}
+
+async function assertIntact(cluster: SimCluster, machine: SimMachine): Promise<void> {
+  assert.equal(await call(cluster, machine, 'GET', 'key'), 'precious')
+  assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+}
+
+describe('a move that is replaced by one back to its source', () => {
+  for (const factor of [1, 3])
+    it(`keeps the replica of the source at replication factor ${factor}`, async () => {
+      const cluster = await boot(4, factor)
+      const source = cluster.machines.find(each => replicaOf(each)?.isLeader)!
+      const receiver = cluster.machines.findLast(each => replicaOf(each) === undefined)!
+      const { id } = replicaOf(source)!
+      const { placement, administration, controller } = source.node!
+      void placement.move({ shard: 0, role: 'replica', from: source.nodeId, to: receiver.nodeId })
+      assert.ok(await wait(cluster, settleMs, () => controller.metadata!.shards.get(0)!.operation !== null))
+      receiver.crash()
+      await wait(cluster, deadMs)
+      // Another replica would need a snapshot, which takes as long as that of a large shard.
+      const replica = replicaOf(source)!
+      const { appliedIndex } = replica
+      const { checkpointer, compactor } = source.node!.host
+      void checkpointer
+        .cover(replica, appliedIndex)
+        .then(() => compactor.compactThrough(replica, appliedIndex))
+      await wait(cluster, 1_000)
+      source.nextTransferMs = 30_000
+      void administration.leave(receiver.nodeId, false)
+      const caller = cluster.machines.find(each => each !== source && each !== receiver)!
+      let failures = 0
+      for (let i = 0; i < 20; i++) {
+        await wait(cluster, 500)
+        if ((await call(cluster, caller, 'GET', 'key')) !== 'precious') failures++
+      }
+      assert.equal(failures, 0)
+      await assertIntact(cluster, source)
+      assert.ok(cluster.isSettled(3))
+      assert.equal(replicaOf(source)?.id, id)
+    })
+})
