@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { metaGroup } from '../../src/metadata/metadata.ts'
 import { callOf, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
@@ -65,4 +66,29 @@ describe('a move that is replaced by one back to its source', () => {
       assert.ok(cluster.isSettled(3))
       assert.equal(replicaOf(source)?.id, id)
     })
+})
+
+describe('a node that an open operation of the meta shard has promoted', () => {
+  it('leaves only after it has lost its vote', async () => {
+    const cluster = await boot(2, 1)
+    const first = cluster.machines[0]!
+    const seeds = [first.address]
+    const meta = () => first.node!.host.group(metaGroup)!
+    // The operation stays open until this learner is considered dead.
+    const stalled = cluster.add()
+    void stalled.start({ seeds })
+    await wait(cluster, settleMs, () => first.node!.controller.metadata!.nodes.length === 3)
+    stalled.crash()
+    void cluster.add().start({ seeds })
+    assert.ok(await wait(cluster, settleMs, () => meta().configuration.confState.voters.length === 3))
+    await wait(cluster, 500)
+    assert.equal(first.node!.controller.metadata!.shards.get(metaGroup)!.voters.length, 1)
+    const leaving = cluster.machines[1]!
+    cluster.machines[3]!.crash()
+    void first.node!.administration.leave(leaving.nodeId, false)
+    await wait(cluster, 2 * settleMs)
+    assert.ok(meta().isLeader, 'the meta shard has no leader')
+    assert.equal(leaving.ended, 'left')
+    await assertIntact(cluster, first)
+  })
 })

@@ -413,7 +413,10 @@ export class Controller {
 
   private isDrained(metadata: ClusterMetadata, nodeId: string): boolean {
     const meta = metadata.shards.get(metaGroup)
-    if (meta?.voters.some(member => member.node === nodeId)) return false
+    // An open or replaced operation may have promoted the node already.
+    const mayVote =
+      meta === undefined ? [] : [...meta.voters, ...(meta.operation?.voters ?? []), ...meta.former]
+    if (mayVote.some(member => member.node === nodeId)) return false
     for (const [group, record] of metadata.shards) {
       if (group === metaGroup) continue
       const wanted =
