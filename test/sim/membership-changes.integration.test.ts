@@ -92,3 +92,25 @@ describe('a node that an open operation of the meta shard has promoted', () => {
     await assertIntact(cluster, first)
   })
 })
+
+describe('a move whose only remaining voter is down', () => {
+  it('completes with the new voters', async () => {
+    const cluster = await boot(5, 3)
+    const holders = cluster.machines.filter(each => replicaOf(each) !== undefined)
+    const spare = cluster.machines.find(each => !holders.includes(each))!
+    const down = holders.findLast(each => !replicaOf(each)!.isLeader)!
+    const leaving = holders.filter(each => each !== down)
+    down.crash()
+    await wait(cluster, deadMs)
+    // The pause makes one operation replace both nodes.
+    const { administration } = spare.node!
+    void administration.pauseRebalance(true)
+    await wait(cluster, 1_000)
+    for (const { nodeId } of leaving) void administration.leave(nodeId, false)
+    await wait(cluster, 3_000)
+    void administration.pauseRebalance(false)
+    const hasMoved = () => leaving.every(each => replicaOf(each) === undefined)
+    assert.ok(await wait(cluster, settleMs, hasMoved), 'the shard has not moved')
+    await assertIntact(cluster, spare)
+  })
+})

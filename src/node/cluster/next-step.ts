@@ -50,8 +50,10 @@ export function nextStep(
     if (2 * behind.length >= operation.voters.length)
       return { kind: 'wait', for: `${behind[0]!.node} to catch up` }
     if (demoted.includes(leader)) {
-      const successors = operation.voters.map(({ replica }) => replica).filter(replica => voters.has(replica))
-      // No current voter remains to take over, so the leader keeps its vote until the new voters are promoted.
+      const successors = operation.voters
+        .filter(({ node, replica }) => voters.has(replica) && (isCaughtUp(replica) || !isDown(node)))
+        .map(({ replica }) => replica)
+      // No remaining voter can take over, so the leader keeps its vote until the new voters are promoted.
       if (successors.length > 0) return { kind: 'transfer', to: successors }
       return change(
         promoted,
