@@ -123,4 +123,6 @@ export const featureLevels = {
   geoReads: 7,
   /** META.OPEN ignores a plan that names a removed replica, and META.REPORT ends an operation that its group ignores. */
   latePlans: 7,
+  /** META.JOIN rejects the lost store of a node that was replaced and has left since. */
+  lostStores: 7,
 } as const

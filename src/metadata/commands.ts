@@ -235,7 +235,8 @@ const join = define<JoinRequest>('META.JOIN', joiner, (keyspace, { expected, ...
     storeCluster(keyspace, cluster)
     return json(updated)
   }
-  if (known !== undefined && known.storeId === request.storeId)
+  const isLost = keyspace.level >= featureLevels.lostStores && known?.lostStoreId === request.storeId
+  if (known !== undefined && (known.storeId === request.storeId || isLost))
     throw new RoundhouseError('NOT_MEMBER', { node: known.nodeId })
   const node: NodeRecord = { ...request, state: 'joining', metaReplica: cluster.nextReplica }
   store(keyspace, nodesKey, [...nodes.filter(each => each !== known), node])

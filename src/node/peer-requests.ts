@@ -129,7 +129,7 @@ export class PeerRequests {
   private clusterFor(from: Identity): ClusterResponse {
     const { controller, membership } = this.parts
     const known = controller.metadata?.nodes.find(node => node.nodeId === from.nodeId)
-    const hasLeft = known?.storeId === from.storeId && known.state === 'left'
+    const hasLeft = known?.state === 'left' && [known.storeId, known.lostStoreId].includes(from.storeId)
     return { clusterId: membership.clusterId, hasLeft }
   }
 

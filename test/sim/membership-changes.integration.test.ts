@@ -114,3 +114,24 @@ describe('a move whose only remaining voter is down', () => {
     await assertIntact(cluster, spare)
   })
 })
+
+describe('the old directory of a node that was replaced and then removed', () => {
+  for (const address of ['node4:1', 'elsewhere:1'])
+    it(`learns of the removal at ${address}`, async () => {
+      const cluster = await boot(4, 3)
+      const [first, old] = [cluster.machines[0]!, cluster.machines[3]!]
+      const state = () =>
+        first.node!.controller.metadata!.nodes.find(each => each.nodeId === old.nodeId)!.state
+      old.crash()
+      await wait(cluster, deadMs)
+      void first.node!.administration.replace(old.nodeId, old.nodeId)
+      await wait(cluster, 3_000)
+      void first.node!.administration.leave(old.nodeId, false)
+      assert.ok(await wait(cluster, settleMs, () => state() === 'left'))
+      old.moveTo(address)
+      old.start({ seeds: [first.address] }).catch(() => {})
+      await wait(cluster, settleMs)
+      assert.deepEqual([state(), old.ended], ['left', 'left'])
+      await assertIntact(cluster, first)
+    })
+})
