@@ -1,0 +1,97 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { callOf } from './scripted-calls.ts'
+import { SimCluster, type SimMachine } from './sim-cluster.ts'
+
+const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
+  world.run(world.nowMs + ms, isDone)
+
+/** Advances the simulated time until the promise has settled. */
+async function finish<Result>(cluster: SimCluster, work: Promise<Result>): Promise<Result> {
+  let isSettled = false
+  const note = () => {
+    isSettled = true
+  }
+  work.then(note, note)
+  assert.ok(await wait(cluster, 30_000, () => isSettled))
+  return work
+}
+
+/** The calls of a client that is connected to the machine. */
+function clientOf(cluster: SimCluster, machine: SimMachine) {
+  const node = () => machine.node!
+  const run = (line: string) =>
+    finish(cluster, node().execute(callOf(...(line.split(' ') as [string, ...string[]]))))
+  return {
+    run,
+    delete: (name: string) => finish(cluster, node().streams.delete(name)),
+    create: (name: string) =>
+      finish(
+        cluster,
+        node().streams.create({
+          name,
+          partitions: 1,
+          retentionMs: null,
+          retentionBytes: null,
+          ifMissing: false,
+        }),
+      ),
+    produce: (stream: string) => {
+      const records = [{ value: fromUtf8('precious'), key: null, headers: [], type: 0 }]
+      return finish(
+        cluster,
+        node().streams.produce({ stream, partition: 0, records, session: null, timeoutMs: 5_000 }),
+      )
+    },
+    count: async (stream: string) => {
+      const { partitions } = await finish(cluster, node().streams.describe(stream))
+      return partitions.reduce((sum, { records }) => sum + records, 0)
+    },
+  }
+}
+
+async function boot(count: number, shardCount = 1): Promise<SimCluster> {
+  // Forcing breaks the invariants of Raft on purpose.
+  const cluster = new SimCluster(1, { shardCount, replicationFactor: 3, isWatched: false })
+  assert.ok(await cluster.boot(count))
+  await wait(cluster, 3_000)
+  return cluster
+}
+
+/** Returns a function that delivers the machine's next request with this command once more. */
+function duplicate({ node }: SimMachine, name: string): () => Promise<unknown> {
+  const execute = node!.controller.execute.bind(node!.controller)
+  let first: unknown
+  node!.controller.execute = (command, request, hops) => {
+    if (command === name) first ??= request
+    return execute(command, request, hops)
+  }
+  return () => execute(name, first).catch(() => {})
+}
+
+describe('a late duplicate of a change', () => {
+  it('does not bring back a retention that was removed', async () => {
+    const cluster = await boot(3)
+    const machine = cluster.machines[1]!
+    const client = clientOf(cluster, machine)
+    await client.create('orders')
+    const deliver = duplicate(machine, 'META.STREAM.CHANGE')
+    for (const retentionMs of [1_000, null])
+      await finish(cluster, machine.node!.streams.change('orders', { retentionMs }))
+    await client.produce('orders')
+    await finish(cluster, deliver())
+    await wait(cluster, 25_000)
+    assert.equal(await client.count('orders'), 1)
+  })
+
+  it('is told apart from concurrent changes', async () => {
+    const cluster = await boot(3)
+    const { streams } = cluster.machines[1]!.node!
+    await clientOf(cluster, cluster.machines[1]!).create('orders')
+    const changes = [{ retentionMs: 5_000 }, { retentionBytes: 2 ** 30 }, { compactAfterMs: 7_000 }]
+    await finish(cluster, Promise.all(changes.map(each => streams.change('orders', each))))
+    const changed = await finish(cluster, streams.current('orders'))
+    assert.deepEqual(changed, Object.assign({ ...changed }, ...changes))
+  })
+})
