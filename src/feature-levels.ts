@@ -125,4 +125,6 @@ export const featureLevels = {
   latePlans: 7,
   /** META.JOIN rejects the lost store of a node that was replaced and has left since. */
   lostStores: 7,
+  /** META.FENCE.DELETE spares a fence with another ID. */
+  lateFenceDeletions: 7,
 } as const

@@ -1,6 +1,7 @@
 import type { Command } from '../commands/command.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import { fenceEvents } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { FenceCatalog, FenceRecord, StreamRecord } from './metadata.ts'
@@ -14,6 +15,7 @@ import {
   load,
   loadCluster,
   ofLevel3,
+  optional,
   type Shape,
   store,
   storeCluster,
@@ -33,6 +35,8 @@ export type CreateFenceRequest = FenceRequest & { readonly streamId: number }
 export interface DeleteFenceRequest {
   readonly namespace: string
   readonly name: string
+  /** Prevents a late request from deleting a newer fence of the same name. */
+  readonly id?: number
 }
 
 export const noFences: FenceCatalog = { version: 0, nextFence: 1, fences: [] }
@@ -91,11 +95,15 @@ function sameFence(a: CreateFenceRequest, b: CreateFenceRequest): boolean {
 /** Returns whether the fence existed. */
 const remove = define<DeleteFenceRequest>(
   'META.FENCE.DELETE',
-  { namespace, name: text },
+  { namespace, name: text, id: optional(id) },
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)
     const { version, nextFence, fences } = loadFences(keyspace)
-    const left = fences.filter(each => each.namespace !== request.namespace || each.name !== request.name)
+    const wanted = keyspace.level >= featureLevels.lateFenceDeletions ? request.id : undefined
+    const left = fences.filter(
+      each =>
+        each.namespace !== request.namespace || each.name !== request.name || each.id !== (wanted ?? each.id),
+    )
     if (left.length === fences.length) return json(false)
     store(keyspace, fencesKey, { version: version + 1, nextFence, fences: left })
     storeCluster(keyspace, cluster)

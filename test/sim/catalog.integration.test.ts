@@ -95,3 +95,19 @@ describe('a late duplicate of a change', () => {
     assert.deepEqual(changed, Object.assign({ ...changed }, ...changes))
   })
 })
+
+describe('a late duplicate of the deletion of a fence', () => {
+  it('spares a newer fence of that name', async () => {
+    const cluster = await boot(3)
+    const machine = cluster.machines[1]!
+    const client = clientOf(cluster, machine)
+    const deliver = duplicate(machine, 'META.FENCE.DELETE')
+    await client.run('GEO.FENCE.CREATE fleet depot events CIRCLE 1 1 300')
+    await client.run('GEO.FENCE.DELETE fleet depot')
+    await client.run('GEO.FENCE.CREATE fleet depot events CIRCLE 2 2 300')
+    await finish(cluster, deliver())
+    await wait(cluster, 10_000)
+    await client.run('GEO.SAVE fleet truck 2 2')
+    assert.equal(await client.count('events'), 1)
+  })
+})
