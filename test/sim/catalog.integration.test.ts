@@ -111,3 +111,25 @@ describe('a late duplicate of the deletion of a fence', () => {
     assert.equal(await client.count('events'), 1)
   })
 })
+
+describe('a fence that spreads its stream', () => {
+  it('has a partition in every shard although the stream grew meanwhile', async () => {
+    const cluster = await boot(3, 4)
+    const [other, machine] = cluster.machines as [SimMachine, SimMachine]
+    const client = clientOf(cluster, machine)
+    await client.create('events')
+    const { controller } = machine.node!
+    const execute = controller.execute.bind(controller)
+    let growth: Promise<unknown> | undefined
+    controller.execute = async (command, request, hops = 0) => {
+      if (command === 'META.STREAM.EXTEND' && hops === 0) {
+        growth ??= other.node!.streams.change('events', { partitions: 2 })
+        await growth
+      }
+      return execute(command, request, hops)
+    }
+    await client.run('GEO.FENCE.CREATE fleet depot events CIRCLE 2 2 300 SPREAD')
+    for (let truck = 0; truck < 20; truck++) await client.run(`GEO.SAVE fleet truck${truck} 2 2`)
+    assert.equal(await client.count('events'), 20)
+  })
+})

@@ -120,7 +120,9 @@ export class CatalogChanges {
       const all = slotsInAllShards(shardCount, random)
       const { id, partitions } = stream
       const slots = missing.map(shard => all[shard]!)
-      return meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
+      await meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
+      // The request adds nothing if another one has added partitions first.
+      return this.inAllShards(name, maySpread)
     }
     throw invalid(
       `stream ${name}, which lacks a partition in some shards`,
