@@ -127,4 +127,6 @@ export const featureLevels = {
   lostStores: 7,
   /** META.FENCE.DELETE spares a fence with another ID. */
   lateFenceDeletions: 7,
+  /** Stream IDs, fence IDs and fence versions skip those that a forced meta shard may have lost. */
+  recoveredIds: 7,
 } as const

@@ -4,6 +4,7 @@ import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { fenceEvents } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { pastLostIds } from './lost-ids.ts'
 import type { FenceCatalog, FenceRecord, StreamRecord } from './metadata.ts'
 import {
   define,
@@ -77,8 +78,12 @@ const create = define<CreateFenceRequest>('META.FENCE.CREATE', createShape, (key
   const { fencesMax, bytesMax } = fenceCatalogLimits
   if (fences.filter(each => each.namespace === namespace).length >= fencesMax)
     throw new RoundhouseError('OVERLOADED', { what: 'fences of a namespace', max: fencesMax })
-  const fence: FenceRecord = { ...request, id: nextFence, createdMs: keyspace.nowMs }
-  const row = { version: version + 1, nextFence: nextFence + 1, fences: [...fences, fence] }
+  const fence: FenceRecord = { ...request, id: pastLostIds(keyspace, nextFence), createdMs: keyspace.nowMs }
+  const row = {
+    version: pastLostIds(keyspace, version + 1),
+    nextFence: fence.id + 1,
+    fences: [...fences, fence],
+  }
   if (JSON.stringify(row).length > bytesMax)
     throw new RoundhouseError('OVERLOADED', { what: 'bytes of all fences', max: bytesMax })
   store(keyspace, fencesKey, row)
@@ -105,7 +110,7 @@ const remove = define<DeleteFenceRequest>(
         each.namespace !== request.namespace || each.name !== request.name || each.id !== (wanted ?? each.id),
     )
     if (left.length === fences.length) return json(false)
-    store(keyspace, fencesKey, { version: version + 1, nextFence, fences: left })
+    store(keyspace, fencesKey, { version: pastLostIds(keyspace, version + 1), nextFence, fences: left })
     storeCluster(keyspace, cluster)
     return json(true)
   },

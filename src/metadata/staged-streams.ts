@@ -15,6 +15,7 @@ import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { rejectIfFenced } from './fences.ts'
+import { pastLostIds } from './lost-ids.ts'
 import type { StreamRecord } from './metadata.ts'
 import {
   type ClusterRow,
@@ -106,7 +107,7 @@ const stage = define<StageRequest>(
     const add = ({ name, partitions, slots, compactAfterMs, partitioner, configs }: StreamToStage) => {
       const stream: StreamRecord = {
         name,
-        id: Math.max(nextStream, leastId),
+        id: pastLostIds(keyspace, Math.max(nextStream, leastId)),
         partitions,
         slots,
         ...(compactAfterMs === undefined ? {} : { compactAfterMs }),

@@ -10,6 +10,7 @@ import { invalid, RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { rejectIfFenced } from './fences.ts'
+import { pastLostIds } from './lost-ids.ts'
 import type { StreamRecord } from './metadata.ts'
 import { slotsByName } from './partition-slots.ts'
 import {
@@ -220,7 +221,7 @@ function addStream(
   checkCapacity(catalog, 1, partitions)
   const stream: StreamRecord = {
     name,
-    id: Math.max(nextStreamOf(cluster), leastId),
+    id: pastLostIds(keyspace, Math.max(nextStreamOf(cluster), leastId)),
     partitions,
     ...placement,
     retentionMs,

@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { metaGroup } from '../../src/metadata/metadata.ts'
+import type { JournalWriter } from '../../src/shard/loop/journal-writer.ts'
+import { encodeConfiguration } from '../../src/shard/replica/configuration.ts'
+import { forceConfiguration } from '../../src/shard/replica/forced.ts'
 import { callOf } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
@@ -131,5 +135,89 @@ describe('a fence that spreads its stream', () => {
     await client.run('GEO.FENCE.CREATE fleet depot events CIRCLE 2 2 300 SPREAD')
     for (let truck = 0; truck < 20; truck++) await client.run(`GEO.SAVE fleet truck${truck} 2 2`)
     assert.equal(await client.count('events'), 20)
+  })
+})
+
+/**
+ * Runs `work` while a voter of the meta shard is down, and then recovers the meta shard from that voter. The data shard
+ * keeps its majority. Returns a client of the survivor.
+ */
+async function loseMetadata(work: (client: ReturnType<typeof clientOf>) => Promise<unknown>) {
+  const cluster = await boot(7)
+  const { shards } = cluster.machines[0]!.node!.controller.metadata!
+  const votersOf = (group: number) =>
+    cluster.machines.filter(({ nodeId }) => shards.get(group)!.voters.some(({ node }) => node === nodeId))
+  const outside = cluster.machines.filter(each => !votersOf(metaGroup).includes(each))
+  const [survivor, ...lost] = votersOf(metaGroup) as [SimMachine, ...SimMachine[]]
+  for (const to of outside.filter(each => !votersOf(0).includes(each))) {
+    const from = lost.find(each => each.node!.host.group(0) !== undefined)!
+    await finish(
+      cluster,
+      survivor.node!.placement.move({ shard: 0, role: 'replica', from: from.nodeId, to: to.nodeId }),
+    )
+    assert.ok(
+      await wait(cluster, 60_000, () => from.node!.host.group(0) === undefined && cluster.isSettled(7)),
+    )
+  }
+  survivor.crash()
+  await wait(cluster, 5_000)
+  await work(clientOf(cluster, lost[0]!))
+  for (const machine of lost) machine.wipe()
+  for (const machine of outside) machine.crash()
+  void survivor.start()
+  await wait(cluster, 3_000)
+  const { host } = survivor.node!
+  const { id, configuration, state, raft } = host.group(metaGroup)!
+  const replica = {
+    replica: id,
+    configuration,
+    applied: state.checkpointed ?? { index: 1, term: 1 },
+    lastIndex: raft.lastIndex,
+  }
+  const verdict = forceConfiguration(
+    replica,
+    new Set(lost.map(each => each.nodeId)),
+    false,
+    1_800_000_000_000,
+  )
+  assert.ok(verdict.kind === 'forced')
+  const { journal } = host as unknown as { journal: JournalWriter }
+  void journal.persist({
+    replica: id,
+    hardState: null,
+    entries: [],
+    configuration: encodeConfiguration(verdict.configuration),
+  })
+  await wait(cluster, 100)
+  survivor.crash()
+  for (const machine of [survivor, ...outside]) void machine.start()
+  await wait(cluster, 30_000)
+  return clientOf(cluster, survivor)
+}
+
+describe('a meta shard that lost entries in a recovery', () => {
+  it('does not give a new stream the records of a lost one', async () => {
+    const client = await loseMetadata(async before => {
+      await before.create('salaries')
+      await before.produce('salaries')
+    })
+    await client.create('news')
+    assert.equal(await client.count('news'), 0)
+  })
+
+  it('does not give a new stream an ID that the shards know as deleted', async () => {
+    const client = await loseMetadata(async before => {
+      await before.create('scratch')
+      await before.delete('scratch')
+    })
+    await client.create('orders')
+    await client.produce('orders')
+  })
+
+  it('does not give new fences a version that the shards already have', async () => {
+    const client = await loseMetadata(before => before.run('GEO.FENCE.CREATE fleet old lost CIRCLE 1 1 300'))
+    await client.run('GEO.FENCE.CREATE fleet depot events CIRCLE 2 2 300')
+    await client.run('GEO.SAVE fleet truck 2 2')
+    assert.equal(await client.count('events'), 1)
   })
 })
