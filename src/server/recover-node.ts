@@ -61,6 +61,8 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
       forced.set(replica, encodeConfiguration(verdict.configuration))
       groups.push({ ...named, kind: 'forced', lost: verdict.lost })
     } else if (verdict.kind === 'others') groups.push({ ...named, kind: 'others', nodes: verdict.nodes })
+    else if (verdict.kind === 'nonMember')
+      groups.push({ ...named, kind: 'unusable', reason: 'it has not joined its shard yet, or has left it' })
     else groups.push({ ...named, kind: 'healthy' })
   }
   return {

@@ -57,6 +57,8 @@ export function configurationAtEnd(
 export type Verdict =
   /** A quorum survives, so the group can elect a leader without help. */
   | { readonly kind: 'healthy' }
+  /** The replica has not caught up with its addition to the group, or was removed. It must never be forced. */
+  | { readonly kind: 'nonMember' }
   /** Voters survive on other nodes too. Only one replica may be forced, and `wins` was not set. */
   | { readonly kind: 'others'; readonly nodes: readonly string[] }
   | { readonly kind: 'forced'; readonly configuration: Configuration; readonly lost: readonly string[] }
@@ -74,6 +76,8 @@ export function forceConfiguration(
 ): Verdict {
   const { replica, configuration, applied, lastIndex } = survivor
   const { confState, members } = configuration
+  // A new replica starts from the group's first configuration, so it has neither the data nor the current voters.
+  if (!members.some(member => member.replica === replica)) return { kind: 'nonMember' }
   const nodeOf = (id: number) => members.find(member => member.replica === id)?.node ?? ''
   const isLeft = (id: number) => id === replica || !lost.has(nodeOf(id))
   const hasQuorum = (voters: readonly number[]) => voters.filter(isLeft).length * 2 > voters.length

@@ -45,6 +45,10 @@ describe('a group that has permanently lost some nodes', () => {
     assert.equal(verdict(configuration([2, 3, 4], { learners: [1] }), [2, 3, 4]).kind, 'forced')
   })
 
+  it('is never recovered from a replica that has not joined it', () => {
+    for (const wins of [false, true]) assert.equal(verdict(configuration([2]), [2], wins).kind, 'nonMember')
+  })
+
   it('needs both halves of a joint configuration', () => {
     assert.equal(verdict(configuration([1, 2, 3], { votersOutgoing: [1, 4, 5] }), [4, 5]).kind, 'others')
     assert.equal(verdict(configuration([1, 2, 3], { votersOutgoing: [1, 2, 5] }), [5]).kind, 'healthy')
