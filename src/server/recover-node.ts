@@ -4,8 +4,9 @@ import { systemClock } from '../lib/clock.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { FileDisk } from '../log/file-disk.ts'
 import { metaGroup } from '../metadata/metadata.ts'
+import type { HardState } from '../raft/types.ts'
 import { decodeConfiguration, encodeConfiguration, startOf } from '../shard/replica/configuration.ts'
-import { configurationAtEnd, forceConfiguration } from '../shard/replica/forced.ts'
+import { configurationAtEnd, forceConfiguration, forcedHardState } from '../shard/replica/forced.ts'
 import { openDataDirectory } from '../storage/data-directory.ts'
 import { Journal } from '../storage/journal/journal.ts'
 import { LmdbStateStore } from '../storage/state/lmdb/lmdb-state.ts'
@@ -27,7 +28,7 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
   const state = new LmdbStateStore({ directory: directory.path, lost: damaged })
   const { nodeId, clusterId } = directory.identity
   const at = Date.now()
-  const forced = new Map<number, Uint8Array>()
+  const forced = new Map<number, { readonly hardState: HardState; readonly configuration: Uint8Array }>()
   const known = new Set<string>()
   const groups: Survivors['groups'][number][] = []
   for (const recovery of recovered) {
@@ -58,7 +59,10 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
     for (const member of configuration.members) known.add(member.node)
     const verdict = forceConfiguration({ ...start, configuration }, lost, wins, at)
     if (verdict.kind === 'forced') {
-      forced.set(replica, encodeConfiguration(verdict.configuration))
+      forced.set(replica, {
+        hardState: forcedHardState(hardState, at),
+        configuration: encodeConfiguration(verdict.configuration),
+      })
       groups.push({ ...named, kind: 'forced', lost: verdict.lost })
     } else if (verdict.kind === 'others') groups.push({ ...named, kind: 'others', nodes: verdict.nodes })
     else if (verdict.kind === 'nonMember')
@@ -71,12 +75,7 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
     known: [...known].filter(node => node !== '' && node !== nodeId).sort(),
     groups: groups.sort((a, b) => (a.group ?? -1) - (b.group ?? -1)),
     force: () => {
-      const records = [...forced].map(([replica, configuration]) => ({
-        replica,
-        hardState: null,
-        entries: [],
-        configuration,
-      }))
+      const records = [...forced].map(([replica, written]) => ({ replica, entries: [], ...written }))
       return new Promise<void>((resolve, reject) => {
         journal.write(records, error =>
           error === null

@@ -58,3 +58,17 @@ it('does not force a replica whose state was found damaged after a crash', async
     ['its state is damaged', 'forced'],
   )
 })
+
+it('skips the terms that the lost voters may have used', async () => {
+  await writeReplicas([3])
+  const lost = new Set(['n1', 'n2'])
+  const before = await openSurvivors(path, lost, false)
+  await before.force()
+  await before.close()
+
+  const survivors = await openSurvivors(path, lost, false)
+  await survivors.close()
+  const { kind, term, commit } = survivors.groups.find(({ group }) => group === 3)!
+  assert.deepEqual([kind, commit], ['healthy', 1])
+  assert.ok(term > 1_000_000, `term ${term}`)
+})

@@ -54,6 +54,17 @@ export function configurationAtEnd(
   return configuration
 }
 
+/** Far more elections than a survivor can have missed. */
+const skippedTermsMin = 1_000_000
+
+/**
+ * The lost voters may have used the terms that follow the survivor's. An archive identifies an entry by its index and term, so it
+ * would take the survivor's new entries for a continuation of theirs. The time `at` separates the recoveries of different survivors.
+ */
+export function forcedHardState({ term, commit }: HardState, at: number): HardState {
+  return { term: term + skippedTermsMin + (at % skippedTermsMin), vote: 0, commit }
+}
+
 export type Verdict =
   /** A quorum survives, so the group can elect a leader without help. */
   | { readonly kind: 'healthy' }
