@@ -134,10 +134,11 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
  * Writes the shards one by one, each as of one committed entry. The stream catalog is read last, so
  * every partition has its stream. The manifest is written last, so a directory that has one is complete.
  */
-async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manifest> {
+async function writeBackup(source: BackupSource, run: BackupRun, mayRepeat = true): Promise<Manifest> {
   const { directory, signal } = run
   const earlier = run.since === null ? null : await earlierOf(source, run, run.since)
   const { started, shards, start_revisions: resumed } = await start(source, run)
+  const streamIds = new Map((await source.streams()).map(({ name, id }) => [name, id]))
   const barrier = run.hasBarrier ? await source.takeBarrier() : null
   const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
@@ -207,6 +208,13 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
     streams: await source.streams(),
     shards: inOrder(),
     ...(archive && { archive }),
+  }
+  // A restore publishes a stream with records that earlier copies lack, and the catalog no longer has the stream that they hold.
+  // A client that keeps deleting and creating a stream looks the same, so this happens only once.
+  const hasReplaced = manifest.streams.some(({ name, id }) => (streamIds.get(name) ?? id) !== id)
+  if (hasReplaced && mayRepeat && !run.allowsSplit) {
+    await rm(join(directory, unfinishedName), { force: true })
+    return await writeBackup(source, run, false)
   }
   // An interrupted run may have split a shard's records at different offsets.
   const retained = new Set([
