@@ -2,14 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
-import type { JournalWriter } from '../../src/shard/loop/journal-writer.ts'
-import { encodeConfiguration } from '../../src/shard/replica/configuration.ts'
-import { forceConfiguration } from '../../src/shard/replica/forced.ts'
+import { duplicate, force, wait } from './by-hand.ts'
 import { callOf } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
-
-const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
-  world.run(world.nowMs + ms, isDone)
 
 /** Advances the simulated time until the promise has settled. */
 async function finish<Result>(cluster: SimCluster, work: Promise<Result>): Promise<Result> {
@@ -61,17 +56,6 @@ async function boot(count: number, shardCount = 1): Promise<SimCluster> {
   assert.ok(await cluster.boot(count))
   await wait(cluster, 3_000)
   return cluster
-}
-
-/** Returns a function that delivers the machine's next request with this command once more. */
-function duplicate({ node }: SimMachine, name: string): () => Promise<unknown> {
-  const execute = node!.controller.execute.bind(node!.controller)
-  let first: unknown
-  node!.controller.execute = (command, request, hops) => {
-    if (command === name) first ??= request
-    return execute(command, request, hops)
-  }
-  return () => execute(name, first).catch(() => {})
 }
 
 describe('a late duplicate of a change', () => {
@@ -166,30 +150,7 @@ async function loseMetadata(work: (client: ReturnType<typeof clientOf>) => Promi
   for (const machine of outside) machine.crash()
   void survivor.start()
   await wait(cluster, 3_000)
-  const { host } = survivor.node!
-  const { id, configuration, state, raft } = host.group(metaGroup)!
-  const replica = {
-    replica: id,
-    configuration,
-    applied: state.checkpointed ?? { index: 1, term: 1 },
-    lastIndex: raft.lastIndex,
-  }
-  const verdict = forceConfiguration(
-    replica,
-    new Set(lost.map(each => each.nodeId)),
-    false,
-    1_800_000_000_000,
-  )
-  assert.ok(verdict.kind === 'forced')
-  const { journal } = host as unknown as { journal: JournalWriter }
-  void journal.persist({
-    replica: id,
-    hardState: null,
-    entries: [],
-    configuration: encodeConfiguration(verdict.configuration),
-  })
-  await wait(cluster, 100)
-  survivor.crash()
+  assert.deepEqual(await force(cluster, survivor, lost), [metaGroup])
   for (const machine of [survivor, ...outside]) void machine.start()
   await wait(cluster, 30_000)
   return clientOf(cluster, survivor)

@@ -1,37 +1,65 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { metaGroup } from '../../src/metadata/metadata.ts'
-import { callOf, send, settle } from './scripted-calls.ts'
-import { SimCluster, type SimMachine } from './sim-cluster.ts'
+import { assertIntact, boot, call, deadMs, duplicate, move, replicaOf, settleMs, wait } from './by-hand.ts'
 
-const settleMs = 60_000
-/** Long enough for a stopped node to be considered dead. */
-const deadMs = 24_000
+describe('a leaving node', () => {
+  it('stays if a copy of its leave arrives after the cancellation, and can still leave later', async () => {
+    const cluster = await boot(4, 3)
+    const { administration } = cluster.machines[0]!.node!
+    const leaver = cluster.machines.findLast(each => replicaOf(each) !== undefined)!
+    const deliver = duplicate(cluster.machines[0]!, 'META.STATE')
+    void administration.leave(leaver.nodeId, false).then(() => administration.cancelLeave(leaver.nodeId))
+    await wait(cluster, 5_000)
+    void deliver()
+    await wait(cluster, 10_000)
+    assert.equal(leaver.ended, null)
+    void administration.leave(leaver.nodeId, false)
+    assert.ok(await wait(cluster, settleMs, () => leaver.ended === 'left'))
+  })
 
-const replicaOf = (machine: SimMachine) => machine.node?.host.group(0)
+  it('stays while it may vote because of a move that was replaced', async () => {
+    const cluster = await boot(5, 1)
+    const [first, receiver] = [cluster.machines[0]!, cluster.machines[4]!]
+    move(cluster, first, receiver)
+    assert.ok(await wait(cluster, settleMs, () => replicaOf(receiver)?.isLeader === true))
+    receiver.crash()
+    await wait(cluster, deadMs)
+    void first.node!.administration.leave(receiver.nodeId, false)
+    await wait(cluster, 10_000)
+    void receiver.start({ seeds: [first.address] })
+    await wait(cluster, settleMs, () => receiver.ended === 'left' && cluster.isSettled(4))
+    assert.equal(receiver.ended, 'left')
+    await assertIntact(cluster, first)
+  })
+})
 
-const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
-  world.run(world.nowMs + ms, isDone)
-
-async function call(cluster: SimCluster, machine: SimMachine, ...[name, ...args]: [string, ...string[]]) {
-  const sent = send(machine, callOf(name, ...args))
-  await settle(cluster, [sent])
-  return sent.text
-}
-
-/** Starts a cluster with one shard, in which `key` is set. */
-async function boot(count: number, replicationFactor: number): Promise<SimCluster> {
-  const cluster = new SimCluster(1, { shardCount: 1, replicationFactor, isWatched: true })
-  assert.ok(await cluster.boot(count))
-  await wait(cluster, 1_000)
-  await call(cluster, cluster.machines[0]!, 'SET', 'key', 'precious')
-  return cluster
-}
-
-async function assertIntact(cluster: SimCluster, machine: SimMachine): Promise<void> {
-  assert.equal(await call(cluster, machine, 'GET', 'key'), 'precious')
-  assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
-}
+describe('a late plan', () => {
+  it('does not bring back the first replica of a shard as the only voter of an empty one', async () => {
+    const cluster = await boot(4, 3)
+    const first = cluster.machines[0]!
+    const spare = cluster.machines.find(each => replicaOf(each) === undefined)!
+    const other = cluster.machines.find(each => each !== first && each !== spare)!
+    const plans: unknown[] = []
+    for (const { node } of cluster.machines) {
+      const execute = node!.controller.execute.bind(node!.controller)
+      node!.controller.execute = (command, request, hops) => {
+        if (command === 'META.OPEN') plans.push(request)
+        return execute(command, request, hops)
+      }
+    }
+    for (const [from, to] of [
+      [other, spare],
+      [first, other],
+    ] as const) {
+      move(cluster, from, to)
+      assert.ok(await wait(cluster, settleMs, () => replicaOf(from) === undefined && cluster.isSettled(4)))
+    }
+    void other.node!.controller.execute('META.OPEN', plans[0])
+    await wait(cluster, 10_000)
+    await assertIntact(cluster, first)
+  })
+})
 
 describe('a move that is replaced by one back to its source', () => {
   for (const factor of [1, 3])

@@ -13,6 +13,7 @@ import type { Call } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
 import { encodeChange } from '../../src/shard/replica/configuration.ts'
 import { stopThrottling } from './behind.ts'
+import { deadMs, replicaOf, settleMs, wait } from './by-hand.ts'
 import { compressed, paddingHeaders } from './compression.ts'
 import { writeTail } from './fork.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
@@ -25,7 +26,6 @@ interface Scene {
   readonly followers: readonly [SimMachine, SimMachine]
 }
 
-const settleMs = 60_000
 /** Long enough for several elections. */
 const electionsMs = 8_000
 const partition = ['p', '1', '0']
@@ -66,11 +66,6 @@ export async function runRareState(name: Name, seed: number): Promise<string | n
   const text = violation() ?? wrong
   return text === null ? null : `${name}: ${text}`
 }
-
-const replicaOf = (machine: SimMachine) => machine.node?.host.group(0)
-
-const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
-  world.run(world.nowMs + ms, isDone)
 
 async function call(cluster: SimCluster, machine: SimMachine, request: Call): Promise<Sent> {
   const sent = send(machine, request)
@@ -259,7 +254,7 @@ async function wipeDuringMove(scene: Scene): Promise<string | null> {
   await wait(cluster, electionsMs)
   victim.isDamaged = true
   victim.wipe()
-  await wait(cluster, 3 * electionsMs)
+  await wait(cluster, deadMs)
   administration.replace(victim.nodeId, victim.nodeId).catch(() => {})
   if (!(await wait(cluster, settleMs, () => recordAt(leader).unfit.includes(id))))
     return 'the node was not replaced'
