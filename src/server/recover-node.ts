@@ -4,7 +4,7 @@ import { systemClock } from '../lib/clock.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { FileDisk } from '../log/file-disk.ts'
 import { metaGroup } from '../metadata/metadata.ts'
-import type { HardState } from '../raft/types.ts'
+import type { JournalRecord } from '../shard/ports.ts'
 import { decodeConfiguration, encodeConfiguration, startOf } from '../shard/replica/configuration.ts'
 import { configurationAtEnd, forceConfiguration, forcedHardState } from '../shard/replica/forced.ts'
 import { openDataDirectory } from '../storage/data-directory.ts'
@@ -28,7 +28,7 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
   const state = new LmdbStateStore({ directory: directory.path, lost: damaged })
   const { nodeId, clusterId } = directory.identity
   const at = Date.now()
-  const forced = new Map<number, { readonly hardState: HardState; readonly configuration: Uint8Array }>()
+  const forced = new Map<number, Pick<JournalRecord, 'hardState' | 'configuration'>>()
   const known = new Set<string>()
   const groups: Survivors['groups'][number][] = []
   for (const recovery of recovered) {
