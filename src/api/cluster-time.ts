@@ -42,6 +42,11 @@ export class ClusterTime {
     return this.isUnsureAfter(outdatedMs)
   }
 
+  /** How long ago a node was queried. */
+  get ageMs(): number {
+    return performance.now() - (this.last?.atMs ?? Number.NEGATIVE_INFINITY)
+  }
+
   private isUnsureAfter(ageMsMax: number): boolean {
     const { last } = this
     if (last === null) return true

@@ -50,6 +50,13 @@ const redirectsMax = 3
 const responseMsMax = 100
 /** How long to wait before checking again when every session is blocked by pending writes. */
 const sequencePauseMs = 20
+/**
+ * An older cluster time is fetched again before a write, because it may have followed a step of the wall clocks since.
+ * A client that is in use refreshes its map more often than this, and so does not wait.
+ */
+const timeAgeMsMax = 120_000
+/** How long a write waits for that. The old time is almost always right, so a silent node must not delay the write. */
+const timeWaitMsMax = 500
 
 export class Engine {
   private readonly options: EngineOptions
@@ -69,6 +76,7 @@ export class Engine {
   private readonly queues = new Map<number, CallQueue<Call>>()
   private readonly aborts = new Aborts()
   private timeRequest: Promise<void> | null = null
+  private timeRenewedMs = Number.NEGATIVE_INFINITY
   private isClosing = false
   private isDestroyed = false
   private onIdle: (() => void) | null = null
@@ -142,14 +150,28 @@ export class Engine {
    * being fetched. For `isOwn`, see ProcessSessions.
    */
   private nextSequence(isOwn = false): SequenceNumber | null {
-    if (!this.sessions.time.isUnsure) return this.sessions.take(isOwn)
-    this.timeRequest ??= this.nodes.refresh().then(() => {
+    const { time } = this.sessions
+    const isOld = time.ageMs > timeAgeMsMax && performance.now() - this.timeRenewedMs > timeAgeMsMax
+    if (!time.isUnsure && !isOld) return this.sessions.take(isOwn)
+    this.timeRequest ??= (time.isUnsure ? this.nodes.refresh() : this.renewTime()).then(() => {
       this.timeRequest = null
       // No node has sent the time: this machine's clock is used.
-      if (this.sessions.time.isUnsure) this.sessions.time.set(0)
+      if (time.isUnsure) time.set(0)
       this.admitMore()
     })
     return null
+  }
+
+  /** If no node responds in time, the old time stays in use. */
+  private async renewTime(): Promise<void> {
+    await new Promise<void>(resolve => {
+      const timer = setTimeout(resolve, timeWaitMsMax)
+      void this.nodes.refresh().then(() => {
+        clearTimeout(timer)
+        resolve()
+      })
+    })
+    this.timeRenewedMs = performance.now()
   }
 
   /** Waits for a sequence number. Resolves with null if the signal aborts first. */
