@@ -13,6 +13,8 @@ export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, ti
 
 /** A session is replaced at this age, because shards reject old sessions that they do not know. */
 const sessionMsMax = 40 * 60_000
+/** Shards reject a session that is further ahead of the cluster time. */
+const aheadMsMax = 5 * 60_000
 
 export interface AuditOptions {
   readonly stream: string
@@ -27,6 +29,7 @@ export class AuditTrail {
   private readonly queue: Uint8Array[] = []
   private lost = 0
   private streams: StreamService | null = null
+  private clusterMs: () => number = () => 0
   private isWriting = false
   private isClosed = false
 
@@ -34,8 +37,9 @@ export class AuditTrail {
     this.options = options
   }
 
-  /** Starts writing the queued events. */
-  open(streams: StreamService): void {
+  /** Starts writing the queued events. `clusterMs` returns the cluster time, or 0 if it is not known. */
+  open(streams: StreamService, clusterMs: () => number): void {
+    this.clusterMs = clusterMs
     this.streams = streams
     void this.write()
   }
@@ -72,8 +76,8 @@ export class AuditTrail {
   private async append(streams: StreamService, values: readonly Uint8Array[]): Promise<void> {
     const { stream, clock, log } = this.options
     const records = values.map(value => ({ value, key: null, headers: [], type: 0 }))
-    let session = this.newSession()
-    let startedMs = clock.now()
+    let createdMs = this.timeMs()
+    let session = this.newSession(createdMs)
     let isReported = false
     while (!this.isClosed) {
       try {
@@ -86,9 +90,10 @@ export class AuditTrail {
         if (!isReported) log.warn('cannot write to the audit stream; retrying', { error: error as Error })
         isReported = true
         await sleep(clock, auditLimits.retryMs)
-        if (clock.now() - startedMs < sessionMsMax) continue
-        session = this.newSession()
-        startedMs = clock.now()
+        const nowMs = this.timeMs()
+        if (createdMs - nowMs <= aheadMsMax && nowMs - createdMs < sessionMsMax) continue
+        createdMs = nowMs
+        session = this.newSession(createdMs)
       }
     }
   }
@@ -101,11 +106,15 @@ export class AuditTrail {
     )
   }
 
+  /** Shards check sessions against the cluster time, from which this node's clock may differ. */
+  private timeMs(): number {
+    return this.clusterMs() || this.options.clock.wall()
+  }
+
   /** A session ID is six bytes of time followed by random bytes. */
-  private newSession(): Session {
-    const { clock, random } = this.options
-    const id = Buffer.from(random.bytes(16))
-    id.writeUIntBE(clock.wall(), 0, 6)
+  private newSession(createdMs: number): Session {
+    const id = Buffer.from(this.options.random.bytes(16))
+    id.writeUIntBE(createdMs, 0, 6)
     return { id, sequence: 1, ackedBelow: 1 }
   }
 }

@@ -35,7 +35,7 @@ export interface Access {
   /** Identifies the rules and restrictions in force, for comparison between nodes. Empty if there are none. */
   digest(): string
   /** Starts writing the audit stream. Called once the node is running. */
-  open(streams: StreamService): void
+  open(streams: StreamService, clusterMs: () => number): void
   close(): void
 }
 
@@ -137,8 +137,9 @@ export async function openAccess(options: Options): Promise<Access> {
     audit?.close()
     control.close()
   }
+  const open: Access['open'] = (streams, clusterMs) => audit?.open(streams, clusterMs)
   const peerProofs = () => proofs ?? certificateProofs
-  return { control, peerProofs, digest: () => digest, open: streams => audit?.open(streams), close }
+  return { control, peerProofs, digest: () => digest, open, close }
 }
 
 /** Applies the revocations in `next`, in which an invalid file is null, and none of its grants. */

@@ -226,6 +226,11 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     return this.host.snapshotter.read(snapshot, part, position, length)
   }
 
+  /** The cluster time in ms since 1970, or 0 if it is not known. */
+  get clusterTimeMs(): number {
+    return this.clusterClock.timeMs
+  }
+
   status(): ClusterStatus {
     return extended(this.view.status(), {
       timeMs: this.clusterClock.timeMs,

@@ -477,7 +477,7 @@ async function bind(
   }
   return run(node, log, stop, rejectedByMajority.promise, () => {
     log.info('ready', { address: settings.advertiseClientAddr })
-    access.open(node.streams)
+    access.open(node.streams, () => node.clusterTimeMs)
     // Start scrubbing only now, so that it does not compete with startup.
     scrubber.start()
     reclaimer.start()

@@ -48,7 +48,7 @@ describe('the audit trail', () => {
     const audit = trail()
     audit.note(event('one'))
     audit.note(event('two'))
-    audit.open(target.streams)
+    audit.open(target.streams, clock.wall)
     await until('it is written', () => target.records.length === 2)
     const at = '2026-01-01T00:00:00.000Z'
     assert.deepEqual(target.records[0], { at, node: 'n1', event: 'administration', who: 'ops', what: 'one' })
@@ -60,7 +60,7 @@ describe('the audit trail', () => {
     const audit = trail()
     target.isCreated = true
     target.failure = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'for the test' })
-    audit.open(target.streams)
+    audit.open(target.streams, clock.wall)
     for (let i = 0; i < auditLimits.queueMax + 5; i++) audit.note(event(`${i}`))
     await until('it is tried again', () => target.tries.length > 2)
     const ids = new Set(target.tries.map(({ session }) => Buffer.from(session!.id).toString('hex')))
@@ -77,7 +77,7 @@ describe('auditing of access events', () => {
   it('summarizes a flood from one caller in a few lines, and still records other callers', async () => {
     const target = new Target()
     const audit = trail()
-    audit.open(target.streams)
+    audit.open(target.streams, clock.wall)
     const onEvent = accessEvents(clock, silentLogger, audit)
     const reject = (who: string, from: string) => onEvent({ event: 'refusal', who, from, what: 'no' })
     for (let i = 0; i < 1_000; i++) reject('an unknown user', `10.0.0.1:${i}`)
