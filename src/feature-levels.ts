@@ -129,4 +129,6 @@ export const featureLevels = {
   lateFenceDeletions: 7,
   /** Stream IDs, fence IDs and fence versions skip those that a forced meta shard may have lost. */
   recoveredIds: 7,
+  /** GROUP.START renews the retention of an empty group. */
+  renewingStarts: 7,
 } as const

@@ -293,6 +293,20 @@ describe('a start', () => {
     ])
   })
 
+  for (const level of [6, 7])
+    it(`${level < 7 ? 'does not renew' : 'renews'} the 30 days of an empty group at level ${level}`, () => {
+      const shard = new Fixture()
+      shard.level = level
+      shard.join('a')
+      shard.call('GROUP.LEAVE', 'billing', 'a')
+      shard.wait(limits.groupEmptyMs - second)
+      start(shard, orders, 0, 5)
+      shard.wait(limits.groupEmptyMs - 1)
+      assert.deepEqual(shard.offsets, level < 7 ? [] : [['7 0', '5']])
+      shard.wait(1)
+      assert.throws(() => shard.group, rejection('NO_SUCH_GROUP'))
+    })
+
   it('gives way to the first commit of an owner that began earlier', () => {
     const shard = new Fixture()
     shard.join('a')

@@ -1,4 +1,5 @@
 import { type FactsOf, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
@@ -99,9 +100,11 @@ export interface GroupSummary {
 
 export class Groups {
   readonly kafka: KafkaGroups
+  private readonly keys: Keys
   private readonly store: GroupStore
 
   constructor(keys: Keys) {
+    this.keys = keys
     this.store = new GroupStore(keys)
     this.kafka = new KafkaGroups(keys, this.store)
   }
@@ -241,6 +244,9 @@ export class Groups {
     const name = toLatin1(group)
     const row = this.store.load(name) ?? this.store.create(name, 'sticky')
     this.kafka.rejectIfActive(group, row.strategy)
+    // The caller has not joined yet, and the group must not expire before it does.
+    if (row.emptySinceMs !== null && this.keys.level >= featureLevels.renewingStarts)
+      row.emptySinceMs = this.store.nowMs
     for (const each of offsets)
       if ((this.store.offsetOf(row, each)?.offset ?? -1) < 0) this.store.putOffset(row, each, startGeneration)
     this.store.save(name, row)
