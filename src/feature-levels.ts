@@ -131,4 +131,6 @@ export const featureLevels = {
   recoveredIds: 7,
   /** GROUP.START renews the retention of an empty group. */
   renewingStarts: 7,
+  /** META.FACTOR rejects a request that was made before the latest change of the factor. */
+  lateFactors: 7,
 } as const

@@ -16,6 +16,8 @@ export interface ClusterRow {
   readonly clusterId: string
   readonly settings: ClusterSettings
   readonly hasFactorChanged?: true
+  /** The epoch of the latest change of the replication factor. */
+  readonly factorEpoch?: number
   readonly epoch: number
   readonly isPaused: boolean
   /** The cluster's feature level. The default is 1. */

@@ -59,7 +59,8 @@ export class PlacementChanges {
     const { meta, log } = this.options
     const { factor, allowUnderReplicated } = request
     checkFactor(factor)
-    const from = (await this.current('changing the replication factor')).settings.replicationFactor
+    const { settings, epoch } = await this.current('changing the replication factor')
+    const from = settings.replicationFactor
     if (factor === from) return
     const { brokenRules } = previewChange(await this.measured(), {
       add: [],
@@ -74,7 +75,7 @@ export class PlacementChanges {
       ...(factor > from && { nodes_up: true }),
     })
     if (why !== null) throw rejection(`change the replication factor from ${from} to ${factor}`, why)
-    await this.reach(await meta<Epoch>('META.FACTOR', request))
+    await this.reach(await meta<Epoch>('META.FACTOR', { ...request, seenEpoch: epoch }))
     log.info('replication factor changed', { from, to: factor })
   }
 
