@@ -37,6 +37,13 @@ export interface RestoreRequest {
   readonly replacedStreams: readonly string[]
   /** Streams can be staged only under this ID. */
   readonly id?: string | undefined
+  /** The epoch that the sender has seen, so that a late copy of the request cannot undo a later one. */
+  readonly seenEpoch?: number
+}
+
+export interface RestoreResponse {
+  /** Present if the request was ignored. A sender that is still waiting repeats it with this `seenEpoch`. */
+  readonly missedEpoch?: number
 }
 
 const restore = define<RestoreRequest>(
@@ -46,12 +53,16 @@ const restore = define<RestoreRequest>(
     holdsClients: flag,
     replacedStreams: list(text),
     id: optional(text),
+    seenEpoch: optional(id),
   },
-  (keyspace, { note, holdsClients, replacedStreams, id }) => {
+  (keyspace, { note, holdsClients, replacedStreams, id, seenEpoch = Infinity }) => {
+    const { restore: before, ...stored } = loadCluster(keyspace)
+    const isFenced = keyspace.level >= featureLevels.lateRestores
+    if (isFenced && seenEpoch < (stored.restoreEpoch ?? 0)) return json({ missedEpoch: stored.restoreEpoch })
     const fence = loadFences(keyspace).fences.find(({ stream }) => replacedStreams.includes(stream))
     if (fence !== undefined)
       throw new RoundhouseError('STREAM_IN_USE', { stream: fence.stream, fence: fence.name })
-    const { restore: before, ...cluster } = loadCluster(keyspace)
+    const cluster = isFenced ? { ...stored, restoreEpoch: stored.epoch + 1 } : stored
     if (note === null || id !== before?.id) new StreamCatalog(keyspace, 'staged').clear()
     if (note !== null) {
       // A new leader can still propose an entry of a lower level after an ID has been stored.

@@ -30,6 +30,8 @@ export interface ClusterRow {
   /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
   readonly restoresEnded?: number
+  /** The epoch of the latest META.RESTORE. */
+  readonly restoreEpoch?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
   readonly archives?: readonly ArchiveRecord[]
