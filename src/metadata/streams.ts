@@ -281,7 +281,9 @@ function findStream(keyspace: Keyspace, name: string, id?: number): StreamRecord
 
 function storeChanged(keyspace: Keyspace, cluster: ClusterRow, changed: StreamRecord): Reply {
   const catalog = new StreamCatalog(keyspace)
-  const stream = catalog.isPaged ? { ...changed, revision: revisionOf(changed) + 1 } : changed
+  const stream = catalog.isPaged
+    ? { ...changed, revision: pastLostIds(keyspace, revisionOf(changed) + 1) }
+    : changed
   catalog.put(stream)
   storeCluster(keyspace, cluster)
   return json(stream)
@@ -305,7 +307,9 @@ const change = define<ChangeStreamRequest>('META.STREAM.CHANGE', changeShape, (k
     compactAfterMs: compactAfterMs ?? undefined,
     configs: configsField(configs).configs,
   } as StreamRecord
-  if (JSON.stringify(changed) === JSON.stringify(known)) return json(known)
+  // After a recovery, shards may have a higher revision. They reject retention until the settings are stored again.
+  const mayBeBehind = pastLostIds(keyspace, revisionOf(known)) > revisionOf(known)
+  if (!mayBeBehind && JSON.stringify(changed) === JSON.stringify(known)) return json(known)
   return storeChanged(keyspace, cluster, changed)
 })
 
