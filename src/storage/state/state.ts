@@ -1,4 +1,4 @@
-import { hasCode, isError } from '../../errors.ts'
+import { hasCode, isError, RoundhouseError } from '../../errors.ts'
 import type { AwaitedLoad, Image, ImageLoad } from '../../keyspace/rows/image.ts'
 import { allRows } from '../../keyspace/rows/image.ts'
 import type { RecordStore } from '../../keyspace/rows/row-store.ts'
@@ -424,7 +424,15 @@ class LayeredState implements ReplicaState {
     const logs = this.base.recordContext === null ? null : this.recordLogs
     logs?.holdFiles()
     try {
-      return await this.base.snapshot(this.replica, () => logs?.files() ?? [])
+      let areLogsClosed = false
+      const snapshot = await this.base.snapshot(this.replica, () => {
+        areLogsClosed = logs !== null && logs !== this.logs
+        return logs?.files() ?? []
+      })
+      if (!areLogsClosed) return snapshot
+      // The replica was destroyed while its rows were copied. Closed logs list no files, so the copy lacks its records.
+      snapshot.release()
+      throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot.manifest.id })
     } finally {
       logs?.releaseFiles()
     }
