@@ -155,7 +155,8 @@ export class SnapshotStore {
   /** Resumes an earlier attempt at the same snapshot, and ends attempts at others. */
   private stagedFiles(replica: number, manifest: SnapshotManifest): StagedFiles {
     for (const earlier of this.stages)
-      if (earlier.replica === replica && earlier.manifest.id === manifest.id) return earlier
+      if (earlier.replica === replica && earlier.manifest.id === manifest.id && !earlier.hasFailed)
+        return earlier
     this.closeStages(replica)
     this.staged.add(replica)
     const files = new StagedFiles(

@@ -94,6 +94,11 @@ export class StagedFiles {
     return this.progress.bytesStaged
   }
 
+  /** True once a sync, or the record of one, has failed. Only a new object can resume from the synced lengths. */
+  get hasFailed(): boolean {
+    return this.failed !== null
+  }
+
   next(): Chunk | null {
     return this.progress.next()
   }
