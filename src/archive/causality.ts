@@ -14,8 +14,9 @@ import { isError } from '../errors.ts'
 import type { RowStore } from '../keyspace/rows/row-store.ts'
 import { isGone } from '../keyspace/streams/partitions.ts'
 import { deadlineOf, outcomeIn, type Participants } from '../keyspace/transactions/rows.ts'
-import { type Bytes, toLatin1 } from '../lib/bytes.ts'
+import { type Bytes, toLatin1, toUtf8 } from '../lib/bytes.ts'
 import type { ClusterMetadata } from '../metadata/metadata.ts'
+import { type PublishEntry, publish } from '../metadata/staged-streams.ts'
 import type { Entry } from '../raft/types.ts'
 
 export interface CausalShard {
@@ -26,7 +27,7 @@ export interface CausalShard {
 /** False if no entry in these bytes has a dependency. It saves decoding them. */
 export function mayDepend(entries: Bytes): boolean {
   const bytes = Buffer.from(entries.buffer, entries.byteOffset, entries.length)
-  return bytes.includes('TXN.') || bytes.includes(streamDrop.name)
+  return bytes.includes('TXN.') || bytes.includes(streamDrop.name) || bytes.includes(publish.name)
 }
 
 export class Causality {
@@ -77,6 +78,11 @@ export class Causality {
         })
       case streamDrop.name:
         return this.areDeleted(args.map(each => Number(toLatin1(each))))
+      case publish.name: {
+        // Otherwise a stream would appear, or replace another, without its records.
+        const { revisions = [] } = JSON.parse(toUtf8(args[0]!)) as PublishEntry
+        return revisions.every((revision, each) => this.shards[each]!.machine.revision >= revision)
+      }
       default:
         return true
     }

@@ -86,6 +86,11 @@ export interface PublishRequest {
   readonly streams: readonly StreamToPublish[]
 }
 
+export interface PublishEntry extends PublishRequest {
+  /** By shard, a revision that includes the loads of the streams. Only a roll-forward reads it (archive/causality.ts). */
+  readonly revisions?: readonly number[]
+}
+
 const isToStage = fits<StreamToStage>({
   name: text,
   partitions: id,
@@ -152,7 +157,7 @@ const isToPublish = fits<StreamToPublish>({
   retentionBytes: isRetention,
 })
 
-const publish = define<PublishRequest>(
+export const publish = define<PublishRequest>(
   'META.STREAM.PUBLISH',
   { restoreId: text, streams: list(isToPublish, stagedPerCallMax) },
   (keyspace, { restoreId, streams }) => {

@@ -1,15 +1,27 @@
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { ClusterMetadata, StreamRecord } from '../../metadata/metadata.ts'
 import { chooseSlots, slotsByName } from '../../metadata/partition-slots.ts'
-import type { PublishRequest, StagedStream, StageRequest } from '../../metadata/staged-streams.ts'
+import type {
+  PublishEntry,
+  PublishRequest,
+  StagedStream,
+  StageRequest,
+} from '../../metadata/staged-streams.ts'
 import { checkPartitions } from '../../metadata/streams.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { positionRead } from '../routing/position-read.ts'
+import type { Router } from '../routing/router.ts'
 import { named } from './names.ts'
 
-type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random'>
+type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random' | 'timeoutMsMax'> & {
+  readonly router: Pick<Router, 'execute'>
+}
+
+const positionReadsMax = 32
 
 /** The calls of a restore to the stream catalog (metadata/staged-streams.ts). */
 export class StreamStaging {
@@ -59,7 +71,18 @@ export class StreamStaging {
   }
 
   async publish(request: PublishRequest): Promise<void> {
-    await this.change('META.STREAM.PUBLISH', request)
+    const { metadata, router, timeoutMsMax } = this.options
+    const { shardCount } = requireJoined(metadata()).settings
+    // The offsets of the streams' groups can be in any shard.
+    const reads = Array.from({ length: shardCount }, (_, shard) =>
+      positionRead(shard, shardCount, timeoutMsMax),
+    )
+    const revisions = await inParallel(
+      reads,
+      positionReadsMax,
+      async read => (await router.execute(read)).revision,
+    )
+    await this.change('META.STREAM.PUBLISH', { ...request, revisions } satisfies PublishEntry)
   }
 
   private async change<Result>(command: string, request: object): Promise<Result> {
