@@ -81,6 +81,8 @@ class LmdbBase extends LmdbReader implements StateBase {
     this.baseDir = directory
     this.loader = loader
     const disk = new FileDisk(directory)
+    // LMDB syncs its file, but not the names that lead to it.
+    if (!isTemporary) for (const parent of ['state', '']) disk.syncDirectory(parent)
     this.recordContext = {
       disk,
       map: memoryMapper(directory, heapMapper(disk)),
