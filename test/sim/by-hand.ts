@@ -15,6 +15,17 @@ export const replicaOf = (machine: SimMachine) => machine.node?.host.group(0)
 export const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
   world.run(world.nowMs + ms, isDone)
 
+/** Advances the simulated time until the promise has settled. */
+export async function finish<Result>(cluster: SimCluster, work: Promise<Result>): Promise<Result> {
+  let isSettled = false
+  const note = () => {
+    isSettled = true
+  }
+  work.then(note, note)
+  assert.ok(await wait(cluster, 30_000, () => isSettled))
+  return work
+}
+
 export async function call(
   cluster: SimCluster,
   machine: SimMachine,

@@ -2,20 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
-import { duplicate, force, wait } from './by-hand.ts'
+import { duplicate, finish, force, wait } from './by-hand.ts'
 import { callOf } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
-
-/** Advances the simulated time until the promise has settled. */
-async function finish<Result>(cluster: SimCluster, work: Promise<Result>): Promise<Result> {
-  let isSettled = false
-  const note = () => {
-    isSettled = true
-  }
-  work.then(note, note)
-  assert.ok(await wait(cluster, 30_000, () => isSettled))
-  return work
-}
 
 /** The calls of a client that is connected to the machine. */
 function clientOf(cluster: SimCluster, machine: SimMachine) {
@@ -24,6 +13,9 @@ function clientOf(cluster: SimCluster, machine: SimMachine) {
     finish(cluster, node().execute(callOf(...(line.split(' ') as [string, ...string[]]))))
   return {
     run,
+    change: (name: string, retentionMs: number | null) =>
+      finish(cluster, node().streams.change(name, { retentionMs })),
+    wait: (ms: number) => wait(cluster, ms),
     delete: (name: string) => finish(cluster, node().streams.delete(name)),
     create: (name: string) =>
       finish(
@@ -122,11 +114,13 @@ describe('a fence that spreads its stream', () => {
   })
 })
 
+type Work = (client: ReturnType<typeof clientOf>) => Promise<unknown>
+
 /**
  * Runs `work` while a voter of the meta shard is down, and then recovers the meta shard from that voter. The data shard
- * keeps its majority. Returns a client of the survivor.
+ * keeps its majority. The survivor remembers what `prepare` does. Returns a client of the survivor.
  */
-async function loseMetadata(work: (client: ReturnType<typeof clientOf>) => Promise<unknown>) {
+async function loseMetadata(work: Work, prepare: Work | null = null) {
   const cluster = await boot(7)
   const { shards } = cluster.machines[0]!.node!.controller.metadata!
   const votersOf = (group: number) =>
@@ -143,6 +137,8 @@ async function loseMetadata(work: (client: ReturnType<typeof clientOf>) => Promi
       await wait(cluster, 60_000, () => from.node!.host.group(0) === undefined && cluster.isSettled(7)),
     )
   }
+  await prepare?.(clientOf(cluster, survivor))
+  await wait(cluster, 3_000)
   survivor.crash()
   await wait(cluster, 5_000)
   await work(clientOf(cluster, lost[0]!))
@@ -181,4 +177,19 @@ describe('a meta shard that lost entries in a recovery', () => {
     await client.run('GEO.SAVE fleet truck 2 2')
     assert.equal(await client.count('events'), 1)
   })
+
+  for (const retentionMs of [1_000, 2_000])
+    it(`deletes old records again once the retention is set to ${retentionMs} ms`, async () => {
+      const client = await loseMetadata(
+        async before => {
+          for (const lost of [60_000, 120_000, null]) await before.change('orders', lost)
+          await before.produce('orders')
+        },
+        first => first.create('orders').then(() => first.change('orders', 1_000)),
+      )
+      assert.equal(await client.count('orders'), 1)
+      await client.change('orders', retentionMs)
+      await client.wait(90_000)
+      assert.equal(await client.count('orders'), 0)
+    })
 })
