@@ -911,8 +911,8 @@ export const mutations: readonly Mutation[] = [
     name: 'snapshot-forgets-records',
     reason: 'A snapshot has the rows of partitions, but not their records.',
     file: 'src/storage/state/state.ts',
-    find: '() => logs?.files() ?? []',
-    replace: '() => []',
+    find: 'return logs?.files() ?? []',
+    replace: 'return []',
   },
   {
     name: 'guard-ignored',
