@@ -25,6 +25,7 @@ export interface Run {
   readonly measured: Window
 }
 
+type Build = readonly [name: Run['build'], mainPath: string]
 /** Lets the load run for this long, and returns the number of operations. */
 type Load = (durationMs: number) => Promise<number>
 type Part = <Result>(
@@ -76,24 +77,19 @@ export const cpu: Suite = {
   limitMs: 4 * 3_600_000,
   async run(context) {
     const { options, program, print } = context
-    const runtime = [...program.slice(0, -1), ...threadNamesPreload]
-    const builds: [Run['build'], string][] = [['current', program.at(-1)!]]
+    const builds: Build[] = [['current', program.at(-1)!]]
     if (options.baselinePath !== null) builds.push(['baseline', options.baselinePath])
     const runs: Run[] = []
-    for (let round = 1; round <= options.cpuRounds; round++)
+    for (let round = 1; round <= options.cpuRounds; round++) {
       // The order alternates, so that a machine that speeds up or slows down favors neither build.
+      const ordered = round % 2 === 1 ? builds : builds.toReversed()
       for (const part of options.cpuParts)
-        for (const [build, main] of round % 2 === 1 ? builds : builds.toReversed()) {
-          const own = { ...context, program: [...runtime, main], print: () => {} }
-          const windows = await withCluster(own, {}, cluster =>
-            parts[part]!(context, cluster, async load => ({
-              warmUp: await windowOf(cluster, load, options.cpuWarmUpMs),
-              measured: await windowOf(cluster, load, options.cpuMs),
-            })),
-          )
-          runs.push({ part, build, ...windows })
-          print(`round ${round}, ${part}, ${build}: ${cellText(windows.measured.totalUs)} µs per operation`)
-        }
+        for (const group of options.isCpuTogether ? [ordered] : ordered.map(build => [build]))
+          for (const run of await runTogether(context, part, group)) {
+            runs.push(run)
+            print(`round ${round}, ${part}, ${run.build}: ${cellText(run.measured.totalUs)} µs per operation`)
+          }
+    }
     const seconds = (ms: number) => `${cellText(ms / 1_000)} s`
     return {
       tables: cpuTables(runs),
@@ -103,10 +99,41 @@ export const cpu: Suite = {
           `${seconds(options.cpuWarmUpMs)}. A ratio is the median of the rounds' ratios, with their range in parentheses.`,
         'The load is a closed loop with 64 calls, 256 pipelined SETs or 100 jobs in flight. The V8 threads compile and collect ' +
           'garbage, and the libuv threads read and write files.',
+        ...(options.isCpuTogether
+          ? ['The builds ran at the same time, so each had half of the machine.']
+          : []),
       ],
       data: runs,
     }
   },
+}
+
+/** Starts a cluster of each build, and then measures all of them at the same time. */
+async function runTogether(
+  context: Context,
+  part: string,
+  [next, ...later]: readonly Build[],
+  started: readonly (readonly [Run['build'], OwnCluster, Load])[] = [],
+): Promise<Run[]> {
+  const { options, program } = context
+  if (next === undefined) {
+    const windows = (durationMs: number) =>
+      Promise.all(started.map(([, cluster, load]) => windowOf(cluster, load, durationMs)))
+    const warmUps = await windows(options.cpuWarmUpMs)
+    const measured = await windows(options.cpuMs)
+    return started.map(([build], i) => ({ part, build, warmUp: warmUps[i]!, measured: measured[i]! }))
+  }
+  const [build, mainPath] = next
+  const own = {
+    ...context,
+    program: [...program.slice(0, -1), ...threadNamesPreload, mainPath],
+    print: () => {},
+  }
+  return await withCluster(own, {}, cluster =>
+    parts[part]!(context, cluster, load =>
+      runTogether(context, part, later, [...started, [build, cluster, load]]),
+    ),
+  )
 }
 
 async function windowOf(cluster: OwnCluster, load: Load, durationMs: number): Promise<Window> {

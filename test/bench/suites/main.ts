@@ -128,7 +128,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
                                 parts of the kafka-cost suite
   --cpu-parts ${cpuParts.join(',')}
                                 parts of the cpu suite, which needs Linux; --cpu-rounds 7 runs of --cpu-duration 10s,
-                                each after --cpu-warm-up 15s
+                                each after --cpu-warm-up 15s; --cpu-together runs the two builds at the same time
   --baseline COMMIT             a commit, or the main.js of a build, that the cpu and kafka-cost suites also measure
   --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
@@ -206,13 +206,14 @@ const { values: flags, positionals } = parseArgs({
     'cpu-rounds': { type: 'string', default: '7' },
     'cpu-warm-up': { type: 'string', default: '15s' },
     'cpu-duration': { type: 'string', default: '10s' },
+    'cpu-together': { type: 'boolean', default: false },
     baseline: { type: 'string', default: '' },
     limit: { type: 'string', default: '' },
     out: { type: 'string', default: 'docs/plots' },
     help: { type: 'boolean', default: false },
   },
 })
-type Flag = Exclude<keyof typeof flags, 'help' | 'out'>
+type Flag = Exclude<keyof typeof flags, 'help' | 'out' | 'cpu-together'>
 
 const limitMsDefault = 30 * 60_000
 
@@ -257,6 +258,7 @@ function optionsOf(): SuiteOptions {
     floorPath: flags.floor === '' ? null : resolve(flags.floor),
     baselinePath: flags.baseline === '' ? null : baselineOf(flags.baseline),
     cpuParts: flags['cpu-parts'].split(','),
+    isCpuTogether: flags['cpu-together'],
     cpuRounds: one('cpu-rounds'),
     cpuWarmUpMs: one('cpu-warm-up', parseDuration),
     cpuMs: one('cpu-duration', parseDuration),

@@ -31,6 +31,7 @@ export interface SuiteOptions {
   readonly cpuRounds: number
   readonly cpuWarmUpMs: number
   readonly cpuMs: number
+  readonly isCpuTogether: boolean
   readonly kafkaParts: readonly string[]
   readonly inFlight: readonly number[]
   readonly nodes: readonly number[]
