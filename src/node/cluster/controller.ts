@@ -75,6 +75,7 @@ export class Controller {
   private known: ClusterMetadata | null = null
   /** Whether that metadata has an open operation, or a node that is joining or leaving. */
   hasOpenWork = false
+  private hasLearners = false
   /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
   private lastPlan: {
     readonly metadata: ClusterMetadata
@@ -145,6 +146,7 @@ export class Controller {
     this.hasOpenWork =
       metadata.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
       [...metadata.shards.values()].some(record => record.operation !== null)
+    this.hasLearners = [...metadata.shards.values()].some(record => record.learners.length > 0)
     this.options.onMetadata(metadata)
     this.runRound()
   }
@@ -180,7 +182,7 @@ export class Controller {
     const { host } = this.options
     // After a restart, the metadata may be older than this node's actions. A replica that was destroyed would be
     // created again without its votes and, if it was the first of its group, as the only voter of an empty group.
-    if (host.group(metaGroup)?.isFresh === true)
+    if ((this.hasOpenWork || this.hasLearners) && host.group(metaGroup)?.isFresh === true)
       for (const [group, record] of metadata.shards) this.createMissing(group, record)
     for (const [id, { group }] of host.replicas.unreadable)
       if (group !== null) this.destroyIfOut(metadata, group, id)
