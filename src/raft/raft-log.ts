@@ -185,9 +185,10 @@ export class RaftLog {
 
   /** The first configuration change in [from, to), or null. */
   findConfChange(from: number, to: number, pageBytes: number): Entry | null {
+    // Earlier entries are in a snapshot or a checkpoint. That can be ahead of `applied`, which moves only after a whole batch.
+    from = Math.max(from, this.firstIndex())
     while (from < to) {
       const page = this.slice(from, to, pageBytes)
-      // A snapshot that is being installed has replaced these entries. It carries its own configuration.
       if (page === null) return null
       const found = page.find(entry => entry.kind !== 'normal')
       if (found !== undefined) return found

@@ -90,6 +90,19 @@ describe('a configuration change', () => {
     assert.equal(node.raft.status().role, 'candidate')
   })
 
+  it('does so too if the log was compacted in the middle of its batch', () => {
+    const node = testNode({ voters: [1, 2] })
+    node.raft.step(
+      from(2, 'MsgApp', { entries: [entry(1, 1), { ...entry(1, 2), kind: 'confChange' }], commit: 2 }),
+    )
+    take(node)
+    sync(node)
+    take(node)
+    node.storage.compact(1)
+    node.raft.campaign()
+    assert.equal(node.raft.status().role, 'follower')
+  })
+
   it('that removes the leader is its last entry until it is removed', () => {
     const node = testNode({ voters: [1, 2] })
     elect(node)
