@@ -31,7 +31,10 @@ export class ClusterTime {
 
   /** True if a node should be queried before `now` is used. */
   get isUnsure(): boolean {
-    return this.isUnsureAfter(Number.POSITIVE_INFINITY)
+    const { last } = this
+    if (last === null) return true
+    const apartMs = this.wall() - last.wallMs - this.ageMs
+    return last.clusterMs !== null && Math.abs(apartMs) > apartMsMax
   }
 
   /**
@@ -39,21 +42,12 @@ export class ClusterTime {
    * clocks only later, and neither local clock shows when it does.
    */
   get isOutdated(): boolean {
-    return this.isUnsureAfter(outdatedMs)
+    return this.ageMs > outdatedMs || this.isUnsure
   }
 
   /** How long ago a node was queried. */
   get ageMs(): number {
     return performance.now() - (this.last?.atMs ?? Number.NEGATIVE_INFINITY)
-  }
-
-  private isUnsureAfter(ageMsMax: number): boolean {
-    const { last } = this
-    if (last === null) return true
-    const ageMs = performance.now() - last.atMs
-    if (ageMs > ageMsMax) return true
-    const apartMs = this.wall() - last.wallMs - ageMs
-    return last.clusterMs !== null && Math.abs(apartMs) > apartMsMax
   }
 
   /** Records a node's time. 0 means that the node does not know it or runs a release that does not report it. */

@@ -3,6 +3,7 @@
  * waits for it or fails because of it. Events are queued while the stream is unavailable. A full queue drops the newest
  * ones and later reports how many.
  */
+import { sessionId } from '../api/sessions.ts'
 import { type Clock, sleep } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
@@ -111,11 +112,8 @@ export class AuditTrail {
     return this.clusterMs() || this.options.clock.wall()
   }
 
-  /** A session ID is six bytes of time followed by random bytes. */
   private newSession(createdMs: number): Session {
-    const id = Buffer.from(this.options.random.bytes(16))
-    id.writeUIntBE(createdMs, 0, 6)
-    return { id, sequence: 1, ackedBelow: 1 }
+    return { id: sessionId(createdMs, this.options.random.bytes(10)), sequence: 1, ackedBelow: 1 }
   }
 }
 

@@ -189,6 +189,7 @@ export class RaftLog {
     from = Math.max(from, this.firstIndex())
     while (from < to) {
       const page = this.slice(from, to, pageBytes)
+      // An entry is damaged. The replica has halted then, so no election of its own can succeed.
       if (page === null) return null
       const found = page.find(entry => entry.kind !== 'normal')
       if (found !== undefined) return found
