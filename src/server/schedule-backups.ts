@@ -8,6 +8,7 @@ import { paced } from '../backup/dump/pull.ts'
 import { streamEntryOf } from '../backup/format/manifest.ts'
 import { sizesIn } from '../commands/server/databases.ts'
 import type { Settings } from '../config/table.ts'
+import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 import { systemClock } from '../lib/clock.ts'
@@ -97,7 +98,8 @@ function backupSourceOf(settings: Settings, node: Node): BackupSource {
     drop: ({ node: at, id }) => copies.drop(at, id),
     streams: async () => {
       // A shard's copy may already have a partition that another node has added.
-      await streams.catchUp()
+      if (!(await streams.catchUp()))
+        throw new RoundhouseError('NOT_READY', { why: 'it cannot read the current list of streams' })
       return streams.list().map(streamEntryOf)
     },
     revisionOf: async shard => {

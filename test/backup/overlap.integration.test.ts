@@ -1,15 +1,20 @@
 import assert from 'node:assert/strict'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { it } from 'node:test'
+import { after, before, describe, it, type TestContext } from 'node:test'
 import { backupSubcommand } from '../../src/cli/backup/backup.ts'
 import { restoreSubcommand } from '../../src/cli/backup/restore.ts'
 import { runCli } from '../../src/cli/core/cli.ts'
-import { connect } from '../../src/client/entry.ts'
+import { Nodes } from '../../src/cli/core/connection.ts'
+import { type Client, connect } from '../../src/client/entry.ts'
+import { invalid } from '../../src/errors.ts'
+import { RestoreRequest } from '../../src/gen/roundhouse/v1/admin.ts'
 import { ShardCopies } from '../../src/node/backup/shard-copies.ts'
+import { CatalogSync } from '../../src/node/streams/catalog-sync.ts'
+import { StreamStaging } from '../../src/node/streams/staging.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
-import { startCluster } from '../../src/testing.ts'
+import { type Cluster, startCluster } from '../../src/testing.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
 import { linesIn } from './backup-lines.ts'
 
@@ -18,43 +23,118 @@ const subcommands = [
   restoreSubcommand,
 ]
 
-it('backs up the old or the new records of a stream that a restore replaces meanwhile', async t => {
-  const baseDir = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
-  const cluster = await startCluster({ nodes: 1, shardCount: 1 })
-  const client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
-  t.after(async () => {
-    await client.close()
-    await cluster.stop()
-    await rm(baseDir, { recursive: true, force: true })
-  })
-  const run = async (...args: string[]) => {
-    const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }, false, null)
-    assert.equal(await runCli(args, shell, subcommands), 0, shell.stderr.text())
+let baseDir: string
+let cluster: Cluster
+let client: Client
+let nodes: Nodes
+
+async function run(...args: string[]): Promise<void> {
+  const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }, false, null)
+  assert.equal(await runCli(args, shell, subcommands), 0, shell.stderr.text())
+}
+
+const backUp = (name: string, ...args: string[]) =>
+  run('backup', join(baseDir, name), '--full-speed', ...args)
+const restoreAs = (stream: string) =>
+  run('restore', join(baseDir, 'first'), '--stream', 'orders', '--as', stream, '--overwrite')
+const recordsIn = async (name: string, stream: string) =>
+  (await linesIn(join(baseDir, name)))
+    .map(line => JSON.parse(line))
+    .filter(line => line.stream === stream && line.offset !== undefined).length
+const noteNow = async () => (await nodes.admin('restore', RestoreRequest.create())).note
+const interrupt = () => Promise.reject(invalid('call', 'no interruption'))
+
+/** Runs the work after each of the next copies of a shard, before the backup receives the copy. */
+function afterCopies(t: TestContext, times: number, work: () => Promise<unknown>): void {
+  const { create } = ShardCopies.prototype
+  async function delayed(this: ShardCopies, ...args: Parameters<typeof create>) {
+    const copy = await create.apply(this, args)
+    await work()
+    return copy
   }
-  const recordsIn = async (directory: string) =>
-    (await linesIn(directory)).filter(line => JSON.parse(line).offset !== undefined).length
-  const [first, second] = [join(baseDir, 'first'), join(baseDir, 'second')]
+  t.mock.method(ShardCopies.prototype, 'create', delayed, { times })
+}
+
+/** Leaves a restore whose stream is complete but not published. */
+async function stageAs(t: TestContext, stream: string): Promise<void> {
+  t.mock.method(StreamStaging.prototype, 'publish', interrupt, { times: 1 })
+  await assert.rejects(restoreAs(stream), /no interruption/)
+}
+
+before(async () => {
+  baseDir = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+  cluster = await startCluster({ nodes: 1, shardCount: 1 })
+  client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
+  nodes = new Nodes(cluster.addresses, 20_000, new AbortController().signal)
   await client.streams.create('orders', { partitions: 1 })
   await client.atomic([{ stream: 'orders', records: [1, 2, 3] }])
-  await run('backup', first)
-  assert.equal(await recordsIn(first), 3)
+  await client.run('GROUP.RESET', 'billing', (await client.streams.describe('orders')).id, 0, 1)
+  await backUp('first')
+})
+after(async () => {
+  nodes?.close()
+  await client?.close()
+  await cluster?.stop()
+  await rm(baseDir, { recursive: true, force: true })
+})
 
-  const { create } = ShardCopies.prototype
-  let isRestored = false
-  t.mock.method(
-    ShardCopies.prototype,
-    'create',
-    async function (this: ShardCopies, ...args: Parameters<typeof create>) {
-      const copy = await create.apply(this, args)
-      if (!isRestored) {
-        isRestored = true
-        await run('restore', first, '--stream', 'orders', '--overwrite')
-      }
-      return copy
-    },
-  )
-  await run('backup', second)
-  await run('backup', 'verify', second)
-  assert.ok(isRestored)
-  assert.equal(await recordsIn(second), 3)
+describe('a backup beside a restore', () => {
+  for (const [what, stream, ...args] of [
+    ['replaces', 'orders'],
+    ['adds', 'added'],
+    ['adds after a barrier', 'late', '--barrier'],
+  ] as const)
+    it(`has the records of a stream that the restore ${what}`, async t => {
+      afterCopies(t, 1, () => restoreAs(stream))
+      await backUp(stream, ...args)
+      assert.equal(await recordsIn(stream, stream), 3)
+    })
+
+  it('does not resume from shards that were copied before a stream was published', async t => {
+    const { run: catchUp } = CatalogSync.prototype
+    const failing = t.mock.method(CatalogSync.prototype, 'run', async function (this: CatalogSync) {
+      const names = await readdir(join(baseDir, 'resumed')).catch((): string[] => [])
+      return await (names.includes('unfinished.json') ? interrupt() : catchUp.call(this))
+    })
+    await assert.rejects(backUp('resumed'), /no interruption/)
+    failing.mock.restore()
+    await restoreAs('between')
+    await backUp('resumed')
+    assert.equal(await recordsIn('resumed', 'between'), 3)
+  })
+
+  it('does not reuse lines that were written while a stream was staged', async t => {
+    await stageAs(t, 'staged')
+    await backUp('earlier', '--format', 'jsonl')
+    // The shard stays unchanged, as it does if the same run of the restore publishes the stream.
+    const { nonce } = JSON.parse(await noteNow())
+    await nodes.admin('publishStreams', { restoreId: nonce, streams: [{ name: 'staged' }] })
+    await backUp('later', '--format', 'jsonl', '--since', join(baseDir, 'earlier'))
+    await run('restore', '--give-up')
+    assert.equal(await recordsIn('later', 'staged'), 3)
+  })
+
+  it('fails if streams keep being published', async t => {
+    afterCopies(t, 3, () => restoreAs('again'))
+    await assert.rejects(backUp('outrun'), /a restore published the stream again .* retry when it has ended/)
+    await backUp('outrun')
+    assert.equal(await recordsIn('outrun', 'again'), 3)
+  })
+
+  it('does not start over for a stream that a client creates again', async t => {
+    await client.streams.create('scratch', { partitions: 1 })
+    let copies = 0
+    afterCopies(t, 2, async () => {
+      copies++
+      await client.streams.delete('scratch')
+      await client.streams.create('scratch', { partitions: 1 })
+    })
+    await backUp('churn')
+    assert.equal(copies, 1)
+  })
+
+  it('fails instead of using a list of streams that may be outdated', async t => {
+    t.mock.method(CatalogSync.prototype, 'run', async () => false)
+    await assert.rejects(backUp('stale', '--timeout', '300ms'), /cannot read the current list of streams/)
+  })
 })

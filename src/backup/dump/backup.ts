@@ -46,6 +46,7 @@ export interface BackupSource {
   /** The revision of the shard's last entry of any kind. It covers every write acknowledged before the call. */
   revisionOf(shard: number): Promise<number>
   drop(copy: CopyOfShard): Promise<void>
+  /** Includes every change that was acknowledged before the call. */
   streams(): Promise<readonly StreamEntry[]>
   featureLevel(): Promise<number>
 }
@@ -82,6 +83,7 @@ export interface BackupRun {
 
 interface Earlier {
   readonly directory: string
+  readonly streams: readonly StreamEntry[]
   readonly shards: ReadonlyMap<number, ShardEntry>
 }
 
@@ -92,6 +94,8 @@ const shardsAtOnce = 4
 const workName = 'work'
 /** The most barriers that one backup tries. */
 const barriersMax = 3
+/** The most passes over the shards while restores publish streams. */
+const passesMax = 3
 
 /** A shard's copy may have only part of a transaction across shards. */
 class SplitTransaction extends Error {}
@@ -134,11 +138,14 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
  * Writes the shards one by one, each as of one committed entry. The stream catalog is read last, so
  * every partition has its stream. The manifest is written last, so a directory that has one is complete.
  */
-async function writeBackup(source: BackupSource, run: BackupRun, mayRepeat = true): Promise<Manifest> {
+async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Promise<Manifest> {
   const { directory, signal } = run
   const earlier = run.since === null ? null : await earlierOf(source, run, run.since)
-  const { started, shards, start_revisions: resumed } = await start(source, run)
-  const streamIds = new Map((await source.streams()).map(({ name, id }) => [name, id]))
+  const restored = (await source.streams()).filter(each => each.restored)
+  const { started, shards, start_revisions: resumed } = await start(source, run, restored)
+  // An equal revision does not mean an equal position in the log, which an archive needs.
+  const mayReuse =
+    !run.hasBarrier && run.archiveRun === undefined && !restoredSince(earlier?.streams ?? [], restored)
   const barrier = run.hasBarrier ? await source.takeBarrier() : null
   const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
@@ -172,15 +179,18 @@ async function writeBackup(source: BackupSource, run: BackupRun, mayRepeat = tru
         barrier: barrier?.shards[shard] ?? null,
         startRevision: start_revisions?.[shard] ?? null,
       }
-      // An equal revision does not mean an equal position in the log, which an archive needs.
-      const mayReuse = barrier === null && run.archiveRun === undefined
       const old = mayReuse ? await unchanged(source, earlier, shard, ofAll) : null
       if (old !== null) tally.skip(old)
       const entry = old ?? (await backUpShard(source, { ...ofAll, puller, earlier, tally }, shard, moment))
       done.set(shard, entry)
       noting = noting.then(async () => {
         const shards = inOrder()
-        await writeManifest(directory, unfinishedName, { ...facts, finished: null, streams: [], shards })
+        await writeManifest(directory, unfinishedName, {
+          ...facts,
+          finished: null,
+          streams: restored,
+          shards,
+        })
         for (const { file } of filesOf(entry)) await run.onFile?.(file)
       })
       await noting
@@ -209,12 +219,11 @@ async function writeBackup(source: BackupSource, run: BackupRun, mayRepeat = tru
     shards: inOrder(),
     ...(archive && { archive }),
   }
-  // A restore publishes a stream with records that earlier copies lack, and the catalog no longer has the stream that they hold.
-  // A client that keeps deleting and creating a stream looks the same, so this happens only once.
-  const hasReplaced = manifest.streams.some(({ name, id }) => (streamIds.get(name) ?? id) !== id)
-  if (hasReplaced && mayRepeat && !run.allowsSplit) {
-    await rm(join(directory, unfinishedName), { force: true })
-    return await writeBackup(source, run, false)
+  const missed = restoredSince(restored, manifest.streams)
+  if (missed !== undefined) {
+    if (pass < passesMax) return await writeBackup(source, run, pass + 1)
+    const why = `a restore published the stream ${missed.name} while the shards were copied; retry when it has ended`
+    throw new RoundhouseError('BACKUP', { directory, why })
   }
   // An interrupted run may have split a shard's records at different offsets.
   const retained = new Set([
@@ -231,6 +240,17 @@ async function writeBackup(source: BackupSource, run: BackupRun, mayRepeat = tru
   return manifest
 }
 
+/**
+ * Finds a stream that a restore has published between two readings of the catalog. Any other stream starts empty, so every
+ * copy has a state that it really had. A restored one appears with its records and offsets, and only the copies that are
+ * made afterward are sure to have them: an earlier one may precede the loads, and JSON lines omit a staged stream.
+ */
+function restoredSince(before: readonly StreamEntry[], now: readonly StreamEntry[]): StreamEntry | undefined {
+  // The manifest of an earlier release marks no stream, and may lack records of one that it lists.
+  const known = new Set(before.flatMap(({ id, restored }) => (restored ? [id] : [])))
+  return now.find(({ id, restored }) => restored && !known.has(id))
+}
+
 function revisionsOf(source: BackupSource): Promise<number[]> {
   return Promise.all(Array.from({ length: source.shardCount }, (_, shard) => source.revisionOf(shard)))
 }
@@ -244,7 +264,11 @@ async function earlierOf(source: BackupSource, run: BackupRun, directory: string
   if (manifest.cluster_id !== source.clusterId || manifest.shard_count !== source.shardCount)
     throw new RoundhouseError('BACKUP', { directory, why: 'it contains a backup of another cluster' })
   if (!hasSameForm(manifest, run)) return null
-  return { directory, shards: new Map(manifest.shards.map(each => [each.shard, each])) }
+  return {
+    directory,
+    streams: manifest.streams,
+    shards: new Map(manifest.shards.map(each => [each.shard, each])),
+  }
 }
 
 /** Reuses the shard's files from the earlier backup. Returns null if the shard has changed or a file is damaged. */
@@ -265,6 +289,7 @@ async function unchanged(
 async function start(
   { clusterId, shardCount }: BackupSource,
   run: BackupRun,
+  restored: readonly StreamEntry[],
 ): Promise<Pick<Manifest, 'started' | 'shards' | 'start_revisions'>> {
   const { directory, hasBarrier } = run
   const reject = (why: string) => new RoundhouseError('BACKUP', { directory, why })
@@ -289,6 +314,7 @@ async function start(
   const isOld = Date.now() - Date.parse(unfinished.started) > resumeMsMax
   const { started, start_revisions } = unfinished
   if (isOld || hasBarrier || start_revisions === undefined || !hasSameForm(unfinished, run)) return fresh
+  if (restoredSince(unfinished.streams, restored)) return fresh
   const signal = new AbortController().signal
   const retained: ShardEntry[] = []
   for (const shard of unfinished.shards)

@@ -39,6 +39,7 @@ export interface Manifest {
   readonly held_ms: number | null
   /** The revision of each shard before the first copy was made. Absent with a barrier, and in earlier releases. */
   readonly start_revisions?: readonly number[]
+  /** An unfinished backup lists only the restored streams that were published before its first copy. */
   readonly streams: readonly StreamEntry[]
   readonly shards: readonly ShardEntry[]
   /** Present if an archive can roll the backup forward: the run of that archive, and a copy of the meta shard. */
@@ -62,6 +63,8 @@ export interface StreamEntry {
   readonly kafka_configs?: TopicConfigs
   /** The slot of each partition. Absent if they follow from the name, and in earlier releases. */
   readonly slots?: readonly number[]
+  /** Present if a restore has published the stream. Earlier releases ignore it. */
+  readonly restored?: true
 }
 
 export function kafkaConfigsField(configs: TopicConfigs = {}): Pick<StreamEntry, 'kafka_configs'> {
@@ -81,6 +84,7 @@ export function streamEntryOf(stream: StreamRecord): StreamEntry {
     ...compressionField(compressionOf(stream)),
     ...kafkaConfigsField(stream.configs),
     ...(slots === undefined ? {} : { slots }),
+    ...(stream.restoreId === undefined ? {} : { restored: true }),
   }
 }
 

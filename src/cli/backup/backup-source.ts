@@ -7,7 +7,8 @@ import { paced, type ReadCopy } from '../../backup/dump/pull.ts'
 import { kafkaConfigsField, type StreamEntry } from '../../backup/format/manifest.ts'
 import { isTransient } from '../../errors.ts'
 import { AdminService, ReadCopyRequest } from '../../gen/roundhouse/v1/admin.ts'
-import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import type { ListStreamsResponse } from '../../gen/roundhouse/v1/streams.ts'
+import { catalogOf } from '../../import/cluster/reads.ts'
 import { pause } from '../../lib/clock.ts'
 import { encodeMessage, strictReader } from '../../net/grpc/proto-io.ts'
 import { fetchStatus } from '../core/calls.ts'
@@ -32,7 +33,7 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
     close,
     clusterId,
     shardCount: shards.length,
-    streams: () => streamsOf(nodes),
+    streams: async () => entriesOf(await catalogOf(nodes)),
     takeBarrier: async () => {
       const { shards: barriers, heldMs } = await nodes.admin('cut', {}, nodes.timeoutMs)
       return {
@@ -85,8 +86,7 @@ function readerOf(nodes: Nodes, connections: BulkConnections): ReadCopy {
   }
 }
 
-export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
-  const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
+function entriesOf({ streams }: ListStreamsResponse): StreamEntry[] {
   return streams.map(
     ({
       name,
@@ -99,6 +99,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
       compression,
       kafkaConfigs,
       slots,
+      restored,
     }) => ({
       name,
       id: Number(id),
@@ -110,6 +111,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
       ...compressionField(compression),
       ...kafkaConfigsField(kafkaConfigs),
       ...(slots.length === 0 ? {} : { slots }),
+      ...(restored && { restored }),
     }),
   )
 }

@@ -14,7 +14,6 @@ import { ConsumeRequest, LogClient, Record } from '../../gen/log/v1/log.ts'
 import { CreateStreamRequest, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { emptyBytes, equalBytes } from '../../lib/bytes.ts'
 import type { Nodes } from '../core/connection.ts'
-import { streamsOf } from './backup-source.ts'
 
 /** With `isStaged`, clients never see a part of a large key. */
 export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false): CommandTarget {
@@ -55,7 +54,10 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
     inDatabase: async database => targetOf(nodes, await clientOf(database), isStaged),
     run: (command, args) => client.run(command, ...args),
     load: async keys => outcomesOf(String(await client.run('KEY.LOAD', ...keys.flat()))),
-    streams: async () => new Map((await streamsOf(nodes)).map(({ name, id }) => [name, id])),
+    streams: async () => {
+      const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
+      return new Map(streams.map(({ name, id }) => [name, Number(id)]))
+    },
     createStream: async ({
       name,
       partitions,

@@ -147,6 +147,7 @@ function writeStream({
   createdMs,
   slots = [],
   partitioner,
+  restoreId,
   ...retention
 }: StreamRecord): ProtoStream {
   const { retentionMs, retentionBytes, compactAfterMs } = retention
@@ -159,6 +160,7 @@ function writeStream({
     kafkaConfigs: { ...retention.configs },
     ...partitionerField(partitioner),
     ...compressionField(compressionOf(retention)),
+    ...(restoreId === undefined ? {} : { restored: true }),
     ...(retentionMs === null ? {} : { retentionMs: BigInt(retentionMs) }),
     ...(retentionBytes === null ? {} : { retentionBytes: BigInt(retentionBytes) }),
     ...(compactAfterMs === undefined ? {} : { compactAfterMs: BigInt(compactAfterMs) }),

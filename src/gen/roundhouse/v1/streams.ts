@@ -51,6 +51,8 @@ export interface Stream {
     | undefined;
   /** The topic configs that Kafka clients have set. */
   kafkaConfigs: { [key: string]: string };
+  /** True if a restore has published the stream, which then had records from the moment that it was first listed. */
+  restored?: boolean | undefined;
 }
 
 export interface Stream_KafkaConfigsEntry {
@@ -245,6 +247,7 @@ function createBaseStream(): Stream {
     partitioner: undefined,
     compression: undefined,
     kafkaConfigs: {},
+    restored: undefined,
   };
 }
 
@@ -302,6 +305,9 @@ export const Stream: MessageFns<Stream> = {
     globalThis.Object.entries(message.kafkaConfigs).forEach(([key, value]: [string, string]) => {
       Stream_KafkaConfigsEntry.encode({ key: key as any, value }, writer.uint32(90).fork()).join();
     });
+    if (message.restored !== undefined) {
+      writer.uint32(96).bool(message.restored);
+    }
     return writer;
   },
 
@@ -419,6 +425,14 @@ export const Stream: MessageFns<Stream> = {
             }
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.restored = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -461,6 +475,7 @@ export const Stream: MessageFns<Stream> = {
       },
       {},
     );
+    message.restored = object.restored ?? undefined;
     return message;
   },
 };
