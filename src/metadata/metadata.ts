@@ -206,6 +206,8 @@ export interface StreamRecord {
   readonly nonce: number
   /** The restore that has staged it, if any. */
   readonly restoreId?: string
+  /** The stream that had its name when it was staged. A resumed restore still has to evict that stream's readers. */
+  readonly replacedId?: number
 }
 
 /** Whether the replica has left its group permanently, so that its data may be deleted. */

@@ -64,7 +64,7 @@ export interface StagedStream {
   readonly slots: readonly number[]
   /** An earlier run of the restore has finished it. */
   readonly isPublished: boolean
-  /** The ID of the stream that it will replace, or 0. */
+  /** The ID of the stream that it will replace or has replaced, or 0. */
   readonly replacedId: number
 }
 
@@ -109,7 +109,8 @@ const stage = define<StageRequest>(
     const cluster = loadRestoring(keyspace, restoreId)
     const [catalog, staged] = [new StreamCatalog(keyspace), new StreamCatalog(keyspace, 'staged')]
     let nextStream = nextStreamOf(cluster)
-    const add = ({ name, partitions, slots, compactAfterMs, partitioner, configs }: StreamToStage) => {
+    const add = (given: StreamToStage, replaced: StreamRecord | undefined) => {
+      const { name, partitions, slots, compactAfterMs, partitioner, configs } = given
       const stream: StreamRecord = {
         name,
         id: pastLostIds(keyspace, Math.max(nextStream, leastId)),
@@ -123,6 +124,7 @@ const stage = define<StageRequest>(
         createdMs: keyspace.nowMs,
         nonce: 0,
         restoreId,
+        ...(replaced && { replacedId: replaced.id }),
       }
       nextStream = stream.id + 1
       staged.put(stream)
@@ -135,12 +137,12 @@ const stage = define<StageRequest>(
       checkPlacement(given)
       const known = catalog.find(name)
       if (known?.restoreId === restoreId)
-        return { id: known.id, slots: known.slots!, isPublished: true, replacedId: 0 }
+        return { id: known.id, slots: known.slots!, isPublished: true, replacedId: known.replacedId ?? 0 }
       if (known !== undefined && !given.isReplacing)
         throw new RoundhouseError('STREAM_EXISTS', { stream: name })
       if (known !== undefined) rejectIfFenced(keyspace, known)
-      const { id, slots } = staged.find(name) ?? add(given)
-      return { id, slots: slots!, isPublished: false, replacedId: known?.id ?? 0 }
+      const { id, slots, replacedId = 0 } = staged.find(name) ?? add(given, known)
+      return { id, slots: slots!, isPublished: false, replacedId }
     })
     if (nextStream === nextStreamOf(cluster)) return json(results)
     // The restore fails now instead of after it has loaded the records.

@@ -10,6 +10,8 @@ import { Nodes } from '../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../src/client/entry.ts'
 import { invalid } from '../../src/errors.ts'
 import { RestoreRequest } from '../../src/gen/roundhouse/v1/admin.ts'
+import type { Identity, JoinRequest } from '../../src/keyspace/groups/kafka/messages.ts'
+import type { PublishRequest } from '../../src/metadata/staged-streams.ts'
 import { ShardCopies } from '../../src/node/backup/shard-copies.ts'
 import { CatalogSync } from '../../src/node/streams/catalog-sync.ts'
 import { StreamStaging } from '../../src/node/streams/staging.ts'
@@ -136,5 +138,44 @@ describe('a backup beside a restore', () => {
   it('fails instead of using a list of streams that may be outdated', async t => {
     t.mock.method(CatalogSync.prototype, 'run', async () => false)
     await assert.rejects(backUp('stale', '--timeout', '300ms'), /cannot read the current list of streams/)
+  })
+})
+
+describe('a restore beside other clients', () => {
+  it('evicts the Kafka consumers of a replaced stream if it resumes after publishing', async t => {
+    const old = await client.streams.describe('orders')
+    const joinAs = async (member: string) => {
+      const { id: stream } = await client.streams.describe('orders')
+      const request: JoinRequest = {
+        member,
+        instance: null,
+        admission: 'new',
+        clientId: member,
+        host: 'localhost',
+        sessionMs: 60_000,
+        rebalanceMs: 60_000,
+        delayMs: 0,
+        protocolType: 'consumer',
+        protocols: [{ name: 'range', metadata: '' }],
+        reads: [{ stream, partitions: 1 }],
+        allowed: [old.id],
+      }
+      await client.run('GROUP.KAFKA.JOIN', 'billing', JSON.stringify(request))
+    }
+    const members = async () =>
+      JSON.parse(String(await client.run('GROUP.KAFKA.DESCRIBE', 'billing'))).members.map(
+        ({ member }: Identity) => member,
+      )
+    const { publish } = StreamStaging.prototype
+    function withoutResponse(this: StreamStaging, request: PublishRequest) {
+      return publish.call(this, request).then(interrupt)
+    }
+    await joinAs('old')
+    t.mock.method(StreamStaging.prototype, 'publish', withoutResponse, { times: 1 })
+    await assert.rejects(restoreAs('orders'), /no interruption/)
+    await joinAs('new')
+    assert.deepEqual((await members()).sort(), ['new', 'old'])
+    await restoreAs('orders')
+    assert.deepEqual(await members(), ['new'])
   })
 })

@@ -103,11 +103,13 @@ export async function restoreStreams(
       some.map(({ entry, name }) => ({ name, ...retentionOf(entry) })),
     )
   }
-  await inParallel([...unwritten], callsAtOnce, each => evictReaders(target, streams, skipped, ...each))
+  // An earlier run may have stopped right after publishing. Repeating this spares the members that read only the new streams.
+  const groups = groupBy(offsets, each => each.group)
+  await inParallel([...groups], callsAtOnce, each => evictReaders(target, streams, skipped, ...each))
   return {
     streams: streams.size,
     records: transfers.reduce((sum, each) => sum + recordsOf(each), 0),
-    groups: new Set(offsets.map(({ group }) => group)).size,
+    groups: groups.size,
     skipped,
   }
 }

@@ -699,7 +699,7 @@ export interface StagedStream {
   slots: number[];
   /** This restore has published it already. */
   published: boolean;
-  /** The ID of the stream that it will replace, or 0. */
+  /** The ID of the stream that it will replace or has replaced, or 0. */
   replacedId: bigint;
 }
 
