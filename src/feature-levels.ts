@@ -133,6 +133,6 @@ export const featureLevels = {
   renewingStarts: 7,
   /** META.FACTOR rejects a request that was made before the latest change of the factor. */
   lateFactors: 7,
-  /** META.RESTORE ignores a request that was made before the latest one that it applied. */
+  /** META.RESTORE ignores a request that was made before the latest one that it applied, and rejects one of an ended restore. */
   lateRestores: 7,
 } as const

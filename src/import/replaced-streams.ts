@@ -13,7 +13,7 @@ import { lineOf } from '../backup/format/lines.ts'
 import { kafkaConfigsField, type Manifest, type StreamEntry } from '../backup/format/manifest.ts'
 import { readLines } from '../backup/format/shard-file.ts'
 import { parseNote } from '../backup/restore/note.ts'
-import { type RestoreTarget, restore } from '../backup/restore/restore.ts'
+import { endRestore, type RestoreTarget, restore } from '../backup/restore/restore.ts'
 import { hasCode, invalid } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { compressionOf } from '../metadata/topic-configs.ts'
@@ -113,8 +113,8 @@ export class ReplacedStreams {
     const { records } = await restore(directory, manifest, target, options).catch(async (error: unknown) => {
       // Nothing can resume this restore, and it would keep producers out.
       const abandon = async () => {
-        if (parseNote(await target.readNote())?.backup?.startsWith(manifest.cluster_id))
-          await target.writeNote({ text: '', restoreId: '', holdsClients: false, replaced: [] })
+        const note = parseNote(await target.readNote())
+        if (note?.backup?.startsWith(manifest.cluster_id)) await endRestore(target, note.nonce!)
       }
       await abandon().catch(() => {})
       throw error

@@ -37,6 +37,8 @@ export interface RestoreRequest {
   readonly replacedStreams: readonly string[]
   /** Streams can be staged only under this ID. */
   readonly id?: string | undefined
+  /** The sender has started the restore with this ID, and must not affect any other. */
+  readonly continues?: boolean | undefined
   /** The epoch that the sender has seen, so that a late copy of the request cannot undo a later one. */
   readonly seenEpoch?: number
 }
@@ -53,12 +55,17 @@ const restore = define<RestoreRequest>(
     holdsClients: flag,
     replacedStreams: list(text),
     id: optional(text),
+    continues: optional(flag),
     seenEpoch: optional(id),
   },
-  (keyspace, { note, holdsClients, replacedStreams, id, seenEpoch = Infinity }) => {
+  (keyspace, { note, holdsClients, replacedStreams, id, continues, seenEpoch = Infinity }) => {
     const { restore: before, ...stored } = loadCluster(keyspace)
     const isFenced = keyspace.level >= featureLevels.lateRestores
     if (isFenced && seenEpoch < (stored.restoreEpoch ?? 0)) return json({ missedEpoch: stored.restoreEpoch })
+    // A run that was replaced or abandoned may still be alive. Its note would displace the current restore, and its end
+    // would admit clients too early. An end may be a retry, and a restore that started below level 7 has no ID.
+    const hasEnded = before === undefined ? note !== null : (before.id ?? id) !== id
+    if (isFenced && continues && hasEnded) throw new RoundhouseError('RESTORE_ENDED', {})
     const fence = loadFences(keyspace).fences.find(({ stream }) => replacedStreams.includes(stream))
     if (fence !== undefined)
       throw new RoundhouseError('STREAM_IN_USE', { stream: fence.stream, fence: fence.name })

@@ -178,4 +178,46 @@ describe('a restore beside other clients', () => {
     await restoreAs('orders')
     assert.deepEqual(await members(), ['new'])
   })
+
+  const startOther = () =>
+    nodes.admin('restore', RestoreRequest.create({ note: 'other', restoreId: 'other' }))
+
+  it('does not end the restore that has replaced it', async t => {
+    t.after(() => run('restore', '--give-up'))
+    const { publish } = StreamStaging.prototype
+    t.mock.method(
+      StreamStaging.prototype,
+      'publish',
+      async function (this: StreamStaging, request: PublishRequest) {
+        await publish.call(this, request)
+        await startOther()
+      },
+    )
+    const outcome = await restoreAs('overtaken').catch(String)
+    assert.equal(await noteNow(), 'other')
+    assert.match(String(outcome), /abandoned or replaced by another/)
+  })
+
+  for (const [what, intervene, note] of [
+    ['replaced', startOther, 'other'],
+    ['abandoned', () => run('restore', '--give-up'), ''],
+  ] as const)
+    it(`stops at its next note once it is ${what}`, async t => {
+      t.after(() => run('restore', '--give-up'))
+      const { restore } = ShardCopies.prototype
+      const first = t.mock.method(
+        ShardCopies.prototype,
+        'restore',
+        async function (this: ShardCopies, request: Parameters<typeof restore>[0]) {
+          const text = await restore.call(this, request)
+          if (request === null) return text
+          first.mock.restore()
+          await intervene()
+          return text
+        },
+      )
+      const outcome = await restoreAs(what).catch(String)
+      assert.equal(await noteNow(), note)
+      assert.match(String(outcome), /abandoned or replaced by another/)
+    })
 })

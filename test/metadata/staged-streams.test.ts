@@ -98,6 +98,29 @@ describe('a staged stream', () => {
     }
   })
 
+  it('outlives the notes of a restore that its own has replaced', () => {
+    const proceed = (meta: Restoring, note: string | null) =>
+      meta.run('META.RESTORE', {
+        note,
+        holdsClients: false,
+        replacedStreams: [],
+        id: 'first',
+        continues: true,
+      })
+    const meta = new Restoring()
+    meta.note('second')
+    meta.stage('orders', { restoreId: 'second' })
+    for (const note of ['progress', null]) assert.throws(() => proceed(meta, note), { code: 'RESTORE_ENDED' })
+    assert.equal(meta.metadata.stagedStreams!.size, 1)
+
+    // A restore continues across an upgrade, and can repeat its end.
+    const upgraded = new Restoring(6)
+    for (const note of [null, 'progress']) proceed(upgraded, note)
+    upgraded.level = 7
+    for (const note of ['progress', null, null]) proceed(upgraded, note)
+    assert.equal(upgraded.metadata.restore, undefined)
+  })
+
   it("counts toward the cluster's limits from the start", () => {
     const meta = new Restoring()
     for (let i = 0; i < 50; i++) meta.stage(`s${i}`, { partitions: 1_000 })

@@ -40,11 +40,13 @@ export interface RestoreTarget extends CommandTarget {
   readNote(): Promise<string>
   /**
    * Records the progress of a restore; an empty text ends it. With `holdsClients`, client requests are rejected until
-   * then. Throws STREAM_IN_USE if a fence writes to one of the streams to be replaced.
+   * then. Throws STREAM_IN_USE if a fence writes to one of the streams to be replaced. With `continues`, throws
+   * RESTORE_ENDED if the restore was abandoned or replaced.
    */
   writeNote(note: {
     text: string
     restoreId: string
+    continues: boolean
     holdsClients: boolean
     replaced: string[]
   }): Promise<void>
@@ -120,11 +122,13 @@ export async function restore(
   if (conflict !== null) throw rejection(`not restored because ${conflict}`)
 
   let saving = Promise.resolve()
+  let saves = 0
   const save = (replaced: string[] = []) => {
     const write = () =>
       target.writeNote({
         text: JSON.stringify(note),
         restoreId: note.nonce,
+        continues: saves++ > 0,
         holdsClients: filter.isAll,
         replaced,
       })
@@ -165,9 +169,12 @@ export async function restore(
     await withLinesAsRows(run, target.compress, (source, fences) =>
       restoreImages(run, target, source, fences),
     )
-  if (!isDryRun) await target.writeNote({ text: '', restoreId: '', holdsClients: false, replaced: [] })
+  if (!isDryRun) await endRestore(target, note.nonce)
   return { ...report, usesImages }
 }
+
+export const endRestore = (target: RestoreTarget, restoreId: string) =>
+  target.writeNote({ text: '', restoreId, continues: true, holdsClients: false, replaced: [] })
 
 /** Keys come first, because a shard that has a partition can no longer load them as a whole. */
 async function restoreImages(

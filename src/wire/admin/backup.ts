@@ -126,12 +126,13 @@ export const backupCalls = {
       const holds = holdsClients ? ', and client requests are rejected until it ends' : ''
       return { kind: 'restore', message: note === '' ? 'the restore ended' : `a restore started${holds}` }
     },
-    async run({ note, holdsClients, replacedStreams, restoreId }, node, caller) {
+    async run({ note, holdsClients, replacedStreams, restoreId, continues }, node, caller) {
       if (restoreId.length > jobIdMax) throw invalid('restore_id', `at most ${jobIdMax} characters`)
       // A restore that would be rejected later fails before it changes anything.
       await checkReplacing(replacedStreams, restoreId, node, caller)
       const id = restoreId || undefined
-      const request = note === undefined ? null : { note: note || null, holdsClients, replacedStreams, id }
+      const request =
+        note === undefined ? null : { note: note || null, holdsClients, replacedStreams, id, continues }
       return { note: await node.copies.restore(request) }
     },
   },

@@ -657,6 +657,11 @@ export interface RestoreRequest {
   replacedStreams: string[];
   /** Identifies the restore. A note with another ID, or the end of the restore, discards the streams that it has staged. */
   restoreId: string;
+  /**
+   * If true, the call fails with RESTORE_ENDED if this restore was abandoned or replaced, from feature level 7. An empty
+   * note still succeeds if no restore is in progress.
+   */
+  continues?: boolean | undefined;
 }
 
 export interface RestoreResponse {
@@ -6961,7 +6966,7 @@ export const RemoveArchiveResponse: MessageFns<RemoveArchiveResponse> = {
 };
 
 function createBaseRestoreRequest(): RestoreRequest {
-  return { note: undefined, holdsClients: false, replacedStreams: [], restoreId: "" };
+  return { note: undefined, holdsClients: false, replacedStreams: [], restoreId: "", continues: undefined };
 }
 
 export const RestoreRequest: MessageFns<RestoreRequest> = {
@@ -6977,6 +6982,9 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
     }
     if (message.restoreId !== "") {
       writer.uint32(34).string(message.restoreId);
+    }
+    if (message.continues !== undefined) {
+      writer.uint32(40).bool(message.continues);
     }
     return writer;
   },
@@ -7026,6 +7034,14 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
             message.restoreId = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.continues = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7047,6 +7063,7 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
     message.holdsClients = object.holdsClients ?? false;
     message.replacedStreams = object.replacedStreams?.map((e) => e) || [];
     message.restoreId = object.restoreId ?? "";
+    message.continues = object.continues ?? undefined;
     return message;
   },
 };
