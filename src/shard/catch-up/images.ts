@@ -31,7 +31,7 @@ const transferPrefix = 'image.'
 /** `index` is that of the image's entry, or 0 if the reader is no replica that waits for it. */
 export const imageTransfer = (id: string, index = 0) => `${transferPrefix}${id}.${index}`
 const chunkBytes = 1024 * 1024
-/** Rows take this much more space in the state than in an image. Record files are only linked. */
+/** Rows take this much more space in the state than in an image. Record files are linked, with few exceptions. */
 const loadFactor = 1.25
 const retryMs = 1_000
 const scanBytes = 4 * 1024 * 1024

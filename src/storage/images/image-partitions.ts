@@ -12,12 +12,10 @@ import {
   partitionRow,
 } from '../../keyspace/streams/partitions.ts'
 import { type Bytes, equalBytes } from '../../lib/bytes.ts'
-import type { Disk } from '../../log/ports.ts'
-import { indexSuffix, segmentName, storeSuffix } from '../../log/segment-context.ts'
 import type { Part } from '../../transfer/parts.ts'
 import { isNoSpace } from '../no-space.ts'
 import { parseRecordPartName, type RecordLogs } from '../records/record-logs.ts'
-import { checkedLogs, damagedImage, imageDirectory } from './image-blocks.ts'
+import { checkedLogs, damagedImage } from './image-blocks.ts'
 
 export type PartitionRows = readonly (readonly [row: string, value: Bytes])[]
 
@@ -66,22 +64,13 @@ export function describePartitions(rows: PartitionRows, parts: readonly Part[]):
   })
 }
 
-/** Links the image's files, and the indexes that have been built for them, into new logs. Throws NO_SPACE, CORRUPT. */
-export function adoptLogs(disk: Disk, target: RecordLogs, { image, logs }: LogsLoad): void {
-  const files = filesByLog(image.parts)
+/**
+ * Links the logs that were built when the image arrived. The image's own files may extend past the end of a log, which
+ * would truncate them. Throws NO_SPACE, CORRUPT.
+ */
+export function adoptLogs(target: RecordLogs, { image, logs }: LogsLoad): void {
   try {
-    for (const { from, to, start, end } of logs) {
-      const links = (files.get(from) ?? []).flatMap(({ name, baseOffset }) => {
-        const index = segmentName(baseOffset) + indexSuffix
-        const indexPath = `${checkedLogs(image)}/${from}/${index}`
-        const store = {
-          name: segmentName(baseOffset) + storeSuffix,
-          path: `${imageDirectory(image.id)}/${name}`,
-        }
-        return disk.exists(indexPath) ? [store, { name: index, path: indexPath }] : [store]
-      })
-      target.adopt(to, links, start, end)
-    }
+    for (const { from, to, start, end } of logs) target.adopt(to, `${checkedLogs(image)}/${from}`, start, end)
   } catch (error) {
     const { code, message: why } = error as NodeJS.ErrnoException
     if (isNoSpace(error)) throw new RoundhouseError('NO_SPACE', { what: 'the data of a restore', why })

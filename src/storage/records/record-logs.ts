@@ -110,19 +110,14 @@ export class RecordLogs implements RecordStore {
     this.add(log, start === end ? null : this.openSegments(log, start, end), start)
   }
 
-  /** Adds a log whose files are durable elsewhere, by linking them. A failed call can be repeated. Throws CORRUPT. */
-  adopt(
-    log: string,
-    files: readonly { readonly name: string; readonly path: string }[],
-    start: number,
-    end: number,
-  ): void {
+  /** Adds a log whose files are durable in `source`, by linking them. A failed call can be repeated. Throws CORRUPT. */
+  adopt(log: string, source: string, start: number, end: number): void {
     if (this.logs.has(log)) return
     const { disk } = this.context
     const directory = `${this.directory}/${log}`
     disk.removeTree(directory)
     disk.makeDirectory(directory)
-    for (const { name, path } of files) disk.link(path, `${directory}/${name}`)
+    for (const name of disk.list(source)) disk.link(`${source}/${name}`, `${directory}/${name}`)
     this.resume(log, start, end)
     this.adoptedDirectories.push(...ancestorsOf(directory))
   }

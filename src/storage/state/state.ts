@@ -459,7 +459,7 @@ class LayeredState implements ReplicaState {
   }
 
   async load(load: AwaitedLoad, meta: CheckpointMeta): Promise<void> {
-    if ('logs' in load) return adoptLogs(this.base.recordContext!.disk, this.recordLogs, load)
+    if ('logs' in load) return adoptLogs(this.recordLogs, load)
     const { image, revision, rows: own } = load
     const rows = new Memtable()
     for (const [key, value] of own.range(...allRows)) rows.set(key, value)

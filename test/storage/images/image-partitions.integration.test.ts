@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { mkdtempSync, rmSync, statSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, it } from 'node:test'
@@ -9,6 +9,7 @@ import { StateMachine } from '../../../src/commands/machine/machine.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { Keyspace } from '../../../src/keyspace/keyspace.ts'
 import type { Image } from '../../../src/keyspace/rows/image.ts'
+import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { encodePartition, type Partition, partitionRow } from '../../../src/keyspace/streams/partitions.ts'
 import { decodeStored, encodeRecord } from '../../../src/keyspace/streams/record.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
@@ -109,6 +110,47 @@ describe('an image of partitions', () => {
     await store.images!.remove(imageId)
     assert.equal(replica(1, 1_000).records().length, 3)
     assert.notEqual(store.open(1).get('kown'), undefined)
+  })
+
+  function assertUnchanged({ parts }: Image): void {
+    for (const { name, bytes, crc } of parts)
+      assert.equal(
+        crc32(readFileSync(join(directory, 'images', imageId, name)).subarray(0, bytes)),
+        crc,
+        name,
+      )
+  }
+
+  for (const end of [2, 3])
+    it(`keeps its files when a log with ${end} of their 3 records grows, also on replay`, async () => {
+      const image = await upload({ end })
+      for (const isReplay of [false, true]) {
+        const target = replica(1, 1_000)
+        await target.add(1, image)
+        if (isReplay) {
+          target.append(2, 'c')
+          await target.state.checkpoint(meta(2))
+        }
+        await store.close()
+        assertUnchanged(image)
+        store = new LmdbStateStore({ directory, replicasMax: 8 })
+      }
+      assert.deepEqual(
+        replica(1, 1_000)
+          .records()
+          .slice(end - 1),
+        [end === 2 ? 'b@5000' : 'late@5000', 'c@5000'],
+      )
+    })
+
+  it('keeps its files when it is loaded as a whole shard', async () => {
+    const image = await upload()
+    await store.open(1).load({ image, revision: 1, rows: new MemoryRows() }, meta(1))
+    const target = replica(1, 1_000)
+    target.append(2, 'c')
+    await target.state.checkpoint(meta(2))
+    assertUnchanged(image)
+    assert.deepEqual(target.records(), ['a@5000', 'b@5000', 'c@5000'])
   })
 
   it('does not bring back a discarded stream', async () => {

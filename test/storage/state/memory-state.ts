@@ -12,12 +12,14 @@ import { segmentName, storeSuffix } from '../../../src/log/segment-context.ts'
 import { WarmSegments } from '../../../src/log/warm-segments.ts'
 import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/shard/ports.ts'
 import {
+  checkedLogs,
   damagedImage,
   imageDirectory,
   readPatch,
   readRows,
 } from '../../../src/storage/images/image-blocks.ts'
 import type { PartitionRows } from '../../../src/storage/images/image-partitions.ts'
+import { isNoSpace } from '../../../src/storage/no-space.ts'
 import {
   directoryOf,
   editionDirectory,
@@ -351,12 +353,19 @@ class MemoryBase implements StateBase {
     return this.transfer?.(image.parts.reduce((sum, { bytes }) => sum + bytes, 0))?.then(load) ?? load()
   }
 
-  /** Opens copies on a disk without faults. Unlike LMDB's base, this one keeps no indexes for the load. */
+  /** Opens copies on a disk without faults. Unlike LMDB's base, this one keeps only copies for the load, and no indexes. */
   async checkRecords(image: Image, partitions: PartitionRows): Promise<void> {
     const disk = new SimDisk({ schedule: run => run() })
     this.installRecords('logs', image, this.partsOf(image), disk)
     const context = { disk, map: heapMapper(disk), random: new Prng(1), warm: new WarmSegments() }
     openLogs(context, 'logs', partitions).close()
+    try {
+      this.installRecords(checkedLogs(image), image, this.partsOf(image))
+    } catch (error) {
+      const why = (error as Error).message
+      if (isNoSpace(error)) throw new RoundhouseError('NO_SPACE', { what: 'state', why })
+      throw new RoundhouseError('NOT_READY', { why })
+    }
   }
 
   private partsOf({ id, parts }: Image): Uint8Array[] {

@@ -1,5 +1,6 @@
 import {
   closeSync,
+  copyFileSync,
   existsSync,
   fdatasyncSync,
   fsyncSync,
@@ -266,13 +267,7 @@ class Writer {
       visit: () => {},
     }))
     const partitions = this.partitions(replica, edition, salt)
-    installRecords(
-      dataDir,
-      editionDirectory(replica, edition),
-      filesOf(image, dataDir),
-      partitions,
-      checkedLogs(image),
-    )
+    installRecords(dataDir, editionDirectory(replica, edition), filesOf(image, dataDir), partitions, image)
     this.root.transactionSync(() => this.flip(replica, meta, edition, digest))
   }
 
@@ -323,27 +318,44 @@ function filesOf(image: Image, dataDir: string): StagedFile[] {
   })
 }
 
-/** Opens the image's logs as a load would, in a directory that is deleted with the image. */
+/** Builds the image's logs in a directory that is deleted with the image. `adoptLogs` links them from there. */
 function checkRecords({
   image,
   partitions,
   dataDir,
 }: Extract<WorkerRequest, { kind: 'checkRecords' }>): void {
-  installRecords(
-    dataDir,
-    checkedLogs(image),
-    filesOf(image, dataDir),
-    partitions,
-    null,
-    new UntruncatedDisk(dataDir),
-  )
+  installRecords(dataDir, checkedLogs(image), filesOf(image, dataDir), partitions, image)
 }
 
-/** Closing a log removes the records past its end, but other nodes must still download each file of an image whole. */
-class UntruncatedDisk extends FileDisk {
+/**
+ * Closing a log removes the records past its end, but other nodes and the archive still read each file of an image whole.
+ * This disk therefore defers each truncation, and applies it to a copy that replaces the link. A file that stays linked
+ * ends where its log does, and a log is never truncated below the end that it started with.
+ */
+class ImageLogsDisk extends FileDisk {
+  private readonly sizes = new Map<string, number>()
+
   override open(...call: Parameters<FileDisk['open']>): File {
+    const [path] = call
     const file = super.open(...call)
-    return call[0].endsWith(storeSuffix) ? Object.assign(file, { truncate: () => {} }) : file
+    const truncate = (size: number) => void this.sizes.set(path, size)
+    return path.endsWith(storeSuffix) ? Object.assign(file, { truncate }) : file
+  }
+
+  /** The caller syncs the directories. */
+  truncateCopies(dataDir: string): void {
+    for (const [path, size] of this.sizes) {
+      const copy = `${path}.copy`
+      copyFileSync(join(dataDir, path), join(dataDir, copy))
+      const file = this.open(copy)
+      try {
+        file.truncate(size)
+        file.sync()
+      } finally {
+        file.close()
+      }
+      this.rename(copy, path)
+    }
   }
 }
 
@@ -376,17 +388,18 @@ function sum(path: string, bytes: number, rests: Throttle): number {
 
 /**
  * Turns the received record files into the logs of an edition that is not referenced yet. Links each file into place,
- * builds the indexes so that the main thread does not have to, and syncs the directories. `indexed` may have the indexes of
- * the same files already.
+ * builds the indexes so that the main thread does not have to, and syncs the directories. `image` is the owner of the
+ * files, if any, and may have their indexes already.
  */
 function installRecords(
   dataDir: string,
   records: string,
   files: readonly StagedFile[],
   partitions: readonly (readonly [row: string, value: Uint8Array])[],
-  indexed: string | null = null,
-  disk = new FileDisk(dataDir),
+  image: Image | null = null,
 ): void {
+  const disk = image === null ? new FileDisk(dataDir) : new ImageLogsDisk(dataDir)
+  const indexed = image && checkedLogs(image)
   // Remove what an earlier attempt left under the same edition.
   disk.removeTree(records)
   const parts = files.flatMap(({ name, path }) => {
@@ -403,6 +416,7 @@ function installRecords(
   }
   const recordContext = { disk, map: heapMapper(disk), random: systemRandom, warm: new WarmSegments() }
   openLogs(recordContext, records, partitions).close()
+  if (disk instanceof ImageLogsDisk) disk.truncateCopies(dataDir)
   const directories = new Set<string>()
   for (const { log } of parts)
     for (let path = `${records}/${log}`; path !== '.'; path = dirname(path))
