@@ -63,6 +63,8 @@ export class Membership {
 
   async enter(): Promise<void> {
     const { log } = this.options
+    // Only a directory without a cluster can be given an ID that it has used before.
+    if (this.clusterId === null) await Promise.all(this.host.recovery.erasures)
     if (this.clusterId === null && this.options.isBootstrap && (await this.mayBootstrap())) {
       await this.bootstrap()
       return

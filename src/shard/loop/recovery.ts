@@ -26,6 +26,8 @@ export class Recovery {
   /** The commit indexes that the journal had at startup, until they are applied. */
   private readonly replaying = new Map<Replica, number>()
   private replayUntilMs = 0
+  /** The deletions that an earlier process did not finish. A replica with one of their IDs must wait for them. */
+  readonly erasures: Promise<void>[] = []
 
   constructor(
     options: HostOptions,
@@ -117,8 +119,17 @@ export class Recovery {
     clock.after(unreadableRetryMs, () => this.loop.complete(retry))
   }
 
-  /** Returns the replica's starting point, or quarantines it and returns null. */
+  /** Returns the replica's starting point, or null if it is destroyed or quarantined. */
   private examine(recovery: ReplicaRecovery): StartingPoint | null {
+    const { replica, configuration } = recovery
+    if (configuration !== null && decodeConfiguration(configuration).isDestroyed === true) {
+      const erased = this.replicas.erase(replica)
+      erased.catch((error: Error) =>
+        this.options.log.warn(`destroy ${replica} failed`, { error: error.message }),
+      )
+      this.erasures.push(erased)
+      return null
+    }
     const found = startingPointOf(recovery, this.options)
     if (typeof found === 'string') {
       this.quarantine(recovery, found)

@@ -164,10 +164,11 @@ export class Replicas {
     onNotice?.({ kind: 'quarantine', group, replica, why })
   }
 
-  /** Destroys a replica that has left its group. The journal tombstone is durable before the rows are deleted. */
+  /** Destroys a replica that has left its group. A durable mark precedes the deletion, so a crash only delays it. */
   async destroy(id: number): Promise<void> {
-    if (!this.has(id)) return
     const replica = this.byId.get(id)
+    const known = replica ?? this.quarantined.get(id) ?? this.unreadable.get(id)
+    if (known === undefined) return
     this.quarantined.delete(id)
     this.unreadable.delete(id)
     if (replica !== undefined) {
@@ -175,7 +176,23 @@ export class Replicas {
       this.byId.delete(id)
       if (this.byGroup.get(replica.group) === replica) this.byGroup.delete(replica.group)
     }
+    // An earlier release ignores `isDestroyed`. It keeps the replica in quarantine until its metadata shows the removal.
+    const configuration = encodeConfiguration({
+      ...blankConfiguration(known.group ?? 0),
+      quarantined: 'it was being destroyed',
+      isDestroyed: true,
+    })
+    await this.options.journal.persist({ replica: id, hardState: null, entries: [], configuration })
+    await this.erase(id)
+  }
+
+  /** Deletes a replica that is marked as destroyed. The tombstone comes last, because it also removes the mark. */
+  async erase(id: number): Promise<void> {
+    const { journal, state } = this.options.host
+    // The rows may wait for a checkpoint or for disk space, and the entries must not hold journal segments meanwhile.
+    const last = journal.lastIndex(id)
+    journal.compact(id, last, journal.term(id, last) ?? 0)
+    await state.destroy(id)
     await this.options.journal.remove(id)
-    await this.options.host.state.destroy(id)
   }
 }

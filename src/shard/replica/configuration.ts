@@ -23,6 +23,8 @@ export interface Configuration {
    * that replica's own journal.
    */
   readonly quarantined?: string
+  /** Set with `quarantined` before the replica's rows are deleted. A start that finds it finishes the deletion. */
+  readonly isDestroyed?: true
   /**
    * Set if an operator made this replica the sole voter (forced.ts) at time `at`. Its log continues after `applied`. A
    * forced configuration in the journal overrides any checkpoint that predates it.

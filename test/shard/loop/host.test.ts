@@ -398,6 +398,29 @@ describe('a host', () => {
     assert.equal(host.host.replicas.has(7), false)
   })
 
+  it('is intact or gone with its rows after a crash at any moment, and no other rows are deleted', async () => {
+    const outcomes = new Set<string>()
+    for (let ms = 0; ms < 3; ms += 0.1) {
+      const host = new SingleHost()
+      const { state } = host.start()
+      await host.found(3, 7)
+      await host.put(7, 'k', 'v')
+      const replica = host.host.replica(7)!
+      await host.waitFor(host.host.checkpointer.cover(replica, replica.appliedIndex))
+      // The journal does not know these rows.
+      await host.waitFor(state.open(8).checkpoint({ ...born, configuration: configuration() }))
+      void host.host.destroy(7)
+      await host.run(ms)
+      const { recovered } = await host.restart()
+      const isIntact = host.host.replicas.has(7)
+      outcomes.add(isIntact ? 'intact' : recovered.length > 0 ? 'resumed' : 'gone')
+      assert.equal(host.get(7, 'k'), isIntact ? 'v' : null)
+      assert.deepEqual([...host.stateDisk.tables.keys()], isIntact ? [7, 8] : [8])
+      assert.equal((await host.restart()).recovered.length, isIntact ? 1 : 0)
+    }
+    assert.deepEqual([...outcomes], ['intact', 'resumed', 'gone'])
+  })
+
   it('creates a replica once despite concurrent requests', async () => {
     const host = new SingleHost()
     host.start()
