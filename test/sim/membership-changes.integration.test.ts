@@ -1,7 +1,20 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { RoundhouseError } from '../../src/errors.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
-import { assertIntact, boot, call, deadMs, duplicate, move, replicaOf, settleMs, wait } from './by-hand.ts'
+import {
+  assertIntact,
+  boot,
+  call,
+  deadMs,
+  duplicate,
+  finish,
+  move,
+  replicaOf,
+  settleMs,
+  wait,
+} from './by-hand.ts'
+import { SimCluster } from './sim-cluster.ts'
 
 describe('a leaving node', () => {
   it('stays if a copy of its leave arrives after the cancellation, and can still leave later', async () => {
@@ -161,5 +174,66 @@ describe('the old directory of a node that was replaced and then removed', () =>
       await wait(cluster, settleMs)
       assert.deepEqual([state(), old.ended], ['left', 'left'])
       await assertIntact(cluster, first)
+    })
+})
+
+describe('a node that replaces a lost one', () => {
+  async function replaced() {
+    const cluster = await boot(3, 3)
+    const [first, lost] = [cluster.machines[0]!, cluster.machines[2]!]
+    lost.wipe()
+    await wait(cluster, deadMs)
+    await finish(cluster, first.node!.administration.replace(lost.nodeId, lost.nodeId))
+    return { cluster, first, lost, seeds: [first.address] }
+  }
+
+  it('resumes its first join after a crash just after it has recorded the cluster', async () => {
+    const { cluster, first, lost, seeds } = await replaced()
+    void lost.start({ seeds })
+    assert.ok(await wait(cluster, settleMs, () => lost.node!.membership.clusterId !== null))
+    lost.crash()
+    await finish(cluster, lost.start({ seeds }))
+    assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(3)))
+    await assertIntact(cluster, first)
+  })
+
+  it('resumes a first join that could not record the cluster, with the same meta replica', async () => {
+    const { cluster, first, lost, seeds } = await replaced()
+    lost.start({ seeds }).catch(() => {})
+    const { options } = lost.node!.membership as unknown as { options: object }
+    const setClusterId = () => {
+      throw new RoundhouseError('STORAGE_FAILED', { what: 'identity', why: 'it is read-only' })
+    }
+    Object.assign(options, { setClusterId })
+    await wait(cluster, 3_000)
+    const { id, raft } = lost.node!.host.group(metaGroup)!
+    assert.equal(raft.term, 0, 'it has received a message')
+    lost.crash()
+    await finish(cluster, lost.start({ seeds }))
+    assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(3)))
+    assert.equal(lost.node!.host.group(metaGroup)!.id, id)
+    await assertIntact(cluster, first)
+  })
+
+  it('does not create its meta replica again after it has lost its journal', async () => {
+    const { cluster, lost, seeds } = await replaced()
+    await finish(cluster, lost.start({ seeds }))
+    lost.crash()
+    lost.disk.removeTree('journal')
+    await assert.rejects(finish(cluster, lost.start({ seeds })), /the replica of the meta shard is missing/)
+  })
+})
+
+describe('the meta replica of an unfinished join', () => {
+  for (const isBootstrap of [true, false])
+    it(`is destroyed if the node then ${isBootstrap ? 'bootstraps a' : 'joins another'} cluster`, async () => {
+      const cluster = isBootstrap ? new SimCluster(1, { shardCount: 1 }) : await boot(1, 1)
+      const machine = cluster.add()
+      machine.start({ seeds: ['nowhere:1'] }).catch(() => {})
+      await finish(cluster, machine.node!.host.replicas.create(metaGroup, 99))
+      machine.crash()
+      const options = isBootstrap ? { isBootstrap } : { seeds: [cluster.machines[0]!.address] }
+      await finish(cluster, machine.start(options))
+      assert.equal(machine.node!.host.replicas.has(99), false)
     })
 })

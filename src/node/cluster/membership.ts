@@ -5,6 +5,7 @@ import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../metadat
 import { levelOfNode } from '../../metadata/feature-level.ts'
 import { differencesOf, metaGroup, type NodeRecord } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Controller } from './controller.ts'
@@ -71,13 +72,18 @@ export class Membership {
     }
     const hadCluster = this.clusterId !== null
     // Replicas from an unfinished bootstrap have no place in the cluster that this node is about to join.
-    if (!hadCluster) for (const replica of [...this.host.all()]) await this.host.destroy(replica.id)
+    if (!hadCluster) await this.discard(replica => replica.configuration.index > 0)
     const node = await this.join()
     if (node === null) return
     const metaReplica =
       hadCluster && node.state !== 'joining' ? await this.usableMetaReplica(node) : node.metaReplica
     await this.host.replicas.create(metaGroup, metaReplica)
     log.info('joined', { cluster: this.clusterId, metaReplica })
+  }
+
+  /** Destroys replicas that were created before the directory had a cluster. No other node has seen them. */
+  private async discard(isLeftover: (replica: Replica) => boolean): Promise<void> {
+    for (const { id } of [...this.host.all()].filter(isLeftover)) await this.host.destroy(id)
   }
 
   /**
@@ -197,6 +203,8 @@ export class Membership {
         replica: firstShardReplica + shard,
       })),
     ]
+    // An unfinished join leaves a blank meta replica.
+    await this.discard(replica => replica.configuration.index === 0)
     // A crash at this point leaves replicas without a cluster ID, and the next start resumes from there.
     await Promise.all(
       groups
@@ -236,6 +244,12 @@ export class Membership {
           )
           if (this.clusterId !== null && this.clusterId !== clusterId)
             throw new RoundhouseError('WRONG_CLUSTER', { ours: this.clusterId, theirs: clusterId })
+          // The meta replica is durable before the cluster ID, so a member without one has lost it and its votes. It cannot
+          // vote earlier, because a node without a cluster admits no peer. A crash in between repeats this join.
+          if (this.clusterId === null) {
+            await this.discard(replica => replica.id !== node.metaReplica)
+            await this.host.replicas.create(metaGroup, node.metaReplica)
+          }
           this.setCluster(clusterId)
           this.wasMember = true
           this.parent.onMembers(nodes)
@@ -341,8 +355,8 @@ export class Membership {
   }
 
   private setCluster(clusterId: string): void {
-    this.clusterId = clusterId
     this.options.setClusterId(clusterId)
+    this.clusterId = clusterId
   }
 
   /**
