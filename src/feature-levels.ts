@@ -135,4 +135,6 @@ export const featureLevels = {
   lateFactors: 7,
   /** META.RESTORE ignores a request that was made before the latest one that it applied, and rejects one of an ended restore. */
   lateRestores: 7,
+  /** A request that creates or deletes a stream, fence or archive is ignored if it predates the latest such change. */
+  guardedRequests: 7,
 } as const

@@ -7,8 +7,9 @@ import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { appendEvent } from './event-log/append.ts'
+import { defineGuarded } from './late-requests.ts'
 import type { ArchiveRecord } from './metadata.ts'
-import { define, id, json, loadCluster, optional, storeCluster, text } from './rows.ts'
+import { id, json, loadCluster, optional, storeCluster, text } from './rows.ts'
 
 const archivesMax = 4
 
@@ -43,8 +44,9 @@ function put(keyspace: Keyspace, id: string, record: ArchiveRecord | null): void
 const find = (keyspace: Keyspace, id: string) => loadCluster(keyspace).archives?.find(each => each.id === id)
 
 /** Makes the caller the only writer of an archive, and returns its number. */
-const open = define<OpenArchiveRequest>(
+const open = defineGuarded<OpenArchiveRequest>(
   'META.ARCHIVE.OPEN',
+  'id',
   { id: text, location: text, nonce: id },
   (keyspace, request) => {
     const known = find(keyspace, request.id)
@@ -62,8 +64,9 @@ const open = define<OpenArchiveRequest>(
   },
 )
 
-const gap = define<ArchiveGapRequest>(
+const gap = defineGuarded<ArchiveGapRequest>(
   'META.ARCHIVE.GAP',
+  'id',
   { id: text, writer: id, why: optional(text), throughMs: value => id(value) && (value as number) < 2 ** 48 },
   (keyspace, { id, writer, why, throughMs }) => {
     const known = find(keyspace, id)
@@ -86,10 +89,15 @@ const gap = define<ArchiveGapRequest>(
   },
 )
 
-const remove = define<{ id: string }>('META.ARCHIVE.REMOVE', { id: text }, (keyspace, { id }) => {
-  if (find(keyspace, id) !== undefined) put(keyspace, id, null)
-  return json({})
-})
+const remove = defineGuarded<{ id: string }>(
+  'META.ARCHIVE.REMOVE',
+  'id',
+  { id: text },
+  (keyspace, { id }) => {
+    if (find(keyspace, id) !== undefined) put(keyspace, id, null)
+    return json({})
+  },
+)
 
 export const archiveCommands: readonly Command[] = [open, gap, remove].map(command => ({
   ...command,

@@ -4,6 +4,7 @@ import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { fenceEvents } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { defineGuarded } from './late-requests.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { FenceCatalog, FenceRecord, StreamRecord } from './metadata.ts'
 import {
@@ -62,34 +63,39 @@ const createShape: Shape<CreateFenceRequest> = {
 }
 
 /** Returns the fence. Creating an identical fence again succeeds. */
-const create = define<CreateFenceRequest>('META.FENCE.CREATE', createShape, (keyspace, request) => {
-  const cluster = loadCluster(keyspace)
-  const { namespace, name, stream, streamId } = request
-  rejectIfStaged(keyspace, stream)
-  const streams = new StreamCatalog(keyspace).all()
-  if (!streams.some(each => each.id === streamId)) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
-  const { version, nextFence, fences } = loadFences(keyspace)
-  const known = fences.find(each => each.namespace === namespace && each.name === name)
-  if (known !== undefined) {
-    const { id, createdMs, ...rest } = known
-    if (sameFence(rest, request)) return json(known)
-    throw new RoundhouseError('FENCE_EXISTS', { fence: name })
-  }
-  const { fencesMax, bytesMax } = fenceCatalogLimits
-  if (fences.filter(each => each.namespace === namespace).length >= fencesMax)
-    throw new RoundhouseError('OVERLOADED', { what: 'fences of a namespace', max: fencesMax })
-  const fence: FenceRecord = { ...request, id: pastLostIds(keyspace, nextFence), createdMs: keyspace.nowMs }
-  const row = {
-    version: pastLostIds(keyspace, version + 1),
-    nextFence: fence.id + 1,
-    fences: [...fences, fence],
-  }
-  if (JSON.stringify(row).length > bytesMax)
-    throw new RoundhouseError('OVERLOADED', { what: 'bytes of all fences', max: bytesMax })
-  store(keyspace, fencesKey, row)
-  storeCluster(keyspace, cluster)
-  return json(fence)
-})
+const create = defineGuarded<CreateFenceRequest>(
+  'META.FENCE.CREATE',
+  'name',
+  createShape,
+  (keyspace, request) => {
+    const cluster = loadCluster(keyspace)
+    const { namespace, name, stream, streamId } = request
+    rejectIfStaged(keyspace, stream)
+    const streams = new StreamCatalog(keyspace).all()
+    if (!streams.some(each => each.id === streamId)) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
+    const { version, nextFence, fences } = loadFences(keyspace)
+    const known = fences.find(each => each.namespace === namespace && each.name === name)
+    if (known !== undefined) {
+      const { id, createdMs, ...rest } = known
+      if (sameFence(rest, request)) return json(known)
+      throw new RoundhouseError('FENCE_EXISTS', { fence: name })
+    }
+    const { fencesMax, bytesMax } = fenceCatalogLimits
+    if (fences.filter(each => each.namespace === namespace).length >= fencesMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'fences of a namespace', max: fencesMax })
+    const fence: FenceRecord = { ...request, id: pastLostIds(keyspace, nextFence), createdMs: keyspace.nowMs }
+    const row = {
+      version: pastLostIds(keyspace, version + 1),
+      nextFence: fence.id + 1,
+      fences: [...fences, fence],
+    }
+    if (JSON.stringify(row).length > bytesMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'bytes of all fences', max: bytesMax })
+    store(keyspace, fencesKey, row)
+    storeCluster(keyspace, cluster)
+    return json(fence)
+  },
+)
 
 function sameFence(a: CreateFenceRequest, b: CreateFenceRequest): boolean {
   const parts = ({ stream, streamId, shape, detect, isInitial }: CreateFenceRequest) =>
@@ -98,8 +104,9 @@ function sameFence(a: CreateFenceRequest, b: CreateFenceRequest): boolean {
 }
 
 /** Returns whether the fence existed. */
-const remove = define<DeleteFenceRequest>(
+const remove = defineGuarded<DeleteFenceRequest>(
   'META.FENCE.DELETE',
+  'name',
   { namespace, name: text, id: optional(id) },
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)

@@ -9,7 +9,7 @@ import type { ArchiveRecord, BackupRecord, ClusterSettings, NodeRecord, RestoreR
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
  * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `sizes`, `target`, `producer`,
- * `shard:<group>` and those of stream-catalog.ts.
+ * `shard:<group>`, and those of stream-catalog.ts and late-requests.ts.
  */
 
 export interface ClusterRow {

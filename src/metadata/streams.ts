@@ -10,6 +10,7 @@ import { invalid, RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { rejectIfFenced } from './fences.ts'
+import { defineGuarded } from './late-requests.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { StreamRecord } from './metadata.ts'
 import { slotsByName } from './partition-slots.ts'
@@ -160,13 +161,17 @@ const createShape: Shape<CreateStreamRequest> = {
   ifMissing: value => typeof value === 'boolean',
 }
 
-const create = define<CreateStreamRequest>('META.STREAM.CREATE', createShape, (keyspace, request) =>
-  addStream(keyspace, request, {}),
+const create = defineGuarded<CreateStreamRequest>(
+  'META.STREAM.CREATE',
+  'name',
+  createShape,
+  (keyspace, request) => addStream(keyspace, request, {}),
 )
 
 /** Like META.STREAM.CREATE, but the request specifies the slots of the partitions. */
-const place = define<PlaceStreamRequest>(
+const place = defineGuarded<PlaceStreamRequest>(
   'META.STREAM.PLACE',
+  'name',
   {
     ...createShape,
     slots: isSlots,
@@ -251,15 +256,20 @@ export function checkTotals({ streams, partitions }: CatalogTotals, isPaged = tr
 /**
  * Deletes a stream, unless a fence writes to it. A missing stream is not an error, because the request may be a retry.
  */
-const remove = define<DeleteStreamRequest>('META.STREAM.DELETE', { name: text, id }, (keyspace, request) => {
-  const cluster = loadCluster(keyspace)
-  const catalog = new StreamCatalog(keyspace)
-  if (catalog.find(request.name)?.id !== request.id) return json({})
-  rejectIfFenced(keyspace, request)
-  catalog.remove(request.name)
-  storeCluster(keyspace, cluster)
-  return json({ stampMs: keyspace.nowMs })
-})
+const remove = defineGuarded<DeleteStreamRequest>(
+  'META.STREAM.DELETE',
+  'name',
+  { name: text, id },
+  (keyspace, request) => {
+    const cluster = loadCluster(keyspace)
+    const catalog = new StreamCatalog(keyspace)
+    if (catalog.find(request.name)?.id !== request.id) return json({})
+    rejectIfFenced(keyspace, request)
+    catalog.remove(request.name)
+    storeCluster(keyspace, cluster)
+    return json({ stampMs: keyspace.nowMs })
+  },
+)
 
 const changeShape: Shape<ChangeStreamRequest> = {
   name: text,

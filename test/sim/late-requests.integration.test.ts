@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { restoreHold } from '../../src/metadata/backups.ts'
-import { boot, duplicate, finish, wait } from './by-hand.ts'
+import type { Archives } from '../../src/node/archive/archives.ts'
+import { boot, call, duplicate, finish, wait } from './by-hand.ts'
 
 describe('a late duplicate of a change of the replication factor', () => {
   it('does not delete the replicas that a later change has added', async () => {
@@ -62,4 +63,70 @@ describe('a late duplicate of a request of a restore', () => {
     await finish(cluster, copies.restore(end))
     assert.equal(await finish(cluster, copies.restore(null)), '')
   })
+})
+
+const orders = { name: 'orders', partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: false }
+
+describe('a late duplicate of a creation', () => {
+  it('does not bring back a deleted stream, which can still be created again at once', async () => {
+    const cluster = await boot(3, 3)
+    const [first, second] = [cluster.machines[0]!.node!, cluster.machines[1]!.node!]
+    const deliver = duplicate(cluster.machines[1]!, 'META.STREAM.PLACE')
+    await finish(cluster, second.streams.create({ ...orders, retentionMs: 1_000 }))
+    await finish(cluster, second.streams.delete('orders'))
+    await finish(cluster, deliver())
+    const created = await finish(cluster, second.streams.create({ ...orders, ifMissing: true }))
+    assert.equal(created.retentionMs, null)
+
+    // The second node has not seen this deletion when it sends its request.
+    second.controller.refresh = () => {}
+    await finish(cluster, first.streams.delete('orders'))
+    assert.equal((await finish(cluster, second.streams.create(orders))).id, created.id + 1)
+  })
+
+  it('does not bring back a deleted fence', async () => {
+    const cluster = await boot(3, 3)
+    const machine = cluster.machines[1]!
+    const deliver = duplicate(machine, 'META.FENCE.CREATE')
+    await call(cluster, machine, 'GEO.FENCE.CREATE', 'fleet', 'depot', 'events', 'CIRCLE', '1', '2', '300')
+    await call(cluster, machine, 'GEO.FENCE.DELETE', 'fleet', 'depot')
+    await finish(cluster, deliver())
+    await wait(cluster, 1_000)
+    assert.deepEqual(machine.node!.controller.metadata!.fences!.fences, [])
+  })
+})
+
+describe('a late duplicate of a request of an archive', () => {
+  type Step = (archives: Archives, writer: number) => Promise<unknown>
+  const id = 'followed'
+  const open =
+    (nonce: number): Step =>
+    archives =>
+      archives.open({ id, location: 'backups', nonce })
+  const remove: Step = archives => archives.remove(id)
+  const note =
+    (why?: string): Step =>
+    (archives, writer) =>
+      archives.noteGap({ id, writer, why, throughMs: 0 })
+
+  for (const [outcome, command, steps] of [
+    ['bring back a removed archive', 'META.ARCHIVE.OPEN', [open(1), remove]],
+    ['lock out a later writer', 'META.ARCHIVE.OPEN', [open(1), open(2)]],
+    ['remove an archive that was opened again', 'META.ARCHIVE.REMOVE', [open(1), remove, open(2)]],
+    ['hide a later gap', 'META.ARCHIVE.GAP', [open(1), note(), note('it fell behind')]],
+  ] as const)
+    it(`does not ${outcome}`, async () => {
+      const cluster = await boot(3, 3)
+      const { archives, controller } = cluster.machines[1]!.node!
+      const recorded = () => controller.metadata!.archives
+      const deliver = duplicate(cluster.machines[1]!, command)
+      for (const step of steps) {
+        await finish(cluster, step(archives, recorded()?.[0]?.writer ?? 0))
+        await wait(cluster, 500)
+      }
+      const before = recorded()
+      await finish(cluster, deliver())
+      await wait(cluster, 500)
+      assert.deepEqual(recorded(), before)
+    })
 })

@@ -1,7 +1,7 @@
 import { invalid, isTransient, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { sleep } from '../../lib/clock.ts'
-import type { ReplaceRequest, StateRequest } from '../../metadata/commands.ts'
+import { metaCommands, type ReplaceRequest, type StateRequest } from '../../metadata/commands.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import {
   type ClusterMetadata,
@@ -31,8 +31,8 @@ interface Parts {
   readonly stopCheck: Pick<StopCheck, 'witnessOf'>
 }
 
-/** An attempt fails only if another change of the members has succeeded. */
-const removalAttemptsMax = 64
+/** An attempt fails only if a conflicting change has succeeded. */
+const attemptsMax = 64
 
 /**
  * Operator actions: removing and replacing nodes, pausing rebalancing, and verifying replicas. Each one is retried
@@ -45,9 +45,21 @@ export class Administration {
     this.parts = parts
   }
 
-  /** Runs a metadata command. */
-  execute<Response>(command: string, request: unknown): Promise<Response> {
-    return this.retry(() => this.parts.controller.execute<Response>(command, request))
+  /** Runs a metadata command. A guarded one (metadata/late-requests.ts) is repeated until its epoch is recent enough. */
+  async execute<Response>(command: string, request: unknown): Promise<Response> {
+    const { controller } = this.parts
+    const send = (sent: unknown) => this.retry(() => controller.execute<Response>(command, sent))
+    const { level = 1, epoch = 0 } = controller.metadata ?? {}
+    // An earlier release would store the epoch as a part of a fence.
+    if (level < featureLevels.guardedRequests || !('isGuarded' in (metaCommands.get(command) ?? {})))
+      return send(request)
+    for (let attempt = 0, seenEpoch = epoch; attempt < attemptsMax; attempt++) {
+      const response = await send({ ...(request as object), seenEpoch })
+      const { missedEpoch } = response as { readonly missedEpoch?: number }
+      if (missedEpoch === undefined) return response
+      seenEpoch = missedEpoch
+    }
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `other requests keep conflicting with ${command}` })
   }
 
   private async retry<Response>(work: () => Promise<Response>): Promise<Response> {
@@ -75,7 +87,7 @@ export class Administration {
   }
 
   private async remove(node: string, waivers: Waivers, reject: (why: string) => Error): Promise<void> {
-    for (let attempt = 0; attempt < removalAttemptsMax; attempt++) {
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { nodes } = await this.current()
       const members = memberIdsOf(nodes)
       const known = recordOf(nodes, node)
