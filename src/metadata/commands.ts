@@ -19,6 +19,7 @@ import {
   memberIdsOf,
   metaGroup,
   type NodeRecord,
+  namedBy,
   type Operation,
   type ShardRecord,
   storeExpected,
@@ -295,7 +296,7 @@ function namesRemoved(
   { group, voters, learners }: OpenRequest,
   record: ShardRecord,
 ): boolean {
-  const current = new Set(named(record).map(member => member.replica))
+  const current = new Set(namedBy(record).map(member => member.replica))
   // A meta replica has its ID before an operation names it.
   if (group === metaGroup) for (const node of loadNodes(keyspace)) current.add(node.metaReplica)
   return [...voters, ...learners].some(({ replica }) => replica !== null && !current.has(replica))
@@ -372,12 +373,6 @@ const close = define<CloseRequest>('META.CLOSE', { operation: id, ...configurati
   return json({})
 })
 
-/** All members that the record names, including those of its open and replaced operations. */
-function named(record: ShardRecord): Member[] {
-  const { voters, learners, former, operation } = record
-  return [...voters, ...learners, ...former, ...(operation?.voters ?? []), ...(operation?.learners ?? [])]
-}
-
 /**
  * Records a configuration that an operator forced and that no operation explains. The group itself is the authority on
  * who votes.
@@ -412,7 +407,7 @@ const unfit = define<UnfitRequest>(
     const cluster = loadCluster(keyspace)
     const record = loadShard(keyspace, group)
     const nodes = loadNodes(keyspace)
-    const member = record === undefined ? undefined : named(record).find(each => each.replica === replica)
+    const member = record === undefined ? undefined : namedBy(record).find(each => each.replica === replica)
     if (record === undefined || member === undefined) return json({ metaReplica: null })
     const isMarked = record.unfit.includes(replica)
     const node = nodes.find(each => each.nodeId === member.node)
@@ -441,7 +436,7 @@ const replace = define<ReplaceRequest>('META.REPLACE', replaceShape, (keyspace, 
   for (const group of [...Array(cluster.settings.shardCount).keys(), metaGroup]) {
     const record = loadShard(keyspace, group)
     if (record === undefined) continue
-    const lost = named(record).filter(each => each.node === nodeId && !record.unfit.includes(each.replica))
+    const lost = namedBy(record).filter(each => each.node === nodeId && !record.unfit.includes(each.replica))
     if (lost.length === 0) continue
     const all = [...new Set([...record.unfit, ...lost.map(each => each.replica)])]
     storeShard(keyspace, group, { ...record, unfit: all })

@@ -216,9 +216,7 @@ export function isOut(metadata: ClusterMetadata, group: number, replica: number)
   if (replica >= metadata.nextReplica) return false
   const record = metadata.shards.get(group)
   if (record === undefined || record.voters.some(member => member.replica === replica)) return false
-  const wanted = record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
-  const named = [...record.voters, ...record.learners, ...record.former, ...wanted]
-  return !named.some(member => member.replica === replica)
+  return !namedBy(record).some(member => member.replica === replica)
 }
 
 /** Finds the group of a replica that has lost its configuration. Returns null if no group names it. */
@@ -234,6 +232,11 @@ export function memberIdsOf(nodes: readonly NodeRecord[]): string[] {
 
 export function membersOf(record: ShardRecord): readonly Member[] {
   return [...record.voters, ...record.learners]
+}
+
+/** All members that the record names: those of its open operation, its own, and those of replaced operations. */
+export function namedBy({ operation, voters, learners, former }: ShardRecord): readonly Member[] {
+  return [...(operation?.voters ?? []), ...(operation?.learners ?? []), ...voters, ...learners, ...former]
 }
 
 /** A scheduled backup, taken by a node. */

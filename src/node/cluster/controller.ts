@@ -17,9 +17,9 @@ import {
   groupNaming,
   isOut,
   memberIdsOf,
-  membersOf,
   metaGroup,
   type NodeRecord,
+  namedBy,
   type ShardRecord,
 } from '../../metadata/metadata.ts'
 import { encodeChange } from '../../shard/replica/configuration.ts'
@@ -421,11 +421,8 @@ export class Controller {
     if (mayVote.some(member => member.node === nodeId)) return false
     for (const [group, record] of metadata.shards) {
       if (group === metaGroup) continue
-      const wanted =
-        record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
       // A replaced operation may have promoted its replicas already, so the group may depend on them.
-      if ([...membersOf(record), ...record.former, ...wanted].some(member => member.node === nodeId))
-        return false
+      if (namedBy(record).some(member => member.node === nodeId)) return false
     }
     return true
   }

@@ -1,6 +1,12 @@
 import { featureLevels } from '../../feature-levels.ts'
 import type { OpenRequest } from '../../metadata/commands.ts'
-import { type ClusterMetadata, membersOf, metaGroup, type ShardRecord } from '../../metadata/metadata.ts'
+import {
+  type ClusterMetadata,
+  membersOf,
+  metaGroup,
+  namedBy,
+  type ShardRecord,
+} from '../../metadata/metadata.ts'
 import {
   computePlacement,
   type PlacementMember,
@@ -156,7 +162,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     const complete = difference(shard, record, wanted, voterCount, zones)
     const current = record.operation
     if (current === null && complete !== null) {
-      for (const { node } of addedBy(complete)) {
+      for (const { node } of addedBy(complete, record)) {
         moves.push({ shard, node, replica: null })
         const blocker = blockerOf(node)
         if (blocker !== null) blocked.push(`shard ${shard} must move to ${node}, ${blocker}`)
@@ -174,7 +180,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
             zones,
           )
     if (request === null) continue
-    const added = addedBy(request)
+    const added = addedBy(request, record)
     if (added.some(member => blockerOf(member.node) !== null)) continue
     // A shard has one open operation at a time. A new target waits for it to close, unless it is stuck on a dead node
     // or an unfit replica.
@@ -212,8 +218,10 @@ function hasLostReplica(record: ShardRecord | undefined, isGone: (node: string) 
   return membersOf(record).some(({ node, replica }) => record.unfit.includes(replica) || isGone(node))
 }
 
-function addedBy({ voters, learners }: OpenRequest): OpenRequest['voters'] {
-  return [...voters, ...learners].filter(member => member.replica === null)
+/** The receivers of a request. A replica that only a replaced operation names may still be empty. */
+function addedBy({ voters, learners }: OpenRequest, record: ShardRecord): OpenRequest['voters'] {
+  const present = namedBy({ ...record, former: [] })
+  return [...voters, ...learners].filter(({ replica }) => !present.some(each => each.replica === replica))
 }
 
 /**
@@ -241,10 +249,9 @@ function difference(
   voterCount: number,
   zones: ReadonlyMap<string, string>,
 ): OpenRequest | null {
-  // A node that the open operation drops still has its replica. A second one would hide it, even while it leads.
-  const present = [...operationMembers(record), ...membersOf(record)]
+  // A node keeps its replica as long as the record names it. A second one would hide it, even while it leads.
   const byNode = new Map<string, Member>()
-  for (const member of present) {
+  for (const member of namedBy(record)) {
     if (!byNode.has(member.node) && !record.unfit.includes(member.replica)) byNode.set(member.node, member)
   }
   const votes = new Set(record.voters.map(member => member.node))
@@ -261,11 +268,6 @@ function difference(
   const next = record.operation ?? record
   if (isSame(voters, next.voters) && isSame(learners, next.learners)) return null
   return { group: shard, replaces: record.operation?.id ?? 0, voters, learners }
-}
-
-function operationMembers(record: ShardRecord): readonly Member[] {
-  const { operation } = record
-  return operation === null ? membersOf(record) : [...operation.voters, ...operation.learners]
 }
 
 function isSame(wanted: OpenRequest['voters'], now: readonly Member[]): boolean {

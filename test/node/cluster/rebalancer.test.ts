@@ -8,6 +8,7 @@ import {
 } from '../../../src/metadata/metadata.ts'
 import { planRebalance, type RebalancePlan } from '../../../src/node/cluster/rebalancer.ts'
 import { bootstrapRequest, hash64, MetaShard, settings } from '../meta-shard.ts'
+import { PlannedCluster } from './planned-cluster.ts'
 
 interface Around {
   readonly down?: readonly string[]
@@ -517,5 +518,38 @@ describe('a shard that lacks two replicas', () => {
   it('reports how many of its moves are blocked', () => {
     const { moves, movesBlocked } = plan(recovered(false), { down: ['node3'] })
     assert.deepEqual([moves.length, movesBlocked], [2 * settings.shardCount, settings.shardCount])
+  })
+})
+
+describe('a shard that returns to the receiver of a replaced move', () => {
+  /** The shard was to move to `first` and then to `second`, which is down. It is now pinned to `first` again. */
+  function returning() {
+    const cluster = new PlannedCluster('a b c', { replicationFactor: 1, shardCount: 1 })
+    const [first, second] = cluster.outside(0) as [string, string]
+    const open = (node: string, replaces: number) =>
+      cluster.meta.open({ group: 0, replaces, voters: [{ node, replica: null }], learners: [] })!
+    const replaced = open(first, 0)
+    open(second, replaced.id)
+    cluster.down.add(second)
+    cluster.move(0, first)
+    const planned = () => shardsOf(planRebalance(cluster.input)).flatMap(({ voters }) => voters)
+    return { cluster, receiver: replaced.voters[0]!, planned }
+  }
+
+  it('keeps the replica that the node already has', () => {
+    const { receiver, planned } = returning()
+    assert.deepEqual(planned(), [receiver])
+  })
+
+  it('gets a new replica if that one is unfit', () => {
+    const { cluster, receiver, planned } = returning()
+    cluster.meta.run('META.UNFIT', { group: 0, replica: receiver.replica })
+    assert.deepEqual(planned(), [{ node: receiver.node, replica: null }])
+  })
+
+  it('waits while the disk of that node is full', () => {
+    const { cluster, receiver, planned } = returning()
+    cluster.full.add(receiver.node)
+    assert.deepEqual(planned(), [])
   })
 })
