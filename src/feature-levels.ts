@@ -127,7 +127,7 @@ export const featureLevels = {
   lostStores: 7,
   /** META.FENCE.DELETE spares a fence with another ID. */
   lateFenceDeletions: 7,
-  /** Stream IDs and revisions, fence IDs and fence versions skip those that a forced meta shard may have lost. */
+  /** Replica IDs, stream IDs and revisions, fence IDs and fence versions skip those that a forced meta shard may have lost. */
   recoveredIds: 7,
   /** GROUP.START renews the retention of an empty group. */
   renewingStarts: 7,

@@ -387,13 +387,36 @@ const report = define<ReportRequest>(
     // A forced meta shard may have forgotten operations that the group has seen. The group ignores all with a lower ID.
     const lastOperation = keyspace.level >= featureLevels.latePlans ? (request.lastOperation ?? 0) : 0
     if (record === undefined || (record.forcedAt ?? 0) >= forcedAt) return json({})
-    if (record.operation !== null && record.operation.id >= lastOperation) return json({})
+    const skipsIds = request.group === metaGroup && keyspace.level >= featureLevels.recoveredIds
+    // The meta shard takes no step of its operation before this report, so that operation can be dropped.
+    if (!skipsIds && record.operation !== null && record.operation.id >= lastOperation) return json({})
     storeShard(keyspace, request.group, { ...settled(record, request), forcedAt })
     appendEvent(keyspace, forcedEvent(request.group, request))
-    storeCluster(keyspace, { ...cluster, nextOperation: Math.max(cluster.nextOperation, lastOperation + 1) })
+    storeCluster(keyspace, {
+      ...cluster,
+      nextReplica: skipsIds ? skipForgottenReplicas(keyspace, cluster, forcedAt) : cluster.nextReplica,
+      nextOperation: Math.max(cluster.nextOperation, lastOperation + 1),
+    })
     return json({})
   },
 )
+
+/** Far more replicas than a survivor can have missed. */
+const skippedReplicasMin = 1_000_000
+
+/**
+ * Other survivors may hold replicas whose IDs a forced meta shard has never assigned. Returns the next ID that is safe, and marks
+ * every shard so that the skipped IDs do not count as removed. The time separates the recoveries of different survivors.
+ */
+function skipForgottenReplicas(
+  keyspace: Keyspace,
+  { nextReplica, settings }: ClusterRow,
+  forcedAt: number,
+): number {
+  for (let shard = 0; shard < settings.shardCount; shard++)
+    storeShard(keyspace, shard, { forgottenFrom: nextReplica, ...loadShard(keyspace, shard)! })
+  return nextReplica + skippedReplicasMin + (forcedAt % skippedReplicasMin)
+}
 
 /**
  * Marks a replica as unfit. Its node has already quarantined it permanently, and the mark makes the rebalancer assign a

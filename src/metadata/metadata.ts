@@ -107,6 +107,11 @@ export interface ShardRecord {
   readonly unfit: readonly number[]
   /** When an operator last forced the configuration, if ever (shard/replica/forced.ts). */
   readonly forcedAt?: number
+  /**
+   * The first replica ID that a forced meta shard may have forgotten. The group may depend on such a replica, until the
+   * next operation or report replaces this record with the group's own configuration.
+   */
+  readonly forgottenFrom?: number
 }
 
 export interface ClusterMetadata {
@@ -212,17 +217,17 @@ export interface StreamRecord {
 
 /** Whether the replica has left its group permanently, so that its data may be deleted. */
 export function isOut(metadata: ClusterMetadata, group: number, replica: number): boolean {
-  // An ID that this copy has not assigned yet belongs to a later operation, so nothing is known about it.
-  if (replica >= metadata.nextReplica) return false
   const record = metadata.shards.get(group)
   if (record === undefined || record.voters.some(member => member.replica === replica)) return false
+  // An ID that this copy has not assigned belongs to a later or a forgotten operation, so nothing is known about it.
+  if (replica >= (record.forgottenFrom ?? metadata.nextReplica)) return false
   return !namedBy(record).some(member => member.replica === replica)
 }
 
 /** Finds the group of a replica that has lost its configuration. Returns null if no group names it. */
 export function groupNaming(metadata: ClusterMetadata, replica: number): number | null {
-  if (replica >= metadata.nextReplica) return null
-  for (const group of metadata.shards.keys()) if (!isOut(metadata, group, replica)) return group
+  for (const [group, record] of metadata.shards)
+    if (namedBy(record).some(member => member.replica === replica)) return group
   return null
 }
 

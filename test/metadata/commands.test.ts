@@ -314,6 +314,22 @@ describe('a replica', () => {
     assert.deepEqual(groups, [metaGroup, 0, 0, null])
   })
 
+  it('that a forced meta shard may have forgotten is removed only after the next close', () => {
+    for (const level of [6, 7]) {
+      const meta = new MetaShard().found()
+      meta.level = level
+      const { nextReplica: forgotten, shards } = meta.metadata
+      const { voters } = shards.get(metaGroup)!
+      meta.run('META.REPORT', { group: metaGroup, voters, learners: [], index: 9, forcedAt: 5 })
+      assert.equal(meta.join('node2').metaReplica === forgotten, level === 6)
+      assert.equal(isOut(meta.metadata, 0, forgotten), level === 6)
+      assert.equal(groupNaming(meta.metadata, forgotten), null)
+      meta.open({ group: 0, replaces: 0, voters: [voter], learners: [] })
+      meta.close(0)
+      assert.equal(isOut(meta.metadata, 0, forgotten), true)
+    }
+  })
+
   it('of a replaced operation is removed only after the next close', () => {
     const meta = new MetaShard().found().admit('node2')
     const first = meta.open({ group: 0, replaces: 0, voters: [voter], learners: fresh('node2') })!

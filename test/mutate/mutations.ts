@@ -442,8 +442,8 @@ export const mutations: readonly Mutation[] = [
     name: 'unknown-id-is-out',
     reason: 'A node with outdated cluster metadata mistakes a new replica for a removed one and deletes it.',
     file: 'src/metadata/metadata.ts',
-    find: '  if (replica >= metadata.nextReplica) return false\n  const record',
-    replace: '  const record',
+    find: '  if (replica >= (record.forgottenFrom ?? metadata.nextReplica)) return false\n',
+    replace: '',
   },
   {
     name: 'install-keeps-configuration',

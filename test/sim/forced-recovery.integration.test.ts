@@ -8,7 +8,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
 import { archiveSourceOf } from '../../src/server/schedule-backups.ts'
 import { MemoryStorage } from '../archive/memory-storage.ts'
-import { boot, call, force, move, rebuild, replicaOf, settleMs, wait } from './by-hand.ts'
+import { boot, call, deadMs, finish, force, move, rebuild, replicaOf, settleMs, wait } from './by-hand.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
 describe('a shard with a forced configuration', () => {
@@ -118,4 +118,48 @@ describe('an archive that was stopped during a forced recovery', () => {
     assert.deepEqual(problems, [])
     assert.deepEqual(values, [['discarded'], []], 'a new run starts after the recovery')
   })
+})
+
+describe('a replica that the recovered metadata has never heard of', () => {
+  for (const isJoining of [false, true])
+    it(`keeps its ID and its data${isJoining ? ' if the meta shard has an open operation' : ''}`, async () => {
+      const cluster = await boot(5, 3, false)
+      const holders = cluster.machines.filter(each => replicaOf(each) !== undefined)
+      const [stale, receiver] = cluster.machines.filter(each => !holders.includes(each)) as [
+        SimMachine,
+        SimMachine,
+      ]
+      const seeds = [stale.address]
+      const metadata = () => stale.node!.controller.metadata!
+      if (isJoining) {
+        const joiner = cluster.add()
+        void joiner.start({ seeds })
+        await wait(cluster, settleMs, () => metadata().nodes.length === 6)
+        joiner.crash()
+        await wait(cluster, 500)
+        assert.notEqual(metadata().shards.get(metaGroup)!.operation, null)
+      }
+      stale.crash()
+      move(cluster, holders[1]!, receiver)
+      await wait(cluster, 5_000)
+      const { id } = replicaOf(receiver)!
+      for (const machine of holders) machine.wipe()
+      // The operator recovers the shard on one survivor, and the meta shard on the other.
+      assert.deepEqual(await force(cluster, receiver, holders), [0])
+      void stale.start()
+      await wait(cluster, 3_000)
+      assert.deepEqual(await force(cluster, stale, [...holders, receiver]), [metaGroup])
+      void stale.start()
+      await wait(cluster, deadMs)
+      for (const { nodeId } of holders)
+        await finish(cluster, stale.node!.administration.replace(nodeId, nodeId))
+      await wait(cluster, 1_000)
+      assert.ok(
+        metadata().nodes.every(({ metaReplica }) => metaReplica !== id),
+        'the ID was assigned again',
+      )
+      for (const machine of [receiver, ...holders]) void machine.start({ seeds })
+      assert.ok(await wait(cluster, settleMs, () => holders.some(each => replicaOf(each)?.isLeader)))
+      assert.equal(await call(cluster, stale, 'GET', 'key'), 'precious')
+    })
 })

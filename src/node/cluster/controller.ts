@@ -284,6 +284,9 @@ export class Controller {
       this.reportForced(record, replica)
       return
     }
+    // A forced meta shard must skip forgotten IDs before it assigns any, and its operation may wait for the lost voters.
+    const reportsFirst = replica.group === metaGroup && metadata.level >= featureLevels.recoveredIds
+    if (reportsFirst && this.reportForced(record, replica)) return
     if (!this.dropLogBeforeForced(replica)) return
     const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
     const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, this.options.isDown)
@@ -345,9 +348,10 @@ export class Controller {
     return false
   }
 
-  private reportForced(record: ShardRecord, replica: Replica): void {
+  /** Returns false if the record lacks no forced configuration. */
+  private reportForced(record: ShardRecord, replica: Replica): boolean {
     const { forced } = replica.configuration
-    if (forced === undefined || forced.at <= (record.forcedAt ?? 0)) return
+    if (forced === undefined || forced.at <= (record.forcedAt ?? 0)) return false
     this.once(`report of group ${replica.group}`, async () => {
       await this.execute('META.REPORT', {
         forcedAt: forced.at,
@@ -356,6 +360,7 @@ export class Controller {
       } satisfies ReportRequest)
       this.options.log.warn('the configuration was forced', { group: replica.group, replica: replica.id })
     })
+    return true
   }
 
   // --- The meta shard's leader --------------------------------------------------------------------------------------
