@@ -1,4 +1,4 @@
-import type { Span, SpanSink } from '../../shard/loop/delays.ts'
+import type { Span, SpanSink, Stages } from '../../shard/loop/delays.ts'
 
 export type ProtocolName = 'grpc' | 'http' | 'redis' | 'kafka' | 'loggerhead'
 
@@ -12,6 +12,8 @@ export class Trace implements SpanSink {
   /** The client's address and port. */
   readonly client: string
   private own: Span[] | null = null
+  /** The call's only spans, until `own` is created from them. */
+  private unread: Stages | null = null
   /** Most calls visit one shard, and need no array. */
   private visited: number | number[] | null = null
 
@@ -22,7 +24,7 @@ export class Trace implements SpanSink {
 
   /** The array still grows after the call has ended, if a leader responds late. */
   get spans(): Span[] {
-    this.own ??= []
+    this.own ??= [...(this.unread?.spans ?? [])]
     return this.own
   }
 
@@ -36,6 +38,11 @@ export class Trace implements SpanSink {
     if (spans.includes(span) || spans.push(span) <= spansMax) return
     const shortest = spans.reduce((a, b) => (b.toMs - b.fromMs < a.toMs - a.fromMs ? b : a))
     spans.splice(spans.indexOf(shortest), 1)
+  }
+
+  addStages(stages: Stages): void {
+    if (this.own === null && (this.unread ?? stages) === stages) this.unread = stages
+    else for (const span of stages.spans) this.add(span)
   }
 
   visit(shard: number): void {
@@ -57,6 +64,10 @@ export class SharedTrace extends Trace {
 
   override add(span: Span): void {
     for (const member of this.members) member?.add(span)
+  }
+
+  override addStages(stages: Stages): void {
+    for (const member of this.members) member?.addStages(stages)
   }
 
   override visit(shard: number): void {

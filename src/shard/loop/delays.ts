@@ -40,9 +40,15 @@ export interface Span {
   toMs: number
 }
 
+/** The spans of one entry. On a saturated node, most entries reach the floor and few calls are logged, so they are created late. */
+export interface Stages {
+  readonly spans: readonly Span[]
+}
+
 /** Collects the spans of one call. */
 export interface SpanSink {
   add(span: Span): void
+  addStages(stages: Stages): void
 }
 
 export function spanOf(
@@ -55,7 +61,7 @@ export function spanOf(
   return { cause, shard, node, fromMs, toMs }
 }
 
-/** Each shard keeps its latest spans, at least this many and fewer than twice as many. So does the whole node. */
+/** Each shard keeps its latest spans and stages, at least this many and fewer than twice as many. So does the whole node. */
 const recentMin = 32
 export const floorMsMax = 20
 
@@ -73,6 +79,8 @@ export class Delays {
   private readonly clock: Clock
   /** By shard, oldest first. */
   private readonly recent = new Map<number | null, Span[]>()
+  /** By shard, the stages that are not in `recent` yet, oldest first. */
+  private readonly unread = new Map<number | null, Stages[]>()
 
   constructor(clock: Clock) {
     this.clock = clock
@@ -96,6 +104,13 @@ export class Delays {
     else same.toMs = Math.max(same.toMs, toMs)
   }
 
+  /** Like `share` for each span. For the calls behind an entry, its execution is a long write. */
+  shareStages(shard: number, stages: Stages): void {
+    const unread = this.unread.get(shard)
+    if (unread === undefined) this.unread.set(shard, [stages])
+    else if (unread.push(stages) === 2 * recentMin) unread.splice(0, recentMin)
+  }
+
   /** Like `share` for a wait that starts now. The returned function ends it. */
   start(cause: Cause, shard: number | null): () => void {
     const span = spanOf(cause, shard, this.clock.now(), Number.POSITIVE_INFINITY)
@@ -113,6 +128,9 @@ export class Delays {
 
   /** The shared spans of a shard or of the node that reach beyond `fromMs`. */
   since(shard: number | null, fromMs: number): Span[] {
+    for (const { spans } of this.unread.get(shard)?.splice(0) ?? [])
+      for (const span of spans)
+        this.share(span.cause === 'execution' ? { ...span, cause: 'long_write' } : span)
     return this.recent.get(shard)?.filter(({ toMs }) => toMs > fromMs) ?? []
   }
 

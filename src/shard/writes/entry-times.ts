@@ -1,4 +1,4 @@
-import { type Delays, type Span, spanOf } from '../loop/delays.ts'
+import { type Delays, type Span, type Stages, spanOf } from '../loop/delays.ts'
 
 const notYet = Number.POSITIVE_INFINITY
 const stages = ['journal_sync', 'replicas', 'busy_node', 'execution'] as const
@@ -43,5 +43,25 @@ export class EntryTimes {
       fromMs = toMs
     }
     return spans
+  }
+}
+
+/** The stages of an entry up to `toMs`. */
+export class EntryStages implements Stages {
+  private readonly times: EntryTimes
+  private readonly shard: number
+  private readonly toMs: number
+  private created: readonly Span[] | null = null
+
+  constructor(times: EntryTimes, shard: number, toMs: number) {
+    this.times = times
+    this.shard = shard
+    this.toMs = toMs
+  }
+
+  /** They are always the same objects, by which a trace recognizes them. */
+  get spans(): readonly Span[] {
+    this.created ??= this.times.spans(this.shard, this.toMs)
+    return this.created
   }
 }

@@ -24,7 +24,7 @@ import { spanOf } from '../loop/delays.ts'
 import { batchPhaseOf, hasBatch } from '../replica/phases.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
-import { EntryTimes } from './entry-times.ts'
+import { EntryStages, EntryTimes } from './entry-times.ts'
 import { EntryWriter } from './entry-writer.ts'
 import { reject, settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
 
@@ -320,10 +320,9 @@ export class Writes {
     const { clock, delays } = this.options
     const nowMs = clock.now()
     if (nowMs - times.proposedMs < delays.floorMs) return
-    for (const span of times.spans(this.replica.group, nowMs)) {
-      for (const write of writes) write?.trace?.add(span)
-      delays.share(span.cause === 'execution' ? { ...span, cause: 'long_write' } : span)
-    }
+    const stages = new EntryStages(times, this.replica.group, nowMs)
+    for (const write of writes) write?.trace?.addStages(stages)
+    delays.shareStages(this.replica.group, stages)
   }
 
   /** Settles the writes that were proposed at the index of an applied entry. `results` has one item per write of it. */

@@ -78,6 +78,32 @@ describe('the memory of the slow log', () => {
     assert.ok(trace.spans.some(({ toMs }) => toMs === 500))
   })
 
+  it('has the stages of each entry once, whether they arrive before or after it is read', () => {
+    const [first, second, third] = [0, 1, 2].map(i => ({ spans: [spanOf('replicas', 0, i, i + 1)] }))
+    const trace = new Trace()
+    for (const stages of [first!, first!, second!, first!]) trace.addStages(stages)
+    const { spans } = trace
+    trace.addStages(third!)
+    assert.deepEqual(spans, [...first!.spans, ...second!.spans, ...third!.spans])
+  })
+
+  it('creates the spans of the latest entries only, and only when they are read', () => {
+    const delays = new Delays({ now: () => 0 } as Clock)
+    let created = 0
+    for (let i = 0; i < 1_000; i++)
+      delays.shareStages(0, {
+        get spans() {
+          created++
+          return [spanOf('execution', 0, i, i + 1)]
+        },
+      })
+    assert.equal(created, 0)
+    const found = delays.since(0, 0)
+    assert.ok(created >= 32 && created < 64, `${created} entries`)
+    assert.deepEqual(found, [spanOf('long_write', 0, 1_000 - created, 1_000)])
+    assert.deepEqual(delays.since(0, 0), found)
+  })
+
   it('keeps the latest spans of a shard, and one that has not ended', () => {
     const delays = new Delays({ now: () => 0 } as Clock)
     delays.start('long_write', 0)
