@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../src/errors.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
+import type { JournalWriter } from '../../src/shard/loop/journal-writer.ts'
 import {
   assertIntact,
   boot,
@@ -236,4 +237,25 @@ describe('the meta replica of an unfinished join', () => {
       await finish(cluster, machine.start(options))
       assert.equal(machine.node!.host.replicas.has(99), false)
     })
+})
+
+describe('a quarantined replica whose configuration is lost', () => {
+  it('is destroyed once it is replaced, but not while the metadata has not assigned its ID', async () => {
+    const cluster = await boot(3, 3, false)
+    const machine = cluster.machines[2]!
+    const { id } = replicaOf(machine)!
+    const unassigned = 1_000
+    const { journal } = machine.node!.host as unknown as { journal: JournalWriter }
+    for (const replica of [id, unassigned])
+      void journal.persist({ replica, hardState: null, entries: [], configuration: Uint8Array.of(1) })
+    await wait(cluster, 100)
+    machine.crash()
+    void machine.start()
+    const { replicas } = machine.node!.host
+    assert.equal(replicas.quarantined.get(id)?.group, null)
+    assert.ok(await wait(cluster, settleMs, () => !replicas.has(id)), 'it is never destroyed')
+    assert.ok(replicas.has(unassigned))
+    assert.ok(replicaOf(machine)!.id > id)
+    await assertIntact(cluster, machine)
+  })
 })

@@ -189,7 +189,11 @@ export class Controller {
     for (const [id, unfit] of host.replicas.quarantined) {
       // If the replica's configuration is lost, the metadata may still name its group.
       const group = unfit.group ?? groupNaming(metadata, id)
-      if (group === null) continue
+      if (group === null) {
+        // The replica has left its unknown group only if it is out of every group. A forgotten ID is not.
+        if ([...metadata.shards.keys()].every(each => isOut(metadata, each, id))) this.destroy(null, id)
+        continue
+      }
       this.reportUnfit(metadata, group, id)
       if (host.replica(id) === undefined) this.destroyIfOut(metadata, group, id)
     }
@@ -215,8 +219,11 @@ export class Controller {
   }
 
   private destroyIfOut(metadata: ClusterMetadata, group: number, id: number): void {
+    if (isOut(metadata, group, id)) this.destroy(group, id)
+  }
+
+  private destroy(group: number | null, id: number): void {
     const { host, log } = this.options
-    if (!isOut(metadata, group, id)) return
     // The metadata has removed this ID, and IDs are never reused, so the replica no longer counts.
     this.once(`destroy ${id}`, async () => {
       await host.destroy(id)
