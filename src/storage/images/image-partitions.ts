@@ -70,7 +70,7 @@ export function describePartitions(rows: PartitionRows, parts: readonly Part[]):
  */
 export function adoptLogs(target: RecordLogs, { image, logs }: LogsLoad): void {
   try {
-    for (const { from, to, start, end } of logs) target.adopt(to, `${checkedLogs(image)}/${from}`, start, end)
+    target.adopt(checkedLogs(image), logs)
   } catch (error) {
     const { code, message: why } = error as NodeJS.ErrnoException
     if (isNoSpace(error)) throw new RoundhouseError('NO_SPACE', { what: 'the data of a restore', why })

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
+import type { LogsLoad } from '../../keyspace/rows/image.ts'
 import type { RecordStore, StoredRun } from '../../keyspace/rows/row-store.ts'
 import { spanAt } from '../../keyspace/streams/compressed-batch.ts'
 import { decodePartition, logStart, partitionIdOf, partitionLog } from '../../keyspace/streams/partitions.ts'
@@ -16,6 +17,7 @@ import { overheadBytes, RecordBlock, recordHeaderBytes } from '../../log/record-
 import { ancestorsOf, SegmentedLog } from '../../log/segmented-log.ts'
 import type { WarmSegments } from '../../log/warm-segments.ts'
 import { isNoSpace } from '../no-space.ts'
+import { fileAt, filesOfLog } from './record-reuse.ts'
 
 /**
  * The record logs of one replica. Each is a segmented log in
@@ -48,6 +50,7 @@ const unwrittenBytesMax = 256 * 1024
 const blockBytes = { min: 1024, max: 64 * 1024 }
 /** The most logs that a checkpoint writes and syncs concurrently, which bounds its descriptors. */
 const syncsAtOnceMax = 16
+const copyBytes = 1024 * 1024
 const root = 'streams'
 
 /** The current extent of a record file, for a snapshot. */
@@ -110,16 +113,25 @@ export class RecordLogs implements RecordStore {
     this.add(log, start === end ? null : this.openSegments(log, start, end), start)
   }
 
-  /** Adds a log whose files are durable in `source`, by linking them. A failed call can be repeated. Throws CORRUPT. */
-  adopt(log: string, source: string, start: number, end: number): void {
-    if (this.logs.has(log)) return
+  /** Adds logs whose files are durable below `source`, by linking them. A failed call can be repeated. Throws CORRUPT. */
+  adopt(source: string, logs: LogsLoad['logs']): void {
     const { disk } = this.context
-    const directory = `${this.directory}/${log}`
-    disk.removeTree(directory)
-    disk.makeDirectory(directory)
-    for (const name of disk.list(source)) disk.link(`${source}/${name}`, `${directory}/${name}`)
-    this.resume(log, start, end)
-    this.adoptedDirectories.push(...ancestorsOf(directory))
+    const isHeldElsewhere = logsOutside(disk, this.directory)
+    for (const { from, to: log, start, end } of logs) {
+      if (this.logs.has(log)) continue
+      const directory = `${this.directory}/${log}`
+      disk.removeTree(directory)
+      disk.makeDirectory(directory)
+      const files = `${source}/${from}`
+      // A log appends to its last file and truncates it at its own end, so that file must have one owner. The node has a
+      // second replica of the shard while one is replaced. A replica's directory exists for as long as it can write.
+      const taken = isHeldElsewhere(log) ? fileAt(filesOfLog(disk, files), end - 1)?.path : undefined
+      for (const name of disk.list(files))
+        if (`${files}/${name}` === taken) copyDurably(disk, taken, `${directory}/${name}`)
+        else disk.link(`${files}/${name}`, `${directory}/${name}`)
+      this.resume(log, start, end)
+      this.adoptedDirectories.push(...ancestorsOf(directory))
+    }
   }
 
   private openSegments(log: string, start: number, end: number): SegmentedLog {
@@ -447,6 +459,35 @@ export function openLogs(
       throw new RoundhouseError('STORAGE_FAILED', { what: directory, why: message })
     if (code === undefined || !damageCodes.includes(code)) throw error
     throw new RoundhouseError('CORRUPT', { where: directory, what: message })
+  }
+}
+
+/** Returns a check for whether an edition other than `own` has a log. A directory that cannot be read may have any log. */
+function logsOutside(disk: Disk, own: string): (log: string) => boolean {
+  try {
+    const editions = disk
+      .list(root)
+      .flatMap(replica => disk.list(`${root}/${replica}`).map(edition => `${root}/${replica}/${edition}`))
+    return log => editions.some(edition => edition !== own && disk.exists(`${edition}/${log}`))
+  } catch (error) {
+    if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    return () => true
+  }
+}
+
+/** The caller syncs the directory. */
+function copyDurably(disk: Disk, from: string, to: string): void {
+  const source = disk.open(from)
+  try {
+    const target = disk.open(to, { create: true })
+    try {
+      for (let at = 0; at < source.size(); at += copyBytes) target.write(at, source.read(at, copyBytes))
+      target.sync()
+    } finally {
+      target.close()
+    }
+  } finally {
+    source.close()
   }
 }
 
