@@ -52,7 +52,10 @@ export class JournalRules {
       if (ledger.isRemoved && !(ledger.isLost && isQuarantineNote(record)))
         this.ledgers.violated(`replica ${ledger.id} is made again after it was destroyed`)
       const { hardState, configuration, reset, entries } = record
-      if (configuration !== undefined) ledger.group ??= decodeConfiguration(configuration).group
+      const decoded = configuration === undefined ? null : decodeConfiguration(configuration)
+      // The mark decides the destruction, and has group 0 if the replica's group is unknown.
+      if (decoded?.isDestroyed) this.checkIsOut(ledger)
+      else ledger.group ??= decoded?.group ?? null
       const group = ledger.group === null ? null : this.ledgers.group(ledger.group)
       if (hardState !== null) {
         const isBack =
@@ -167,9 +170,13 @@ export class JournalRules {
     const ledger = this.ledgers.ledgers.get(replica)
     if (ledger === undefined) return
     ledger.isRemoving = true
+    this.checkIsOut(ledger)
+  }
+
+  private checkIsOut(ledger: ReplicaLedger): void {
     const group = ledger.group === null ? undefined : this.ledgers.groups.get(ledger.group)
-    if (group?.configurations.get(group.lastConfiguration)?.voters.members.includes(replica))
-      this.ledgers.violated(`replica ${replica} is destroyed, a member of group ${group.id}`)
+    if (group?.configurations.get(group.lastConfiguration)?.voters.members.includes(ledger.id))
+      this.ledgers.violated(`replica ${ledger.id} is destroyed, a member of group ${group.id}`)
   }
 
   removed(replica: number): void {
