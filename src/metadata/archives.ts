@@ -46,7 +46,7 @@ const find = (keyspace: Keyspace, id: string) => loadCluster(keyspace).archives?
 /** Makes the caller the only writer of an archive, and returns its number. */
 const open = defineGuarded<OpenArchiveRequest>(
   'META.ARCHIVE.OPEN',
-  'id',
+  ({ id }) => id,
   { id: text, location: text, nonce: id },
   (keyspace, request) => {
     const known = find(keyspace, request.id)
@@ -66,7 +66,7 @@ const open = defineGuarded<OpenArchiveRequest>(
 
 const gap = defineGuarded<ArchiveGapRequest>(
   'META.ARCHIVE.GAP',
-  'id',
+  ({ id }) => id,
   { id: text, writer: id, why: optional(text), throughMs: value => id(value) && (value as number) < 2 ** 48 },
   (keyspace, { id, writer, why, throughMs }) => {
     const known = find(keyspace, id)
@@ -91,7 +91,7 @@ const gap = defineGuarded<ArchiveGapRequest>(
 
 const remove = defineGuarded<{ id: string }>(
   'META.ARCHIVE.REMOVE',
-  'id',
+  ({ id }) => id,
   { id: text },
   (keyspace, { id }) => {
     if (find(keyspace, id) !== undefined) put(keyspace, id, null)

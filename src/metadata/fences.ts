@@ -62,10 +62,12 @@ const createShape: Shape<CreateFenceRequest> = {
   isInitial: flag,
 }
 
+const subjectOf = ({ namespace, name }: DeleteFenceRequest) => `${namespace} ${name}`
+
 /** Returns the fence. Creating an identical fence again succeeds. */
 const create = defineGuarded<CreateFenceRequest>(
   'META.FENCE.CREATE',
-  'name',
+  subjectOf,
   createShape,
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)
@@ -106,7 +108,7 @@ function sameFence(a: CreateFenceRequest, b: CreateFenceRequest): boolean {
 /** Returns whether the fence existed. */
 const remove = defineGuarded<DeleteFenceRequest>(
   'META.FENCE.DELETE',
-  'name',
+  subjectOf,
   { namespace, name: text, id: optional(id) },
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)

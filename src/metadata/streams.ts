@@ -163,7 +163,7 @@ const createShape: Shape<CreateStreamRequest> = {
 
 const create = defineGuarded<CreateStreamRequest>(
   'META.STREAM.CREATE',
-  'name',
+  ({ name }) => name,
   createShape,
   (keyspace, request) => addStream(keyspace, request, {}),
 )
@@ -171,7 +171,7 @@ const create = defineGuarded<CreateStreamRequest>(
 /** Like META.STREAM.CREATE, but the request specifies the slots of the partitions. */
 const place = defineGuarded<PlaceStreamRequest>(
   'META.STREAM.PLACE',
-  'name',
+  ({ name }) => name,
   {
     ...createShape,
     slots: isSlots,
@@ -258,7 +258,7 @@ export function checkTotals({ streams, partitions }: CatalogTotals, isPaged = tr
  */
 const remove = defineGuarded<DeleteStreamRequest>(
   'META.STREAM.DELETE',
-  'name',
+  ({ name }) => name,
   { name: text, id },
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)

@@ -32,7 +32,7 @@ interface Parts {
 }
 
 /** An attempt fails only if a conflicting change has succeeded. */
-const attemptsMax = 64
+const attemptsMax = 1_024
 
 /**
  * Operator actions: removing and replacing nodes, pausing rebalancing, and verifying replicas. Each one is retried
@@ -47,14 +47,15 @@ export class Administration {
 
   /** Runs a metadata command. A guarded one (metadata/late-requests.ts) is repeated until its epoch is recent enough. */
   async execute<Response>(command: string, request: unknown): Promise<Response> {
-    const { controller } = this.parts
+    const { controller, options } = this.parts
     const send = (sent: unknown) => this.retry(() => controller.execute<Response>(command, sent))
     const { level = 1, epoch = 0 } = controller.metadata ?? {}
     // An earlier release would store the epoch as a part of a fence.
     if (level < featureLevels.guardedRequests || !('isGuarded' in (metaCommands.get(command) ?? {})))
       return send(request)
+    const requestId = Math.floor(options.random.next() * 2 ** 48)
     for (let attempt = 0, seenEpoch = epoch; attempt < attemptsMax; attempt++) {
-      const response = await send({ ...(request as object), seenEpoch })
+      const response = await send({ ...(request as object), seenEpoch, requestId })
       const { missedEpoch } = response as { readonly missedEpoch?: number }
       if (missedEpoch === undefined) return response
       seenEpoch = missedEpoch
