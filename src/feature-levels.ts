@@ -109,7 +109,7 @@ export const featureLevels = {
   resumedProducers: 7,
   /** An image has a kind: only keys, or partitions for any shard. */
   imageKinds: 7,
-  /** A restore has an ID, and fills streams before it publishes them. */
+  /** A restore has an ID, cannot continue once it has ended, and fills streams before it publishes them. */
   stagedStreams: 7,
   /** IMAGE.*, and entries that load the keys of an open image. */
   openImages: 7,
@@ -125,16 +125,10 @@ export const featureLevels = {
   latePlans: 7,
   /** META.JOIN rejects the lost store of a node that was replaced and has left since. */
   lostStores: 7,
-  /** META.FENCE.DELETE spares a fence with another ID. */
-  lateFenceDeletions: 7,
   /** Replica IDs, stream IDs and revisions, fence IDs and fence versions skip those that a forced meta shard may have lost. */
   recoveredIds: 7,
   /** GROUP.START renews the retention of an empty group. */
   renewingStarts: 7,
-  /** META.FACTOR rejects a request that was made before the latest change of the factor. */
-  lateFactors: 7,
-  /** META.RESTORE ignores a request that was made before the latest one that it applied, and rejects one of an ended restore. */
-  lateRestores: 7,
-  /** A request that creates or deletes a stream, fence or archive is ignored if it predates the latest such change. */
+  /** The meta shard ignores a late copy of a request (metadata/late-requests.ts). */
   guardedRequests: 7,
 } as const

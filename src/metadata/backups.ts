@@ -6,6 +6,7 @@ import { featureLevels } from '../feature-levels.ts'
 import { appendEvent } from './event-log/append.ts'
 import { backupEvent } from './event-log/changes.ts'
 import { loadFences } from './fences.ts'
+import { defineGuarded } from './late-requests.ts'
 import type { BackupRecord, ClusterMetadata, RestoreRecord } from './metadata.ts'
 import {
   type ClusterRow,
@@ -39,37 +40,28 @@ export interface RestoreRequest {
   readonly id?: string | undefined
   /** The sender has started the restore with this ID, and must not affect any other. */
   readonly continues?: boolean | undefined
-  /** The epoch that the sender has seen, so that a late copy of the request cannot undo a later one. */
-  readonly seenEpoch?: number
 }
 
-export interface RestoreResponse {
-  /** Present if the request was ignored. A sender that is still waiting repeats it with this `seenEpoch`. */
-  readonly missedEpoch?: number
-}
-
-const restore = define<RestoreRequest>(
+const restore = defineGuarded<RestoreRequest>(
   'META.RESTORE',
+  () => 'restore',
   {
     note: value => value === null || (typeof value === 'string' && value.length <= limits.noteMax),
     holdsClients: flag,
     replacedStreams: list(text),
     id: optional(text),
     continues: optional(flag),
-    seenEpoch: optional(id),
   },
-  (keyspace, { note, holdsClients, replacedStreams, id, continues, seenEpoch = Infinity }) => {
-    const { restore: before, ...stored } = loadCluster(keyspace)
-    const isFenced = keyspace.level >= featureLevels.lateRestores
-    if (isFenced && seenEpoch < (stored.restoreEpoch ?? 0)) return json({ missedEpoch: stored.restoreEpoch })
+  (keyspace, { note, holdsClients, replacedStreams, id, continues }) => {
+    const { restore: before, ...cluster } = loadCluster(keyspace)
     // A run that was replaced or abandoned may still be alive. Its note would displace the current restore, and its end
     // would admit clients too early. An end may be a retry, and a restore that started below level 7 has no ID.
     const hasEnded = before === undefined ? note !== null : (before.id ?? id) !== id
-    if (isFenced && continues && hasEnded) throw new RoundhouseError('RESTORE_ENDED', {})
+    if (keyspace.level >= featureLevels.stagedStreams && continues && hasEnded)
+      throw new RoundhouseError('RESTORE_ENDED', {})
     const fence = loadFences(keyspace).fences.find(({ stream }) => replacedStreams.includes(stream))
     if (fence !== undefined)
       throw new RoundhouseError('STREAM_IN_USE', { stream: fence.stream, fence: fence.name })
-    const cluster = isFenced ? { ...stored, restoreEpoch: stored.epoch + 1 } : stored
     if (note === null || id !== before?.id) new StreamCatalog(keyspace, 'staged').clear()
     if (note !== null) {
       // A new leader can still propose an entry of a lower level after an ID has been stored.

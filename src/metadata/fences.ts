@@ -1,7 +1,6 @@
 import type { Command } from '../commands/command.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import { RoundhouseError } from '../errors.ts'
-import { featureLevels } from '../feature-levels.ts'
 import { fenceEvents } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { defineGuarded } from './late-requests.ts'
@@ -17,7 +16,6 @@ import {
   load,
   loadCluster,
   ofLevel3,
-  optional,
   type Shape,
   store,
   storeCluster,
@@ -37,8 +35,6 @@ export type CreateFenceRequest = FenceRequest & { readonly streamId: number }
 export interface DeleteFenceRequest {
   readonly namespace: string
   readonly name: string
-  /** Prevents a late request from deleting a newer fence of the same name. */
-  readonly id?: number
 }
 
 export const noFences: FenceCatalog = { version: 0, nextFence: 1, fences: [] }
@@ -109,15 +105,11 @@ function sameFence(a: CreateFenceRequest, b: CreateFenceRequest): boolean {
 const remove = defineGuarded<DeleteFenceRequest>(
   'META.FENCE.DELETE',
   subjectOf,
-  { namespace, name: text, id: optional(id) },
+  { namespace, name: text },
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)
     const { version, nextFence, fences } = loadFences(keyspace)
-    const wanted = keyspace.level >= featureLevels.lateFenceDeletions ? request.id : undefined
-    const left = fences.filter(
-      each =>
-        each.namespace !== request.namespace || each.name !== request.name || each.id !== (wanted ?? each.id),
-    )
+    const left = fences.filter(each => each.namespace !== request.namespace || each.name !== request.name)
     if (left.length === fences.length) return json(false)
     store(keyspace, fencesKey, { version: pastLostIds(keyspace, version + 1), nextFence, fences: left })
     storeCluster(keyspace, cluster)

@@ -8,6 +8,7 @@ import { invalid, RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { amount } from '../lib/plural.ts'
+import { defineGuarded } from './late-requests.ts'
 import { memberIdsOf, type PinRecord } from './metadata.ts'
 import {
   define,
@@ -19,7 +20,6 @@ import {
   load,
   loadCluster,
   loadNodes,
-  optional,
   pinsKey,
   store,
   storeCluster,
@@ -35,8 +35,6 @@ export interface FactorRequest {
   readonly allowLowering: boolean
   /** Allows a rise above the number of members. */
   readonly allowUnderReplicated: boolean
-  /** The epoch that the sender has seen, so that a late copy of the request cannot undo a later change. */
-  readonly seenEpoch?: number
 }
 
 /** Replaces the pins of one shard, unless they are no longer `before`. */
@@ -82,18 +80,16 @@ export function dropPinsOf(keyspace: Keyspace, nodeId: string): void {
   if (others.length < pins.length) store(keyspace, pinsKey, others)
 }
 
-const setFactor = define<FactorRequest>(
+const setFactor = defineGuarded<FactorRequest>(
   'META.FACTOR',
-  { factor: id, allowLowering: flag, allowUnderReplicated: flag, seenEpoch: optional(id) },
-  (keyspace, { factor, allowLowering, allowUnderReplicated, seenEpoch = Infinity }) => {
+  () => 'replication factor',
+  { factor: id, allowLowering: flag, allowUnderReplicated: flag },
+  (keyspace, { factor, allowLowering, allowUnderReplicated }) => {
     checkFactor(factor)
     const cluster = loadCluster(keyspace)
     const current = cluster.settings.replicationFactor
     if (factor === current) return json({ epoch: cluster.epoch })
     const what = `change the replication factor from ${current} to ${factor}`
-    const isFenced = keyspace.level >= featureLevels.lateFactors
-    if (isFenced && seenEpoch < (cluster.factorEpoch ?? 0))
-      throw rejection(what, 'another request has changed it meanwhile')
     const members = memberIdsOf(loadNodes(keyspace)).length
     if (factor < current && !allowLowering)
       throw rejection(what, 'lowering it deletes replicas, so the request must allow lowering')
@@ -108,12 +104,7 @@ const setFactor = define<FactorRequest>(
     for (const [shard, { size }] of nodesByShard)
       if (size > factor) throw rejection(what, `shard ${shard} is pinned to ${size} nodes; unpin it first`)
     const settings = { ...cluster.settings, replicationFactor: factor }
-    storeCluster(keyspace, {
-      ...cluster,
-      settings,
-      hasFactorChanged: true,
-      ...(isFenced && { factorEpoch: cluster.epoch + 1 }),
-    })
+    storeCluster(keyspace, { ...cluster, settings, hasFactorChanged: true })
     return json({ epoch: cluster.epoch + 1 })
   },
 )

@@ -16,8 +16,6 @@ export interface ClusterRow {
   readonly clusterId: string
   readonly settings: ClusterSettings
   readonly hasFactorChanged?: true
-  /** The epoch of the latest change of the replication factor. */
-  readonly factorEpoch?: number
   readonly epoch: number
   readonly isPaused: boolean
   /** The cluster's feature level. The default is 1. */
@@ -30,8 +28,6 @@ export interface ClusterRow {
   /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
   readonly restoresEnded?: number
-  /** The epoch of the latest META.RESTORE. */
-  readonly restoreEpoch?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
   readonly archives?: readonly ArchiveRecord[]

@@ -161,9 +161,11 @@ const createShape: Shape<CreateStreamRequest> = {
   ifMissing: value => typeof value === 'boolean',
 }
 
+const nameOf = ({ name }: FindStreamRequest) => name
+
 const create = defineGuarded<CreateStreamRequest>(
   'META.STREAM.CREATE',
-  ({ name }) => name,
+  nameOf,
   createShape,
   (keyspace, request) => addStream(keyspace, request, {}),
 )
@@ -171,7 +173,7 @@ const create = defineGuarded<CreateStreamRequest>(
 /** Like META.STREAM.CREATE, but the request specifies the slots of the partitions. */
 const place = defineGuarded<PlaceStreamRequest>(
   'META.STREAM.PLACE',
-  ({ name }) => name,
+  nameOf,
   {
     ...createShape,
     slots: isSlots,
@@ -258,7 +260,7 @@ export function checkTotals({ streams, partitions }: CatalogTotals, isPaged = tr
  */
 const remove = defineGuarded<DeleteStreamRequest>(
   'META.STREAM.DELETE',
-  ({ name }) => name,
+  nameOf,
   { name: text, id },
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)
@@ -299,29 +301,34 @@ function storeChanged(keyspace: Keyspace, cluster: ClusterRow, changed: StreamRe
   return json(stream)
 }
 
-const change = define<ChangeStreamRequest>('META.STREAM.CHANGE', changeShape, (keyspace, request) => {
-  const cluster = loadCluster(keyspace)
-  checkRetention(request)
-  checkCompactAfter(request.compactAfterMs)
-  checkConfigs(request.configs)
-  const known = findStream(keyspace, request.name, request.id)
-  if (request.ifRevision !== undefined && request.ifRevision !== revisionOf(known))
-    throw new RoundhouseError('STREAM_CHANGED', { stream: known.name })
-  const { retentionMs = known.retentionMs, retentionBytes = known.retentionBytes } = request
-  const { compactAfterMs = known.compactAfterMs, configs = known.configs } = request
-  // JSON omits the undefined fields.
-  const changed = {
-    ...known,
-    retentionMs,
-    retentionBytes,
-    compactAfterMs: compactAfterMs ?? undefined,
-    configs: configsField(configs).configs,
-  } as StreamRecord
-  // After a recovery, shards may have a higher revision. They reject retention until the settings are stored again.
-  const mayBeBehind = pastLostIds(keyspace, revisionOf(known)) > revisionOf(known)
-  if (!mayBeBehind && JSON.stringify(changed) === JSON.stringify(known)) return json(known)
-  return storeChanged(keyspace, cluster, changed)
-})
+const change = defineGuarded<ChangeStreamRequest>(
+  'META.STREAM.CHANGE',
+  nameOf,
+  changeShape,
+  (keyspace, request) => {
+    const cluster = loadCluster(keyspace)
+    checkRetention(request)
+    checkCompactAfter(request.compactAfterMs)
+    checkConfigs(request.configs)
+    const known = findStream(keyspace, request.name, request.id)
+    if (request.ifRevision !== undefined && request.ifRevision !== revisionOf(known))
+      throw new RoundhouseError('STREAM_CHANGED', { stream: known.name })
+    const { retentionMs = known.retentionMs, retentionBytes = known.retentionBytes } = request
+    const { compactAfterMs = known.compactAfterMs, configs = known.configs } = request
+    // JSON omits the undefined fields.
+    const changed = {
+      ...known,
+      retentionMs,
+      retentionBytes,
+      compactAfterMs: compactAfterMs ?? undefined,
+      configs: configsField(configs).configs,
+    } as StreamRecord
+    // After a recovery, shards may have a higher revision. They reject retention until the settings are stored again.
+    const mayBeBehind = pastLostIds(keyspace, revisionOf(known)) > revisionOf(known)
+    if (!mayBeBehind && JSON.stringify(changed) === JSON.stringify(known)) return json(known)
+    return storeChanged(keyspace, cluster, changed)
+  },
+)
 
 export interface ExtendStreamRequest extends DeleteStreamRequest {
   /** The partition count that the caller saw. If the stream has a different count by now, it is left unchanged. */

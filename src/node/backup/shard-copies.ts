@@ -2,7 +2,7 @@ import { invalid, isError, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
-import type { RestoreRequest, RestoreResponse } from '../../metadata/backups.ts'
+import type { RestoreRequest } from '../../metadata/backups.ts'
 import type { BackupRecord, RestoreRecord } from '../../metadata/metadata.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
@@ -37,8 +37,6 @@ const barrierRetryMs = 1_000
 const prepareMsMax = 10_000
 /** A copy waits for its checkpoint, and pauses between its parts. */
 const copyMsMax = 300_000
-/** An attempt fails only if a request of a restore was applied that this node had not seen. */
-const restoreAttemptsMax = 32
 const pollMs = 10
 export const copyReadBytesMax = 1024 * 1024
 
@@ -198,21 +196,8 @@ export class ShardCopies implements CopyService {
   }
 
   async restore(request: RestoreRequest | null): Promise<string> {
-    if (request !== null) await this.recordRestore(request)
+    if (request !== null) await this.options.meta('META.RESTORE', request)
     return (await this.options.meta<RestoreRecord | null>('META.RESTORE.FIND', {}))?.note ?? ''
-  }
-
-  private async recordRestore(request: RestoreRequest): Promise<void> {
-    let seenEpoch = this.options.metadata()?.epoch ?? 0
-    for (let attempt = 0; attempt < restoreAttemptsMax; attempt++) {
-      const { missedEpoch } = await this.options.meta<RestoreResponse>('META.RESTORE', {
-        ...request,
-        seenEpoch,
-      })
-      if (missedEpoch === undefined) return
-      seenEpoch = missedEpoch
-    }
-    throw new RoundhouseError('NOT_READY', { why: 'another restore keeps recording its progress' })
   }
 
   async readLocally({ snapshot: id, part, position, length }: Transfer): Promise<Bytes> {

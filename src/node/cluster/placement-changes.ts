@@ -59,8 +59,7 @@ export class PlacementChanges {
     const { meta, log } = this.options
     const { factor, allowUnderReplicated } = request
     checkFactor(factor)
-    const { settings, epoch } = await this.current('changing the replication factor')
-    const from = settings.replicationFactor
+    const from = (await this.current('changing the replication factor')).settings.replicationFactor
     if (factor === from) return
     const { brokenRules } = previewChange(await this.measured(), {
       add: [],
@@ -75,7 +74,9 @@ export class PlacementChanges {
       ...(factor > from && { nodes_up: true }),
     })
     if (why !== null) throw rejection(`change the replication factor from ${from} to ${factor}`, why)
-    await this.reach(await meta<Epoch>('META.FACTOR', { ...request, seenEpoch: epoch }))
+    // A concurrent change must not turn a rise, which has fewer rules, into a lowering.
+    const allowLowering = request.allowLowering && factor < from
+    await this.reach(await meta<Epoch>('META.FACTOR', { ...request, allowLowering }))
     log.info('replication factor changed', { from, to: factor })
   }
 

@@ -95,13 +95,8 @@ export class Fences {
   }
 
   private async delete([namespace, name]: readonly Bytes[]): Promise<Reply> {
-    const { meta } = this.options
-    const wanted = readFenceName(namespace!, name!)
-    const { fences } = await meta<KnownFences>('META.FENCE.LIST', {})
-    const id = fences.find(each => each.namespace === wanted.namespace && each.name === wanted.name)?.id
-    const existed =
-      id !== undefined &&
-      (await meta<boolean>('META.FENCE.DELETE', { ...wanted, id } satisfies DeleteFenceRequest))
+    const wanted: DeleteFenceRequest = readFenceName(namespace!, name!)
+    const existed = await this.options.meta<boolean>('META.FENCE.DELETE', wanted)
     // This runs even if the fence did not exist, because an earlier call may have been interrupted at this point.
     await this.sendToAllShards(`the deletion of fence ${wanted.name}`)
     return { kind: 'count', count: existed ? 1 : 0 }

@@ -38,9 +38,6 @@ interface Options extends Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | '
   readonly router: Pick<Router, 'execute'>
 }
 
-/** An attempt fails only if another change of the same stream has succeeded. */
-const changeAttemptsMax = 32
-
 export class CatalogChanges {
   private readonly options: Options
   private readonly names: StreamNames
@@ -158,27 +155,13 @@ export class CatalogChanges {
     if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
     if (compression !== undefined) await this.setCompression(stream, compression)
     if (partitions !== undefined) await this.extend(stream, partitions)
-    const changed = this.names.note(await this.store(stream, { name, id: stream.id, ...settings }))
+    const request: ChangeStreamRequest = { name, id: stream.id, ...settings }
+    const changed = this.names.note(await this.options.meta('META.STREAM.CHANGE', request))
     // A request that changes nothing may be the retry of one that failed at this point.
     const { retentionMs, retentionBytes } = settings
     if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
       await this.revise(changed)
     return changed
-  }
-
-  /** Names the revision that it changes, so that a late copy of the request cannot undo a later change. */
-  private async store(stream: StreamRecord, request: ChangeStreamRequest): Promise<StreamRecord> {
-    const { metadata, meta } = this.options
-    if (request.ifRevision !== undefined || (metadata()?.level ?? 1) < featureLevels.streamAlteration)
-      return meta('META.STREAM.CHANGE', request)
-    for (let attempt = 1, seen = stream; ; attempt++) {
-      try {
-        return await meta<StreamRecord>('META.STREAM.CHANGE', { ...request, ifRevision: revisionOf(seen) })
-      } catch (error) {
-        if (!hasCode(error, 'STREAM_CHANGED') || attempt === changeAttemptsMax) throw error
-      }
-      seen = await this.names.lookUp(stream.name)
-    }
   }
 
   /**
