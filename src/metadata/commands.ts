@@ -10,6 +10,7 @@ import { appendEvent, reportEvents } from './event-log/append.ts'
 import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './event-log/changes.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
 import { fenceCommands } from './fences.ts'
+import { defineGuarded } from './late-requests.ts'
 import type { FenceCatalog, PinRecord, SizesRecord, TargetRecord } from './metadata.ts'
 import {
   type ClusterMetadata,
@@ -247,8 +248,11 @@ const join = define<JoinRequest>('META.JOIN', joiner, (keyspace, { expected, ...
 
 const states: readonly MembershipState[] = ['joining', 'member', 'leaving', 'left']
 
-const setState = define<StateRequest>(
+const nodeIdOf = ({ nodeId }: { nodeId: string }) => nodeId
+
+const setState = defineGuarded<StateRequest>(
   'META.STATE',
+  nodeIdOf,
   {
     nodeId: text,
     state: value => states.includes(value as MembershipState),
@@ -277,7 +281,7 @@ const setState = define<StateRequest>(
 
 /** Cancels a leave. The node takes its share of the replicas again, but the pins that it had are gone. */
 const stay: Command = {
-  ...define<{ nodeId: string }>('META.STAY', { nodeId: text }, (keyspace, { nodeId }) => {
+  ...defineGuarded('META.STAY', nodeIdOf, { nodeId: text }, (keyspace, { nodeId }) => {
     const nodes = loadNodes(keyspace)
     const known = nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) throw unknownNode(nodeId, nodes)
@@ -475,11 +479,16 @@ const replace = define<ReplaceRequest>('META.REPLACE', replaceShape, (keyspace, 
   return json(updated)
 })
 
-const pause = define<{ isPaused: boolean }>('META.PAUSE', { isPaused: flag }, (keyspace, { isPaused }) => {
-  const cluster = loadCluster(keyspace)
-  if (cluster.isPaused !== isPaused) storeCluster(keyspace, { ...cluster, isPaused })
-  return json({})
-})
+const pause = defineGuarded<{ isPaused: boolean }>(
+  'META.PAUSE',
+  () => 'pause',
+  { isPaused: flag },
+  (keyspace, { isPaused }) => {
+    const cluster = loadCluster(keyspace)
+    if (cluster.isPaused !== isPaused) storeCluster(keyspace, { ...cluster, isPaused })
+    return json({})
+  },
+)
 
 /**
  * Raises the cluster's feature level to the highest that all members support when the entry is applied. If a node

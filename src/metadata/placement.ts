@@ -121,8 +121,9 @@ function isSame(a: readonly ShardPin[], b: readonly ShardPin[]): boolean {
 }
 
 /** The caller has checked the zone rule. If zones change afterward, the placement ignores the pins that break it. */
-const setPins = define<PinsRequest>(
+const setPins = defineGuarded<PinsRequest>(
   'META.PINS',
+  () => 'pins',
   { shard: id, before: shardPins, after: shardPins },
   (keyspace, { shard, before, after }) => {
     const cluster = loadCluster(keyspace)
@@ -154,8 +155,9 @@ const setPins = define<PinsRequest>(
 )
 
 /** Removes the pins of one shard, or of all. */
-const unpin = define<{ shard: number | null }>(
+const unpin = defineGuarded<{ shard: number | null }>(
   'META.UNPIN',
+  () => 'pins',
   { shard: value => value === null || id(value) },
   (keyspace, { shard }) => {
     const cluster = loadCluster(keyspace)
