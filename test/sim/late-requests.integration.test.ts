@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { restoreHold } from '../../src/metadata/backups.ts'
 import type { Archives } from '../../src/node/archive/archives.ts'
 import { boot, call, duplicate, finish, wait } from './by-hand.ts'
+import type { SimMachine } from './sim-cluster.ts'
 
 describe('a late duplicate of a change of the replication factor', () => {
   it('does not delete the replicas that a later change has added', async () => {
@@ -129,4 +130,65 @@ describe('a late duplicate of a request of an archive', () => {
       await wait(cluster, 500)
       assert.deepEqual(recorded(), before)
     })
+})
+
+describe("a late duplicate of an operator's request", () => {
+  type Step = (node: NonNullable<SimMachine['node']>) => Promise<unknown>
+  const pin: Step = node => node.placement.move({ shard: 0, role: 'leader', from: null, to: 'node1' })
+  const unpin: Step = node => node.placement.unpin(null)
+  const pause: Step = node => node.administration.pauseRebalance(true)
+  const resume: Step = node => node.administration.pauseRebalance(false)
+  const leave: Step = node => node.administration.leave('node3', true)
+  const stay: Step = node => node.administration.cancelLeave('node3')
+
+  for (const [outcome, command, steps] of [
+    ['bring back a pin', 'META.PINS', [pin, unpin]],
+    ['remove a later pin', 'META.UNPIN', [unpin, pin]],
+    ['pause rebalancing again', 'META.PAUSE', [pause, resume]],
+    ['cancel a later leave', 'META.STAY', [pause, stay, leave]],
+  ] as const)
+    it(`does not ${outcome}`, async () => {
+      const cluster = await boot(3, 3)
+      const node = cluster.machines[1]!.node!
+      const recorded = () => {
+        const { pins, isPaused, nodes } = node.controller.metadata!
+        return { pins, isPaused, states: nodes.map(({ state }) => state) }
+      }
+      const deliver = duplicate(cluster.machines[1]!, command)
+      for (const step of steps) await finish(cluster, step(node))
+      await wait(cluster, 500)
+      const before = recorded()
+      await finish(cluster, deliver())
+      await wait(cluster, 500)
+      assert.deepEqual(recorded(), before)
+    })
+})
+
+describe('a guarded request', () => {
+  it('does not act again when it is repeated after a lost response', async () => {
+    const cluster = await boot(3, 3)
+    const [first, second] = [cluster.machines[0]!.node!, cluster.machines[1]!.node!]
+    const execute = second.controller.execute.bind(second.controller)
+    let deletion: Promise<void> | undefined
+    second.controller.execute = async (command, request, hops = 0) => {
+      if (command === 'META.STREAM.PLACE' && hops === 0 && deletion === undefined) {
+        await execute(command, request, hops)
+        deletion = first.streams.delete('orders')
+        await deletion
+      }
+      return execute(command, request, hops)
+    }
+    assert.equal((await finish(cluster, second.streams.create(orders))).name, 'orders')
+    await assert.rejects(finish(cluster, first.streams.current('orders')), { code: 'NO_SUCH_STREAM' })
+  })
+
+  it('succeeds among 1,000 concurrent creations, and among 100 changes of one stream', async () => {
+    const cluster = await boot(3, 3)
+    const { streams } = cluster.machines[1]!.node!
+    const all = (length: number, start: (i: number) => Promise<unknown>) =>
+      finish(cluster, Promise.all(Array.from({ length }, (_, i) => start(i))))
+    await all(1_000, i => streams.create({ ...orders, name: `orders${i}` }))
+    await all(100, i => streams.change('orders0', { retentionMs: 60_000 + i }))
+    assert.equal((await finish(cluster, streams.current('orders0'))).revision, 100)
+  })
 })
