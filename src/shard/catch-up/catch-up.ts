@@ -11,7 +11,7 @@ import type { HostLimits, HostOptions } from '../loop/host-options.ts'
 import type { Replicas } from '../loop/replicas.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { UncommittedBudget } from '../writes/proposal.ts'
-import { FollowerLag, type LagState, reviewMs, type Sync } from './follower-lag.ts'
+import { expectedForMs, FollowerLag, type LagState, reviewMs, type Sync } from './follower-lag.ts'
 import type { Snapshotter, TransferProgress } from './snapshotter.ts'
 import {
   allowedBytesPerSecond,
@@ -60,6 +60,8 @@ export class CatchUp {
   private readonly snapshotter: Snapshotter
   private readonly nodeBudget: UncommittedBudget
   private readonly led = new Map<Replica, Led>()
+  /** When the compactor first saw the current `neededAfter` of each replica. */
+  private readonly advanced = new WeakMap<Replica, { readonly index: number; readonly atMs: number }>()
   private reviewedAtMs = 0
   private throttledCount = 0
   /** As of the last review. */
@@ -93,17 +95,25 @@ export class CatchUp {
 
   retentionOf(replica: Replica): Retention {
     if (replica.isLeader) this.observe(replica)
-    return replica.raft.raft.retention
+    const { retention } = replica.raft.raft
+    if (this.advanced.get(replica)?.index !== retention.neededAfter)
+      this.advanced.set(replica, { index: retention.neededAfter, atMs: this.options.clock.now() })
+    return retention
   }
 
   /**
    * The entries after this index stay even in a journal beyond its budget, or none if it is infinite. Besides the protected ones, a
    * leader keeps those that a follower lacks while its next acknowledgment is expected, which are a few seconds of writes.
-   * A follower would otherwise lose them just after it has caught up, or before its first response to a new leader.
+   * A follower would otherwise lose them just after it has caught up, or before its first response to a new leader. Any replica may
+   * lead next, so the others keep the needed entries for as long as the slowest member advances.
    */
   keptAfter(replica: Replica): number {
-    let index = this.retentionOf(replica).protectedAfter || Number.POSITIVE_INFINITY
-    if (!replica.isLeader) return index
+    const { neededAfter: needed, protectedAfter } = this.retentionOf(replica)
+    let index = protectedAfter || Number.POSITIVE_INFINITY
+    if (!replica.isLeader) {
+      const isAdvancing = this.options.clock.now() - this.advanced.get(replica)!.atMs <= expectedForMs
+      return needed > 0 && isAdvancing ? Math.min(index, needed) : index
+    }
     for (const { isExpected, neededAfter } of this.ledBy(replica).followers.values())
       if (isExpected) index = Math.min(index, neededAfter)
     return index

@@ -14,6 +14,7 @@ const behindAfterReviews = 6
 const inSyncWithinReviews = 4
 /** On a busy link, one shard's acknowledgments can pause for longer than it takes to fall behind. */
 const expectedForReviews = 12
+export const expectedForMs = expectedForReviews * reviewMs
 /** A follower that has made no progress for 30 s no longer counts as catching up. */
 const stalledAfterReviews = 60
 
