@@ -158,8 +158,8 @@ export class Archiver {
 
   /** Appends until the run ends. Returns the reason, or null if this process is no longer wanted. */
   private async extend(tail: Tail): Promise<string | null> {
-    const { storage, source, clock, onRun } = this.options
-    const images = new ImageCopies(storage, source, tail.run!, () => this.wake())
+    const { clock, onRun } = this.options
+    const images = new ImageCopies(this.options, tail.run!, () => this.wake())
     const throughMs = tail.positions.map(() => tail.throughMs)
     const missingSinceMs = new Map<number, number>()
     try {

@@ -69,7 +69,10 @@ export class ArchiveDirectory implements ArchiveStorage {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return this.inTurn(() => rename(join(this.path, from), join(this.path, to)))
+    return this.inTurn(async () => {
+      await rename(join(this.path, from), join(this.path, to))
+      await syncPath(this.path)
+    })
   }
 
   remove(name: string): Promise<void> {

@@ -5,6 +5,7 @@
  *  000000012.open       the file that is being written: a header in JSON, then blocks
  *  000000011.entries    the same, once the next file exists; it never changes again
  *  RUN-LOG-INDEX.image  the parts of the image that this entry needs, in chunks
+ *  RUN-LOG-INDEX.image.ID.part   one writer's unfinished copy of that file
  *
  *  block = varint through · slices (shard/archive/slices.ts)
  * ```
@@ -63,8 +64,12 @@ export const fileName = (sequence: number, isOpen: boolean) =>
 
 export const imageName = (run: string, log: number, index: number) => `${run}-${log}-${index}.image`
 
+export const partName = (image: string, id: string) => `${image}.${id}.part`
+export const isPartOf = (image: string, name: string) => name.startsWith(`${image}.`)
+
+/** Also accepts the name of an unfinished copy. */
 export function parseImageName(name: string): { run: string; log: number; index: number } | null {
-  const [, run, log, index] = /^([0-9a-f]+)-(\d+)-(\d+)\.image$/.exec(name) ?? []
+  const [, run, log, index] = /^([0-9a-f]+)-(\d+)-(\d+)\.image(?:\.\w+\.part)?$/.exec(name) ?? []
   return run === undefined ? null : { run, log: Number(log), index: Number(index) }
 }
 

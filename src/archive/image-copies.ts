@@ -1,14 +1,21 @@
 import type { Image } from '../keyspace/rows/image.ts'
+import type { Random } from '../lib/prng.ts'
 import { entriesOf, imageOf, type ReadSlice } from '../shard/archive/slices.ts'
 import { imageTransfer } from '../shard/catch-up/images.ts'
 import { damagedPart, downloadPart, type Source } from '../transfer/download.ts'
-import { imageName } from './format.ts'
+import { imageName, isPartOf, partName } from './format.ts'
 import { ItemWriter } from './items.ts'
 import type { ArchiveSource, ArchiveStorage } from './ports.ts'
 
 const chunkBytes = 1024 * 1024
 /** Each attempt may go to another node. */
 const attemptsMax = 5
+
+interface ImageCopiesOptions {
+  readonly storage: ArchiveStorage
+  readonly source: ArchiveSource
+  readonly random: Random
+}
 
 /** The storage has failed, and not the node. */
 class StorageFailure extends Error {}
@@ -17,6 +24,7 @@ class StorageFailure extends Error {}
 export class ImageCopies {
   private readonly storage: ArchiveStorage
   private readonly source: ArchiveSource
+  private readonly random: Random
   private readonly run: string
   private readonly onCopied: () => void
   /** By log: the entry whose image was last attempted. */
@@ -25,9 +33,10 @@ export class ImageCopies {
   private failure: Error | null = null
   private isStopped = false
 
-  constructor(storage: ArchiveStorage, source: ArchiveSource, run: string, onCopied: () => void) {
+  constructor({ storage, source, random }: ImageCopiesOptions, run: string, onCopied: () => void) {
     this.storage = storage
     this.source = source
+    this.random = random
     this.run = run
     this.onCopied = onCopied
   }
@@ -62,12 +71,17 @@ export class ImageCopies {
   }
 
   private async copy({ log, last, node }: ReadSlice, image: Image): Promise<void> {
-    const stored = (writing: Promise<void>) =>
-      writing.catch((error: Error) => {
+    const stored = <Result>(work: Promise<Result>) =>
+      work.catch((error: Error) => {
         throw new StorageFailure(error.message)
       })
-    const file = new ItemWriter(this.storage, imageName(this.run, log, last.index))
-    await stored(this.storage.remove(file.name))
+    const { storage } = this
+    const name = imageName(this.run, log, last.index)
+    // A writer that has been replaced may still be here after its successor has stored the entry. So each copy has a name of
+    // its own, and only a complete one gets the final name. If a successor's unfinished copy is removed, it starts again.
+    const file = new ItemWriter(storage, partName(name, Buffer.from(this.random.bytes(8)).toString('hex')))
+    for (const each of await stored(storage.list()))
+      if (isPartOf(name, each)) await stored(storage.remove(each))
     const source: Source = {
       description: `of an image on ${node}`,
       read: chunk => this.source.readChunk(node, imageTransfer(image.id), chunk),
@@ -78,5 +92,6 @@ export class ImageCopies {
     for (const part of image.parts)
       if (!(await downloadPart(source, part, chunkBytes, bytes => stored(file.append(bytes)))))
         throw damagedPart(source, part.name)
+    if (file.bytes > 0) await stored(storage.rename(file.name, name))
   }
 }

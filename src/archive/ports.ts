@@ -19,6 +19,7 @@ export interface ArchiveStorage {
   write(name: string, position: number, chunks: readonly Bytes[]): Promise<void>
   /** Makes whatever any process has written to the file durable. */
   sync(name: string): Promise<void>
+  /** Replaces `to` atomically, and resolves once that is durable. */
   rename(from: string, to: string): Promise<void>
   /** Succeeds if the file does not exist. */
   remove(name: string): Promise<void>
