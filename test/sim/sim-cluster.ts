@@ -14,7 +14,7 @@ import { Node } from '../../src/node/node.ts'
 import type { NodeOptions } from '../../src/node/node-options.ts'
 import type { Identity } from '../../src/node/ports.ts'
 import { planMemory } from '../../src/server/memory-plan.ts'
-import type { FollowerLag } from '../../src/shard/catch-up/follower-lag.ts'
+import { expectedForMs, type FollowerLag } from '../../src/shard/catch-up/follower-lag.ts'
 import type { HostLimits, HostOptions } from '../../src/shard/loop/host-options.ts'
 import type { Replica } from '../../src/shard/replica/replica.ts'
 import type { RaftLimits, RaftSettings } from '../../src/shard/replica/replica-options.ts'
@@ -656,8 +656,18 @@ export class SimCluster {
     // After a full disk, checkpoints pause, and the journal is the only copy meanwhile.
     const isPaused = (host.checkpointer as unknown as { readonly nextMs: number }).nextMs > 0
     // Asking `keptAfter` would update the followers, and so change the run.
-    const { led } = host.catchUp as unknown as { led: Map<Replica, { followers: Map<number, FollowerLag> }> }
+    const { led, advanced } = host.catchUp as unknown as {
+      led: Map<Replica, { followers: Map<number, FollowerLag> }>
+      advanced: WeakMap<Replica, { index: number; atMs: number }>
+    }
+    // A follower may lead next, so it keeps a trailing member's entries for as long as a leader can.
+    const isKeepingAsFollower = (replica: Replica) => {
+      const { index = 0, atMs = 0 } = advanced.get(replica) ?? {}
+      const isTrailing = index > 0 && index + trailingEntriesMin < replica.appliedIndex
+      return isTrailing && !replica.isLeader && machine.clock.now() - atMs <= expectedForMs
+    }
     const isKeeping = (replica: Replica) =>
+      isKeepingAsFollower(replica) ||
       [...(led.get(replica)?.followers.values() ?? [])].some(
         ({ isExpected, neededAfter }) =>
           isExpected && neededAfter + trailingEntriesMin < replica.appliedIndex,
