@@ -66,10 +66,24 @@ export class RaftLog {
 
   /** The fingerprint of the entry at `index`, or 0 if the entry is not available. */
   fingerprint(index: number): number {
-    if (index < this.firstIndex() || index > this.lastIndex()) return 0
+    const entry = this.peek(index)
+    return entry === null ? 0 : fingerprintOf(entry.data)
+  }
+
+  /** The last entry with data in [indexMin, index], or `index` if none is available. */
+  lastWithData(indexMin: number, index: number): number {
+    for (let at = index; at >= indexMin; at--) {
+      const entry = this.peek(at)
+      if (entry === null) break
+      if (entry.data.length > 0) return at
+    }
+    return index
+  }
+
+  private peek(index: number): Entry | null {
+    if (index < this.firstIndex() || index > this.lastIndex()) return null
     const { offset, entries } = this.unstable
-    const entry = index >= offset ? entries[index - offset] : this.storage.peek(index)
-    return entry == null ? 0 : fingerprintOf(entry.data)
+    return (index >= offset ? entries[index - offset] : this.storage.peek(index)) ?? null
   }
 
   /** Whether it is certain that this log does not contain that entry, not even in its compacted part. */

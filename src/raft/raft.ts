@@ -747,11 +747,11 @@ export class Raft {
     if (log.contradicts(index, logTerm, rejectHint)) return index
     let shared: Entry | null = null
     for (const entry of entries) {
-      if (log.matchTerm(entry.index, entry.term)) shared = entry
+      if (log.matchTerm(entry.index, entry.term)) shared = entry.data.length > 0 ? entry : shared
       else if (entry.index > log.committed) break
       else if (log.lacks(entry.index, entry.term, 0)) return entry.index
     }
-    // Logs that have diverged do not converge again, so the last shared position is enough.
+    // Logs that have diverged do not converge again, so the last shared position that has data is enough.
     return shared !== null && log.lacks(shared.index, shared.term, fingerprintOf(shared.data))
       ? shared.index
       : null
@@ -1101,6 +1101,9 @@ export class Raft {
   /** Sends an append, or a snapshot if the entries are compacted. `sendIfEmpty` allows an append without entries. */
   private sendAppend(to: number, progress: Progress, sendIfEmpty: boolean): boolean {
     if (progress.isPaused()) return false
+    // Two leaders of one term write the same empty entry (fingerprint.ts), so a probe compares the data in front of it.
+    if (progress.state === 'probe' && this.config.comparesHistory)
+      progress.next = this.log.lastWithData(progress.match + 1, progress.next - 1) + 1
     const index = progress.next - 1
     const logTerm = this.log.term(index)
     if (logTerm === undefined) return this.sendSnapshot(to, progress)

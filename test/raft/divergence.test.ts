@@ -149,6 +149,32 @@ describe('two leaders of one term', () => {
       })
     }
 
+  describe('that have both written an empty entry', () => {
+    const logWith = (text: string) => [entry(1, 1, 'a'), entry(2, 1, text), entry(3, 2, '')]
+    const nodeWith = (id: number, text: string) => {
+      const node = testNode(peers, { ...config, id })
+      node.raft.step({ ...draft('MsgApp', id, 3, 2), entries: logWith(text), commit: 2 })
+      settle(node)
+      return node
+    }
+
+    it('are told apart by the first probe of a later leader', () => {
+      const leader = nodeWith(2, 'b')
+      leader.raft.campaign()
+      settle(leader)
+      leader.raft.step({ ...draft('MsgVoteResp', 2, 3, 3), ...voteFor(leader) })
+      const probe = settle(leader).find(({ kind, to }) => kind === 'MsgApp' && to === 1)!
+      assert.equal(nodeWith(1, 'other').raft.step(probe), 'diverged')
+      assert.equal(nodeWith(1, 'b').raft.step(probe), 'ok')
+    })
+
+    it('are told apart by an append that ends in it', () => {
+      const message = append(3, { entries: logWith('b'), commit: 3 })
+      assert.equal(nodeWith(1, 'other').raft.step(message), 'diverged')
+      assert.equal(nodeWith(1, 'b').raft.step(message), 'ok')
+    })
+  })
+
   it('are not taken to agree beyond a snapshot', () => {
     const node = follower()
     const confState = { ...emptyConfState, voters: [1, 2, 3] }
