@@ -223,7 +223,7 @@ export abstract class ClusterParts {
       movesMax: options.rebalanceMovesMax,
       quarantine: options.quarantine,
       members: () => nodes.known,
-      delaysRemoval: leader => this.archives.delaysRemoval(leader),
+      delaysRemoval: (leader, operation) => this.archives.delaysRemoval(leader, operation),
       measureForJoin: () => (this.sizes.isNeeded ? this.sizes.update(true) : null),
       onMetadata: metadata => this.onMetadata(metadata),
       onEvent: event => this.eventLog.note(event),

@@ -57,7 +57,7 @@ export class Archives {
   private readonly context: NodeContext
   private readonly logs: LocalLogs
   private readonly reports = new Map<string, Report>()
-  private readonly removals = new WeakMap<Replica, { readonly index: number; readonly untilMs: number }>()
+  private readonly removals = new WeakMap<Replica, { readonly operation: number; readonly untilMs: number }>()
 
   constructor(context: NodeContext, journal: Journal) {
     this.context = context
@@ -191,11 +191,12 @@ export class Archives {
   }
 
   /** Whether a leader should wait before it removes a member, which may have the last copy of entries that are not archived. */
-  delaysRemoval(leader: Replica): boolean {
+  delaysRemoval(leader: Replica, operation: number): boolean {
     if (this.archivedIndex(leader.group) + 1 >= leader.raft.firstIndex) return false
-    const [{ index }, nowMs] = [leader.configuration, this.context.clock.now()]
-    if (this.removals.get(leader)?.index !== index)
-      this.removals.set(leader, { index, untilMs: nowMs + removalMsMax })
+    const nowMs = this.context.clock.now()
+    // An operation waits once, however many members it removes.
+    if (this.removals.get(leader)?.operation !== operation)
+      this.removals.set(leader, { operation, untilMs: nowMs + removalMsMax })
     return nowMs < this.removals.get(leader)!.untilMs
   }
 

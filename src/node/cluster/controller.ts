@@ -50,7 +50,7 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   /** The nodes whose addresses are known. */
   readonly members: () => readonly string[]
   /** Whether a leader should not remove a member yet. */
-  readonly delaysRemoval: (leader: Replica) => boolean
+  readonly delaysRemoval: (leader: Replica, operation: number) => boolean
   /** Records current sizes, or returns null if sizes do not count. */
   readonly measureForJoin: () => Promise<void> | null
   /** Called when the cluster metadata has changed. */
@@ -306,7 +306,8 @@ export class Controller {
         break
       }
       case 'change': {
-        if (step.changes[0]!.kind === 'removeNode' && this.options.delaysRemoval(replica)) return
+        if (step.changes[0]!.kind === 'removeNode' && this.options.delaysRemoval(replica, operation.id))
+          return
         const context = encodeChange({
           operation: operation.id,
           expectedIndex: replica.configuration.index,
