@@ -294,7 +294,10 @@ describe('the slow log', () => {
       assert.ok(calls.length >= early.length)
       for (const call of calls.filter(({ cause }) => cause !== 'lock')) {
         assert.deepEqual([call.causeNode, call.error], [leader.nodeId, ''], JSON.stringify(call))
-        if (call.command === 'SET') assertCause(call, 'leader', 'no_leader', leader)
+        // After the election, a SET may also wait for the lock of an MSET.
+        const { partsUs, durationUs } = call
+        const unlocked = { ...call, durationUs: durationUs - partsUs.lock, partsUs: { ...partsUs, lock: 0 } }
+        if (call.command === 'SET') assertCause(unlocked, 'leader', 'no_leader', leader)
       }
     })
 

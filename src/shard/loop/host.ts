@@ -490,7 +490,8 @@ export class Host implements Loop {
       }
       if (message.kind === 'MsgSnap') this.snapshotReceiver.receive(replica, message)
       else replica.step(message)
-      if (message.from === replica.raft.lead) {
+      // A leader that has stepped down campaigns while its followers still take it for their leader. It is not silent.
+      if (message.from === replica.raft.lead && !electionKinds.has(message.kind)) {
         replica.lastLeader = from
         replica.lastLeaderTick = this.ticks
       } else if (from === replica.lastLeader && electionKinds.has(message.kind)) replica.lastLeader = null
