@@ -463,7 +463,7 @@ export function openLogs(
 }
 
 /** Returns a check for whether an edition other than `own` has a log. A directory that cannot be read may have any log. */
-function logsOutside(disk: Disk, own: string): (log: string) => boolean {
+export function logsOutside(disk: Disk, own: string): (log: string) => boolean {
   try {
     const editions = disk
       .list(root)

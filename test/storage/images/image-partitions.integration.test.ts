@@ -143,21 +143,25 @@ describe('an image of partitions', () => {
       )
     })
 
-  it('keeps the records of a new replica when the old one on its node is destroyed', async () => {
-    const image = await upload({ end: 3 })
-    const [old, next] = [replica(1, 1_000), replica(2, 1_000)]
-    await old.add(1, image)
-    await old.state.checkpoint(meta(1))
-    await next.add(1, image)
-    next.append(2, 'c')
-    await next.state.checkpoint(meta(2))
-    await store.close()
-    store = new LmdbStateStore({ directory, replicasMax: 8 })
-    // Closing the old replica's open log truncates what follows its end.
-    assert.equal(replica(1, 1_000).records().length, 3)
-    await store.destroy(1)
-    assert.deepEqual(replica(2, 1_000).records(), ['a@5000', 'b@5000', 'late@5000', 'c@5000'])
-  })
+  for (const how of ['added', 'loaded as a whole shard'])
+    it(`is ${how} by two replicas on a node, and the new one keeps its records when the old one is destroyed`, async () => {
+      const image = await upload({ end: 3 })
+      const take = async (number: number) => {
+        if (how === 'added') await replica(number, 1_000).add(1, image)
+        else await store.open(number).load({ image, revision: 1, rows: new MemoryRows() }, meta(1))
+        return replica(number, 1_000)
+      }
+      await (await take(1)).state.checkpoint(meta(1))
+      const next = await take(2)
+      next.append(2, 'c')
+      await next.state.checkpoint(meta(2))
+      await store.close()
+      store = new LmdbStateStore({ directory, replicasMax: 8 })
+      // Closing the old replica's open log truncates what follows its end.
+      assert.equal(replica(1, 1_000).records().length, 3)
+      await store.destroy(1)
+      assert.deepEqual(replica(2, 1_000).records(), ['a@5000', 'b@5000', 'late@5000', 'c@5000'])
+    })
 
   it('keeps its files when it is loaded as a whole shard', async () => {
     const image = await upload()

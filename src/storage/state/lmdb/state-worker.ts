@@ -32,8 +32,8 @@ import { freeBytes } from '../../../system/free-bytes.ts'
 import type { Part } from '../../../transfer/parts.ts'
 import { checkedLogs, damagedImage, imageDirectory, readPatch, readRows } from '../../images/image-blocks.ts'
 import { isNoSpace } from '../../no-space.ts'
-import { editionDirectory, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
-import { reuseRecords } from '../../records/record-reuse.ts'
+import { editionDirectory, logsOutside, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
+import { filesOfLog, reuseRecords } from '../../records/record-reuse.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import { type PackedRow, RowDigest, unpackRows } from '../row-codec.ts'
 import { copyFreeBytesMin } from '../snapshots/copy-space.ts'
@@ -342,6 +342,15 @@ class ImageLogsDisk extends FileDisk {
     return path.endsWith(storeSuffix) ? Object.assign(file, { truncate }) : file
   }
 
+  /** Has the log's last file copied, even if it ends where the log does. */
+  unshare(directory: string): void {
+    const last = filesOfLog(this, directory).at(-1)?.path
+    if (last === undefined || this.sizes.has(last)) return
+    const file = super.open(last)
+    this.sizes.set(last, file.size())
+    file.close()
+  }
+
   /** The caller syncs the directories. */
   truncateCopies(dataDir: string): void {
     for (const [path, size] of this.sizes) {
@@ -416,7 +425,12 @@ function installRecords(
   }
   const recordContext = { disk, map: heapMapper(disk), random: systemRandom, warm: new WarmSegments() }
   openLogs(recordContext, records, partitions).close()
-  if (disk instanceof ImageLogsDisk) disk.truncateCopies(dataDir)
+  if (disk instanceof ImageLogsDisk) {
+    // As in `RecordLogs.adopt`, the last file must have one owner. Nothing appends to the image's own logs.
+    const logs = records === indexed ? [] : [...new Set(parts.map(({ log }) => log))]
+    for (const log of logs.filter(logsOutside(disk, records))) disk.unshare(`${records}/${log}`)
+    disk.truncateCopies(dataDir)
+  }
   const directories = new Set<string>()
   for (const { log } of parts)
     for (let path = `${records}/${log}`; path !== '.'; path = dirname(path))
