@@ -64,8 +64,8 @@ export const fileName = (sequence: number, isOpen: boolean) =>
 
 export const imageName = (run: string, log: number, index: number) => `${run}-${log}-${index}.image`
 
-export const partName = (image: string, id: string) => `${image}.${id}.part`
-export const isPartOf = (image: string, name: string) => name.startsWith(`${image}.`)
+export const draftName = (image: string, id: string) => `${image}.${id}.part`
+export const isDraftOf = (image: string, name: string) => name.startsWith(`${image}.`)
 
 /** Also accepts the name of an unfinished copy. */
 export function parseImageName(name: string): { run: string; log: number; index: number } | null {

@@ -3,7 +3,7 @@ import type { Random } from '../lib/prng.ts'
 import { entriesOf, imageOf, type ReadSlice } from '../shard/archive/slices.ts'
 import { imageTransfer } from '../shard/catch-up/images.ts'
 import { damagedPart, downloadPart, type Source } from '../transfer/download.ts'
-import { imageName, isPartOf, partName } from './format.ts'
+import { draftName, imageName, isDraftOf } from './format.ts'
 import { ItemWriter } from './items.ts'
 import type { ArchiveSource, ArchiveStorage } from './ports.ts'
 
@@ -79,9 +79,9 @@ export class ImageCopies {
     const name = imageName(this.run, log, last.index)
     // A writer that has been replaced may still be here after its successor has stored the entry. So each copy has a name of
     // its own, and only a complete one gets the final name. If a successor's unfinished copy is removed, it starts again.
-    const file = new ItemWriter(storage, partName(name, Buffer.from(this.random.bytes(8)).toString('hex')))
+    const file = new ItemWriter(storage, draftName(name, Buffer.from(this.random.bytes(8)).toString('hex')))
     for (const each of await stored(storage.list()))
-      if (isPartOf(name, each)) await stored(storage.remove(each))
+      if (isDraftOf(name, each)) await stored(storage.remove(each))
     const source: Source = {
       description: `of an image on ${node}`,
       read: chunk => this.source.readChunk(node, imageTransfer(image.id), chunk),
