@@ -22,7 +22,7 @@ function marked(isAwaited = false) {
   const [quiet, busy] = [0, 1].map(
     group => ({ group, appliedBytes: 0, copiedAt: null, state: { checkpointed: { index } } }) as Replica,
   ) as [Replica, Replica]
-  for (const replica of [quiet, busy]) copies.mark(replica, index)
+  copies.mark([quiet, busy].map(replica => ({ replica, index })))
   busy.appliedBytes = barrierLimits.earlyBytes
   return { copies, events, quiet, busy, world, pass: (ms: number) => world.run(world.nowMs + ms) }
 }
@@ -56,8 +56,17 @@ describe('the shards of a barrier', () => {
   it('are released by the next barrier', async () => {
     const { copies, events, busy, pass } = marked()
     await pass(1_000)
-    copies.mark(busy, index + 1)
+    copies.mark([{ replica: busy, index: index + 1 }])
     await pass(1_000)
     assert.deepEqual([events, busy.copiedAt], [['copy 1', 'release 1'], index + 1])
+  })
+
+  it('are released by the next barrier, even if the node no longer leads them', async () => {
+    const { copies, events, quiet, busy, world, pass } = marked()
+    await pass(1_000)
+    copies.mark([])
+    await pass(1_000)
+    assert.deepEqual(events, ['copy 1', 'release 1'])
+    assert.deepEqual([quiet.copiedAt, busy.copiedAt, world.waiting], [null, null, 0])
   })
 })

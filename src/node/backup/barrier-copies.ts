@@ -2,9 +2,12 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 
-interface Marked {
+interface Mark {
   readonly replica: Replica
   readonly index: number
+}
+
+interface Marked extends Mark {
   readonly markedAtMs: number
   /** Null unless the copy was started before its request. */
   early: Promise<Snapshot> | null
@@ -41,11 +44,16 @@ export class BarrierCopies {
     this.isAwaited = isAwaited
   }
 
-  /** Replaces the shard's mark of an earlier barrier. */
-  mark(replica: Replica, index: number): void {
-    this.discard(replica.group)
-    replica.copiedAt = index
-    this.byShard.set(replica.group, { replica, index, markedAtMs: this.clock.now(), early: null })
+  /**
+   * Replaces all marks of earlier barriers, also those of shards that have another leader now. Frequent backups would
+   * otherwise keep them from ever counting as abandoned.
+   */
+  mark(marks: readonly Mark[]): void {
+    this.discardAll()
+    for (const { replica, index } of marks) {
+      replica.copiedAt = index
+      this.byShard.set(replica.group, { replica, index, markedAtMs: this.clock.now(), early: null })
+    }
     this.noteUse()
     if (!this.isPolling) this.poll()
   }
@@ -64,18 +72,14 @@ export class BarrierCopies {
   }
 
   discardAll(): void {
-    for (const shard of [...this.byShard.keys()]) this.discard(shard)
-  }
-
-  private discard(shard: number): void {
-    const marked = this.byShard.get(shard)
-    if (marked === undefined) return
-    this.byShard.delete(shard)
-    if (marked.replica.copiedAt === marked.index) marked.replica.copiedAt = null
-    marked.early?.then(
-      snapshot => snapshot.release(),
-      () => undefined,
-    )
+    for (const { replica, index, early } of this.byShard.values()) {
+      if (replica.copiedAt === index) replica.copiedAt = null
+      early?.then(
+        snapshot => snapshot.release(),
+        () => undefined,
+      )
+    }
+    this.byShard.clear()
   }
 
   private poll(): void {

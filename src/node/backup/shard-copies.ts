@@ -134,14 +134,13 @@ export class ShardCopies implements CopyService {
     if (step !== 'mark') return []
     if (!host.isHolding)
       throw new RoundhouseError('NOT_READY', { why: 'the write pause for the backup timed out' })
-    return [...host.all()].flatMap(replica => {
-      if (replica.group === metaGroup) return []
-      const index = replica.proposeVerify()
-      if (index === null) return []
-      this.marked.mark(replica, index)
-      host.touch(replica)
-      return [{ shard: replica.group, node: nodeId, index }]
+    const marks = [...host.all()].flatMap(replica => {
+      const index = replica.group === metaGroup ? null : replica.proposeVerify()
+      return index === null ? [] : [{ replica, index }]
     })
+    this.marked.mark(marks)
+    for (const { replica } of marks) host.touch(replica)
+    return marks.map(({ replica, index }) => ({ shard: replica.group, node: nodeId, index }))
   }
 
   /** An attempt that is still running afterward may only be waiting for a lock, so it is no reason to fail. */
