@@ -76,12 +76,13 @@ export async function downloadPart(
 
 /** Fetches what `staged` lacks, and verifies it. Parts that fail their checksum are fetched once more. */
 export async function downloadStaged(
-  source: Source,
+  source: Source & { chunkBytesMax?(): number },
   staged: Staged,
   observer: { onReused?(bytes: number): void; onDamaged?(error: Error): void } = {},
 ): Promise<void> {
   const stage = async (chunk: Chunk) => {
-    const bytes = await readWhole(source, chunk)
+    const length = Math.min(chunk.length, source.chunkBytesMax?.() ?? chunk.length)
+    const bytes = await readWhole(source, { ...chunk, length })
     source.checkWanted?.()
     staged.write(chunk.part, chunk.position, bytes)
     dispose(bytes)

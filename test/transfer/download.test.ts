@@ -43,7 +43,7 @@ const downloads: Record<string, (source: Source, written: number[]) => Promise<u
 async function run(
   kind: string,
   change: (bytes: Bytes, read: number) => Bytes,
-  more: Partial<Source> = { clock },
+  more: Partial<Parameters<typeof downloadStaged>[0]> = { clock },
 ) {
   const written: number[] = []
   let reads = 0
@@ -104,4 +104,9 @@ for (const kind of Object.keys(downloads))
 it('a staged part that fails its checksum is fetched once more', async () => {
   const once = (bytes: Bytes, read: number) => (read === 2 ? bytes.map(() => 0) : bytes)
   assert.deepEqual(await run('staged', once), { code: null, reads: 6, text: '0123456789' })
+})
+
+it('a staged part is fetched in smaller chunks if the source limits their size', async () => {
+  const outcome = await run('staged', bytes => bytes, { chunkBytesMax: () => 3 })
+  assert.deepEqual(outcome, { code: null, reads: 4, text: '0123456789' })
 })

@@ -19,6 +19,11 @@ export const restFactor = 11
 export const gapMsMax = 150
 /** The chunk size that is followed by a full pause. */
 export const wholeChunkBytes = 512 * 1024
+/**
+ * The longest that one chunk may use the configured bandwidth. The sender regards a silent receiver as gone, at first after
+ * 5 s. Each of 16 queued downloads must get its turn before that, or it would start again forever.
+ */
+export const turnMsMax = 250
 
 export class PullPace {
   private readonly clock: Clock
@@ -31,6 +36,10 @@ export class PullPace {
   constructor(clock: Clock, bytesPerSecond: number) {
     this.clock = clock
     this.bytesPerSecond = bytesPerSecond
+  }
+
+  get chunkBytesMax(): number {
+    return Math.ceil((this.bytesPerSecond * turnMsMax) / 1000)
   }
 
   /** Resolves when `bytes` may be requested. All downloads of a node share one queue. */

@@ -200,7 +200,9 @@ export class SnapshotReceiver {
       this.pace.note(yieldsToClients() ? Math.max(clock.now() - sentMs, syncMs()) : 0)
       return bytes
     }
-    return downloadStaged({ description: 'of a snapshot', read, clock, checkWanted }, incoming.staged, {
+    const chunkBytesMax = () => (isHurried(group) ? Number.POSITIVE_INFINITY : this.pace.chunkBytesMax)
+    const source = { description: 'of a snapshot', read, clock, checkWanted, chunkBytesMax }
+    return downloadStaged(source, incoming.staged, {
       onReused: bytes => {
         this.counters.bytesReused += bytes
       },

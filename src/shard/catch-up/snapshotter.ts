@@ -56,7 +56,7 @@ interface Sender {
 }
 
 /** After this long without use, a copy is offered again to a waiting follower, or released by a replica that no longer leads. */
-const idleMsMax = 5_000
+export const idleMsMax = 5_000
 /** A leader keeps a copy for this long, so that a receiver that restarts can resume. */
 const unusedMsMax = 300_000
 /** A receiver reads nothing while it reuses, verifies or installs data. It gets this long, plus a second per MiB. */

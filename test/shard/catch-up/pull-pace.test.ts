@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { gapMsMax, PullPace, restFactor, wholeChunkBytes } from '../../../src/shard/catch-up/pull-pace.ts'
+import { incomingMax } from '../../../src/shard/catch-up/snapshot-receiver.ts'
+import { idleMsMax } from '../../../src/shard/catch-up/snapshotter.ts'
 
 const mebibyte = 1024 * 1024
 
@@ -8,7 +10,7 @@ const mebibyte = 1024 * 1024
 class Puller {
   nowMs = 0
   readonly sentMs: number[] = []
-  private readonly pace: PullPace
+  readonly pace: PullPace
   private readonly due: { readonly atMs: number; readonly run: () => void }[] = []
 
   constructor(bytesPerSecond: number) {
@@ -69,6 +71,14 @@ describe('the pace of pulls', () => {
     await puller.pull(20, 200)
     await puller.pull(12, 0)
     assert.equal(puller.gapMs, 1_000 / 64)
+  })
+
+  it('gives every queued download its turn before the sender gives up, at any bandwidth', async () => {
+    for (const bytesPerSecond of [4 * 1024, 64 * 1024, mebibyte, 64 * mebibyte]) {
+      const puller = new Puller(bytesPerSecond)
+      await puller.pull(incomingMax + 1, 0, Math.min(wholeChunkBytes, puller.pace.chunkBytesMax))
+      assert.ok(puller.nowMs < idleMsMax, `${puller.nowMs} ms at ${bytesPerSecond} bytes per second`)
+    }
   })
 
   it('applies to all pulls together', async () => {
