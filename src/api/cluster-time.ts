@@ -37,12 +37,17 @@ export class ClusterTime {
     return last.clusterMs !== null && Math.abs(apartMs) > apartMsMax
   }
 
+  /** True if `now` is the local clock, because the queried node had just started or does not report the time. */
+  get isGuess(): boolean {
+    return this.last?.clusterMs === null
+  }
+
   /**
    * Like `isUnsure`, for the sessions of a node, which no map refreshes. The cluster time follows a step of the wall
    * clocks only later, and neither local clock shows when it does.
    */
   get isOutdated(): boolean {
-    return this.ageMs > outdatedMs || this.isUnsure
+    return this.ageMs > outdatedMs || this.isUnsure || this.isGuess
   }
 
   /** How long ago a node was queried. */

@@ -67,6 +67,7 @@ describe('sessions of a client', () => {
     assert.equal(sessions.time.isUnsure, true)
     sessions.time.set(0)
     assert.deepEqual([sessions.time.isUnsure, sessions.time.now()], [false, wallMs])
+    assert.equal(sessions.time.isOutdated, true)
   })
 
   it('have a limit, and free capacity when one finishes', () => {

@@ -57,6 +57,8 @@ const sequencePauseMs = 20
 const timeAgeMsMax = 120_000
 /** How long a write waits for that. The old time is almost always right, so a silent node must not delay the write. */
 const timeWaitMsMax = 500
+/** A node that has just started does not know the time yet. The pause doubles, because some nodes never report it. */
+const firstGuessPauseMs = 50
 
 export class Engine {
   private readonly options: EngineOptions
@@ -77,6 +79,7 @@ export class Engine {
   private readonly aborts = new Aborts()
   private timeRequest: Promise<void> | null = null
   private timeRenewedMs = Number.NEGATIVE_INFINITY
+  private guessPauseMs = firstGuessPauseMs
   private isClosing = false
   private isDestroyed = false
   private onIdle: (() => void) | null = null
@@ -151,7 +154,8 @@ export class Engine {
    */
   private nextSequence(isOwn = false): SequenceNumber | null {
     const { time } = this.sessions
-    const isOld = time.ageMs > timeAgeMsMax && performance.now() - this.timeRenewedMs > timeAgeMsMax
+    const sinceMs = performance.now() - this.timeRenewedMs
+    const isOld = time.isGuess ? sinceMs > this.guessPauseMs : Math.min(time.ageMs, sinceMs) > timeAgeMsMax
     if (!time.isUnsure && !isOld) return this.sessions.take(isOwn)
     this.timeRequest ??= (time.isUnsure ? this.nodes.refresh() : this.renewTime()).then(() => {
       this.timeRequest = null
@@ -172,6 +176,9 @@ export class Engine {
       })
     })
     this.timeRenewedMs = performance.now()
+    this.guessPauseMs = this.sessions.time.isGuess
+      ? Math.min(2 * this.guessPauseMs, timeAgeMsMax)
+      : firstGuessPauseMs
   }
 
   /** Waits for a sequence number. Resolves with null if the signal aborts first. */

@@ -59,3 +59,15 @@ describe('a client that has been idle', () => {
     await client.set('a', '1')
   })
 })
+
+describe('a client that connected before the node knew the cluster time', () => {
+  it('asks again before it writes', async t => {
+    const { fakes, node } = await start(t)
+    const { status } = node
+    node.status = () => ({ ...status(), timeMs: 0 })
+    const client = await fakes.connect({ timeout: 1_000 })
+    t.after(() => client.destroy())
+    node.status = status
+    await client.set('a', '1')
+  })
+})
