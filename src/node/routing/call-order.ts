@@ -98,7 +98,7 @@ export class Ticket {
   /** The promise to await before starting, or null if the call may start now. */
   readonly previous: Promise<void> | null
   next: Ticket | null = null
-  /** The LocatedCall while it waits for `previous`. An earlier write may add it to its batch (write-batch.ts). */
+  /** The LocatedCall while it waits for `previous` or for a retry. An earlier write may add it to its batch (write-batch.ts). */
   waiting: object | null = null
   private readonly queue: ShardQueue
   /** Null once all predecessors have settled. */
@@ -126,6 +126,11 @@ export class Ticket {
     this.previous = isBlocking && awaited !== null ? awaited.whenPassed() : null
     if (!isRead) this.stopReads()
     this.startAttempt()
+  }
+
+  /** Whether the call has had to wait before its first attempt, or waits now. */
+  get hasWaited(): boolean {
+    return this.previous !== null || this.waiting !== null
   }
 
   startAttempt(): void {

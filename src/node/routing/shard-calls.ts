@@ -200,7 +200,7 @@ export class ShardCalls {
           ? await this.runWithRetries(located, ticket)
           : await readInOrder([ticket], () => this.runWithRetries(located, ticket), revisionOf)
       // The calls that have waited behind this one are moving, although the leader sees no backlog.
-      if (ticket?.next?.previous != null && outcome.status === 'applied') this.busy.note(located.shard)
+      if (ticket?.next?.hasWaited === true && outcome.status === 'applied') this.busy.note(located.shard)
       return outcome
     } catch (error) {
       // Only a bug gets here.
@@ -259,9 +259,14 @@ export class ShardCalls {
       this.counters.retried++
       const before = ticket?.retry() ?? null
       if (!hasCode(last.error, 'NOT_READY', 'LEVEL_TOO_LOW')) this.noteNoLeader(located, pauseMs)
+      // A change of leader rejects a whole pipeline. Its first write takes the others into its batch.
+      if (ticket !== null) ticket.waiting = located
       await sleep(clock, pauseMs)
       if (before !== null) await before
-      if (this.isOver(located)) return outOfTime(located, failure)
+      if (ticket !== null) ticket.waiting = null
+      // Such a batch may have been applied, whatever happened to the call's own last attempt.
+      if (located.outcome === null && this.isOver(located))
+        return located.unknown ?? outOfTime(located, failure)
     }
   }
 

@@ -6,7 +6,7 @@ import { commands } from '../../../src/commands/table.ts'
 import { type ErrorCode, type FactsOf, RoundhouseError } from '../../../src/errors.ts'
 import { limits } from '../../../src/keyspace/limits.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
-import type { Clock } from '../../../src/lib/clock.ts'
+import { type Clock, sleep } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { NodeRecord } from '../../../src/metadata/metadata.ts'
@@ -1003,7 +1003,11 @@ describe('writes of one stream and session to a shard with a remote leader', () 
         Array.from(values, (value, i) =>
           (value === '?'
             ? bench.run('GET', [keyOn(1)], { order })
-            : bench.run('SET', [keyOn(1), value], { order, session: { ...session, sequence: i + 1 } })
+            : bench.run('SET', [keyOn(1), value], {
+                order,
+                session: { ...session, sequence: i + 1 },
+                timeoutMs: 5_000,
+              })
           ).then(text, (error: RoundhouseError) => error.code),
         ),
       )
@@ -1030,6 +1034,41 @@ describe('writes of one stream and session to a shard with a remote leader', () 
     const { send, accepted } = pair(value => (value === 'b' ? second() : responded(value)))
     assert.deepEqual(await send('abcd'), [...'abcd'])
     assert.deepEqual(accepted, [...'abcd'])
+  })
+
+  /** Sends the writes to the local replica, which then loses its leadership and rejects them all. */
+  async function sendToDeposed({ bench, send }: ReturnType<typeof pair>, values: string) {
+    bench.lead(1, () => null)
+    const replies = send(values)
+    await new Promise(setImmediate)
+    bench.hold(1, {})
+    for (const { caller } of bench.here) caller.settle(rejection(notLeader()))
+    return replies
+  }
+
+  it('are batched if they were first pipelined to a local leader', async () => {
+    const nodes = pair()
+    const values = 'abcdefgh'.repeat(batchLimits.writesMax / 4)
+    assert.deepEqual(await sendToDeposed(nodes, values), [...values])
+    assert.equal(nodes.accepted.join(''), values)
+    assert.deepEqual(nodes.sent(), [batchCommand, batchCommand])
+  })
+
+  it('all have an unknown outcome if the response to the batch of their retries was lost', async () => {
+    const nodes = pair()
+    nodes.bench.forwarded = inTurn(
+      () => Promise.reject(unknown()),
+      () => Promise.reject(notLeader()),
+    )
+    assert.deepEqual(await sendToDeposed(nodes, 'abc'), Array(3).fill('OUTCOME_UNKNOWN'))
+  })
+
+  it('do not time out while their retries proceed one by one', async () => {
+    const nodes = pair()
+    nodes.bench.level = 1
+    nodes.bench.forwarded = (_, call) => sleep(nodes.bench.clock, 100).then(() => nodes.deliver(call))
+    const values = 'abcdefgh'.repeat(10)
+    assert.deepEqual(await sendToDeposed(nodes, values), [...values])
   })
 
   it('continue after one that is permanently rejected', async () => {
