@@ -8,6 +8,8 @@
 const apartMsMax = 30_000
 /** A node's status is too expensive to build for each write. */
 const outdatedMs = 10_000
+/** A node that has just started does not know the time yet. It is queried again after this long. */
+export const guessMs = 50
 
 export class ClusterTime {
   private readonly wall: () => number
@@ -47,7 +49,7 @@ export class ClusterTime {
    * clocks only later, and neither local clock shows when it does.
    */
   get isOutdated(): boolean {
-    return this.ageMs > outdatedMs || this.isUnsure || this.isGuess
+    return this.ageMs > (this.isGuess ? guessMs : outdatedMs) || this.isUnsure
   }
 
   /** How long ago a node was queried. */

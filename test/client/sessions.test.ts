@@ -67,7 +67,21 @@ describe('sessions of a client', () => {
     assert.equal(sessions.time.isUnsure, true)
     sessions.time.set(0)
     assert.deepEqual([sessions.time.isUnsure, sessions.time.now()], [false, wallMs])
-    assert.equal(sessions.time.isOutdated, true)
+  })
+
+  it("query a node's time again sooner if it was not known, but not for each write", t => {
+    let nowMs = 0
+    t.mock.method(performance, 'now', () => nowMs)
+    const { time } = new Sessions(() => nowMs)
+    const isOutdatedAfter = (clusterMs: number, ms: number) => {
+      time.set(clusterMs)
+      nowMs += ms
+      return time.isOutdated
+    }
+    assert.deepEqual(
+      [isOutdatedAfter(0, 1), isOutdatedAfter(0, 100), isOutdatedAfter(minute, 100)],
+      [false, true, false],
+    )
   })
 
   it('have a limit, and free capacity when one finishes', () => {

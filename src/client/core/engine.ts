@@ -10,6 +10,7 @@
  * election if necessary.
  */
 
+import { guessMs } from '../../api/cluster-time.ts'
 import { isOutsideDatabases } from '../../api/databases.ts'
 import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
@@ -57,8 +58,6 @@ const sequencePauseMs = 20
 const timeAgeMsMax = 120_000
 /** How long a write waits for that. The old time is almost always right, so a silent node must not delay the write. */
 const timeWaitMsMax = 500
-/** A node that has just started does not know the time yet. The pause doubles, because some nodes never report it. */
-const firstGuessPauseMs = 50
 
 export class Engine {
   private readonly options: EngineOptions
@@ -79,7 +78,8 @@ export class Engine {
   private readonly aborts = new Aborts()
   private timeRequest: Promise<void> | null = null
   private timeRenewedMs = Number.NEGATIVE_INFINITY
-  private guessPauseMs = firstGuessPauseMs
+  /** It doubles while no node reports the time, because some releases never do. */
+  private guessPauseMs = guessMs
   private isClosing = false
   private isDestroyed = false
   private onIdle: (() => void) | null = null
@@ -161,24 +161,22 @@ export class Engine {
       this.timeRequest = null
       // No node has sent the time: this machine's clock is used.
       if (time.isUnsure) time.set(0)
+      this.timeRenewedMs = performance.now()
+      this.guessPauseMs = time.isGuess ? Math.min(2 * this.guessPauseMs, timeAgeMsMax) : guessMs
       this.admitMore()
     })
     return null
   }
 
   /** If no node responds in time, the old time stays in use. */
-  private async renewTime(): Promise<void> {
-    await new Promise<void>(resolve => {
+  private renewTime(): Promise<void> {
+    return new Promise<void>(resolve => {
       const timer = setTimeout(resolve, timeWaitMsMax)
       void this.nodes.refresh().then(() => {
         clearTimeout(timer)
         resolve()
       })
     })
-    this.timeRenewedMs = performance.now()
-    this.guessPauseMs = this.sessions.time.isGuess
-      ? Math.min(2 * this.guessPauseMs, timeAgeMsMax)
-      : firstGuessPauseMs
   }
 
   /** Waits for a sequence number. Resolves with null if the signal aborts first. */

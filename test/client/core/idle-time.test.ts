@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { Nodes } from '../../../src/cli/core/connection.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
@@ -69,5 +70,20 @@ describe('a client that connected before the node knew the cluster time', () => 
     t.after(() => client.destroy())
     node.status = status
     await client.set('a', '1')
+  })
+
+  it('asks less and less often if the node never reports it', async t => {
+    const { fakes, node, time } = await start(t)
+    time.behindMs = 0
+    const { status } = node
+    let queries = 0
+    node.status = () => {
+      queries++
+      return { ...status(), timeMs: 0 }
+    }
+    const client = await fakes.connect({ timeout: 1_000 })
+    t.after(() => client.destroy())
+    for (let i = 0; i < 50; i++, time.passedMs += 200) await client.set('a', '1')
+    assert.ok(queries >= 5 && queries <= 15, `${queries} queries`)
   })
 })
