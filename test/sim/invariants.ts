@@ -392,7 +392,10 @@ export class Invariants extends Ledgers {
         `quorums of group ${group.id} at ${index} need not meet those before: ${JSON.stringify([before, sets])}`,
       )
     for (const id of sets.members) {
-      if (group.removed.has(id)) this.violated(`replica ${id} is back in group ${group.id}`)
+      // An operation that is replaced before it closes may have removed a replica that the next one wants. Its node keeps it
+      // until then, with its vote and its log, so to Raft it is a member that was cut off. A destroyed one has lost both.
+      if (configuration.operation <= (group.removed.get(id) ?? -1))
+        this.violated(`replica ${id} is back in group ${group.id}`)
       else if (this.ledgers.get(id)?.isRemoved === true && !before.members.includes(id))
         this.violated(`replica ${id} comes into group ${group.id}, and was destroyed`)
     }
@@ -403,7 +406,7 @@ export class Invariants extends Ledgers {
     }
     for (const id of before.members) {
       if (sets.members.includes(id)) continue
-      group.removed.add(id)
+      group.removed.set(id, configuration.operation)
       if (this.isDown(this.ledgers.get(id)?.node ?? '')) this.coverage.see('lostNodeReplaced')
     }
     if (votersOutgoing.length > 0) {

@@ -143,8 +143,8 @@ export class GroupTruth {
   stampMs = 0
   /** The log positions of writes that were reported as rejected. */
   readonly rejected = new Set<number>()
-  /** Replicas that have been removed from the configuration. */
-  readonly removed = new Set<number>()
+  /** The replicas that have been removed from the configuration, each with the operation that did so. */
+  readonly removed = new Map<number, number>()
 
   constructor(id: number) {
     this.id = id

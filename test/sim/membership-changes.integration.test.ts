@@ -110,6 +110,64 @@ describe('a move that is replaced by one back to its source', () => {
     })
 })
 
+describe('a replica that was removed by a move that did not close', () => {
+  for (const [by, restarts] of [
+    ['the log', false],
+    ['the log', true],
+    ['a snapshot', false],
+    ['a snapshot', true],
+  ] as const)
+    it(`returns with the next operation${restarts ? ' after a restart' : ''}, and catches up by ${by}`, async () => {
+      const cluster = await boot(4, 3)
+      const source = cluster.machines.findLast(each => replicaOf(each)?.isLeader === false)!
+      const receiver = cluster.machines.find(each => replicaOf(each) === undefined)!
+      const leader = () => cluster.machines.find(each => replicaOf(each)?.isLeader)!
+      const { id } = replicaOf(source)!
+      const record = () => leader().node!.controller.metadata!.shards.get(0)!
+      const { voters } = record()
+      let mayClose = false
+      for (const { controller } of cluster.machines.map(({ node }) => node!)) {
+        const execute = controller.execute.bind(controller)
+        controller.execute = (command, request, hops) =>
+          command === 'META.CLOSE' && !mayClose
+            ? Promise.reject(new RoundhouseError('NO_META_LEADER', { waitedMs: 0 }))
+            : execute(command, request, hops)
+      }
+      move(cluster, source, receiver)
+      const isMember = () => replicaOf(leader())!.configuration.members.some(({ replica }) => replica === id)
+      assert.ok(await wait(cluster, settleMs, () => leader() !== undefined && !isMember()))
+      assert.equal(await call(cluster, leader(), 'SET', 'later', 'written'), 'true')
+      if (by === 'a snapshot') {
+        const replica = replicaOf(leader())!
+        const { appliedIndex } = replica
+        const { checkpointer, compactor } = leader().node!.host
+        void checkpointer
+          .cover(replica, appliedIndex)
+          .then(() => compactor.compactThrough(replica, appliedIndex))
+      }
+      void leader().node!.administration.pauseRebalance(true)
+      await wait(cluster, 1_000)
+      if (restarts) {
+        source.crash()
+        void source.start()
+        await wait(cluster, 3_000)
+      }
+      const { counters } = source.node!.host.snapshotReceiver
+      const snapshots = counters.received
+      const request = { group: 0, replaces: record().operation!.id, voters, learners: [] }
+      void leader().node!.controller.execute('META.OPEN', request)
+      assert.ok(await wait(cluster, settleMs, isMember))
+      mayClose = true
+      assert.ok(await wait(cluster, settleMs, () => replicaOf(receiver) === undefined))
+      assert.equal(counters.received - snapshots, by === 'a snapshot' ? 1 : 0)
+      leader().node!.controller.transfer(0, source.nodeId)
+      assert.ok(await wait(cluster, settleMs, () => leader() === source))
+      assert.equal(replicaOf(source)!.id, id)
+      assert.equal(await call(cluster, source, 'GET', 'later'), 'written')
+      await assertIntact(cluster, source)
+    })
+})
+
 describe('a node that an open operation of the meta shard has promoted', () => {
   it('leaves only after it has lost its vote', async () => {
     const cluster = await boot(2, 1)

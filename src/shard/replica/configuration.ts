@@ -36,7 +36,7 @@ export interface Configuration {
 }
 
 export interface Member {
-  /** Replica ids are never reused, so a node that rejoins a group gets a new replica. */
+  /** IDs are never reused, so a node that rejoins a group after its replica was destroyed gets a new one. */
   readonly replica: number
   readonly node: string
 }
