@@ -20,6 +20,26 @@ export async function loggedEvents(
   return (await readEvents(rows, [], { limit: 2 * clusterEventsMax, ...query }, async () => {})).events
 }
 
+const textOf = (event: ClusterEvent) => JSON.stringify({ ...event, id: null })
+
+/**
+ * Returns the first event that repeats an earlier one, or null. The cluster's clock can stand still, so equal events do not
+ * always have the same origin.
+ */
+export function repeatedEvent(events: readonly ClusterEvent[]): ClusterEvent | null {
+  const seen = new Set<string>()
+  let lastOfArchive = ''
+  for (const event of events) {
+    const text = textOf(event)
+    if (seen.has(text) || text === lastOfArchive) return event
+    // A gap can open again after it has closed, but it cannot open or close twice in a row.
+    if (event.kind === 'archive' || event.kind === 'archive_gap') lastOfArchive = text
+    // Two operations of a shard can close in one millisecond, and a simulated process can start, crash and start again in one.
+    else if (event.kind !== 'move' && event.kind !== 'node_up') seen.add(text)
+  }
+  return null
+}
+
 /** Returns what is wrong, or null. */
 export async function wrongEventLog({ machines }: SimCluster): Promise<string | null> {
   const machine = machines.find(({ node }) => node?.controller.metadata != null)
@@ -27,15 +47,10 @@ export async function wrongEventLog({ machines }: SimCluster): Promise<string | 
   const { shards } = machine.node!.controller.metadata!
   const events = await loggedEvents(machine)
   if (events.length > clusterEventsMax) return `the event log has ${events.length} events`
-  const seen = new Set<string>()
-  for (const event of events) {
-    const text = JSON.stringify({ ...event, id: null })
-    if (seen.has(text)) return `an event was recorded twice: ${text}`
-    if (event.cause === '') return `an event has no cause: ${text}`
-    // Two operations of a shard can close in the same millisecond of a clock that stands still, and a simulated process can
-    // start, crash and start again in one.
-    if (event.kind !== 'move' && event.kind !== 'node_up') seen.add(text)
-  }
+  const repeated = repeatedEvent(events)
+  if (repeated !== null) return `an event was recorded twice: ${textOf(repeated)}`
+  const causeless = events.find(({ cause }) => cause === '')
+  if (causeless !== undefined) return `an event has no cause: ${textOf(causeless)}`
   for (const [shard, { birth, voters, learners }] of events.length === 0 ? [] : shards) {
     const moves = events.filter(event => event.shard === shard && ['move', 'recovery'].includes(event.kind))
     const unexplained = [...voters, ...learners].find(
