@@ -98,8 +98,11 @@ class Outage {
 
     if (isCrash) for (const machine of victims) void machine.start()
     else network.heal()
-    const isHealed = await world.runPatiently(world.nowMs + healMs, () =>
-      cluster.isSettled(cluster.machines.length),
+    // Each node learns of the return at its own next heartbeat. Until then it rejects calls to the failing shards.
+    const seesAll = ({ node }: SimMachine) => node?.status().nodes.every(({ state }) => state === 'alive')
+    const isHealed = await world.runPatiently(
+      world.nowMs + healMs,
+      () => cluster.isSettled(cluster.machines.length) && cluster.machines.every(seesAll),
     )
     return isHealed ? this.checkAtomic() : 'the cluster did not recover'
   }
