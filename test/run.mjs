@@ -11,7 +11,7 @@ import { bundle } from './bundle.mjs'
 import { needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
 import { Report } from './runner/report.mjs'
 import { filesOf, tiers } from './runner/tiers.mjs'
-import { shortRunFlags } from './runner/v8-flags.mjs'
+import { shortRunFlags, unitFlags } from './runner/v8-flags.mjs'
 
 const help = `Usage: node test/run.mjs [options] [FILE…]
 
@@ -72,7 +72,8 @@ const v8Flags = process.env.ROUNDHOUSE_FULL === '1' ? [] : shortRunFlags
 process.env.TEST_V8_FLAGS = v8Flags.join(' ')
 // Test processes inherit the flags of this process.
 const preload = pathToFileURL(resolve(import.meta.dirname, 'runner/cheap-promises.mjs')).href
-process.execArgv.push(...v8Flags, '--import', preload)
+const isUnitTier = values.tier === 'unit' && !hasNamedFiles
+process.execArgv.push(...v8Flags, ...(isUnitTier ? unitFlags : []), '--import', preload)
 
 const batches = writeBatches(compiled)
 const report = new Report({

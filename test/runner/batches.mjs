@@ -1,13 +1,14 @@
 /**
- * A batch is the entry module of one test process. Starting a process takes longer than most unit test files do, so
- * several of them share a batch. A marker test before each file tells stopwatch.mjs where one file ends and the next starts.
+ * A batch is the entry module of one test process. Starting a process and compiling the program take longer than most unit
+ * test files do, so many of them share a batch.
+ * A marker test before each file shows where one file ends and the next starts.
  */
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { tierOf } from './tiers.mjs'
 
-const filesPerBatchMax = { unit: 16, integration: 4 }
+const filesPerBatchMax = { unit: 48, integration: 4 }
 const stopwatch = pathToFileURL(join(import.meta.dirname, 'stopwatch.mjs')).href
 const timesPath = compiled => join(compiled.directory, 'times.jsonl')
 
@@ -45,11 +46,9 @@ export function writeBatches(compiled) {
   for (const group of [...groups, ...alone.map(file => [file])]) {
     // Node.js 22 and later sort the files by name.
     const path = join(compiled.directory, 'tests', `batch-${String(batches.size).padStart(3, '0')}.js`)
-    const imports = group.flatMap(({ module, source }) => [
-      `${stopwatch}?${new URLSearchParams({ file: source, log: timesPath(compiled) })}`,
-      pathToFileURL(module).href,
-    ])
-    writeFileSync(path, imports.map(url => `import ${JSON.stringify(url)}\n`).join(''))
+    const members = group.map(({ module, source }) => ({ source, url: pathToFileURL(module).href }))
+    const call = `await loadBatch(${JSON.stringify(members)}, ${JSON.stringify(timesPath(compiled))})`
+    writeFileSync(path, `import { loadBatch } from ${JSON.stringify(stopwatch)}\n${call}\n`)
     batches.set(
       path,
       group.map(({ source }) => source),

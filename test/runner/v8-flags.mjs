@@ -8,3 +8,6 @@ const compileLater = process.version.startsWith('v20.')
   : '--invocation-count-for-turbofan=9000'
 
 export const shortRunFlags = ['--max-semi-space-size=64', '--min-semi-space-size=16', compileLater]
+
+/** Unit tests run each path briefly and many of them again later, so inlining and discarding bytecode do not repay their cost. */
+export const unitFlags = ['--no-flush-bytecode', '--no-turbo-inlining']
