@@ -37,11 +37,21 @@ export const bootstrapRequest = (changed: Partial<BootstrapRequest> = {}): Boots
 /** The meta shard's state machine without Raft. It runs requests and exposes the cluster metadata that nodes read. */
 export class MetaShard {
   readonly rows = new MemoryRows()
-  private readonly machine = new StateMachine(this.rows, metaCommands)
+  private readonly machine: StateMachine
   private readonly reader = new MetadataReader()
   private index = 0
   /** The feature level of the next entries. */
   level = 1
+
+  /** Starts empty, or as a copy of `original`. */
+  constructor(original?: MetaShard) {
+    if (original !== undefined) {
+      for (const [key, value] of original.rows.range('', '\xff')) this.rows.put(key, value)
+      this.index = original.index
+      this.level = original.level
+    }
+    this.machine = new StateMachine(this.rows, metaCommands)
+  }
 
   apply(command: string, request: unknown): Applied {
     const operations = [{ command, args: [fromUtf8(JSON.stringify(request))] }]

@@ -9,9 +9,21 @@ import type { MoveRequest } from '../../../src/node/cluster/ports.ts'
 import { planRebalance, type RebalanceInput } from '../../../src/node/cluster/rebalancer.ts'
 import { hash64, joinRequest, MetaShard, settings } from '../meta-shard.ts'
 
+interface Options {
+  readonly replicationFactor?: number
+  readonly shardCount?: number
+  /** Decides the order in which operations complete. */
+  readonly seed?: number
+  /** The same while the cluster grows, and so decides where the replicas are at first. */
+  readonly layoutSeed?: number
+}
+
+/** Growing a cluster node by node takes longer than most tests, so each is grown once and then copied. */
+const grown = new Map<string, { readonly meta: MetaShard; readonly created: readonly string[] }>()
+
 /** The meta shard and the controller's planner, without Raft. A node named `a-1` is in zone `a`. */
 export class PlannedCluster {
-  readonly meta = new MetaShard()
+  readonly meta: MetaShard
   readonly down = new Set<string>()
   readonly lost = new Set<string>()
   readonly full = new Set<string>()
@@ -23,11 +35,23 @@ export class PlannedCluster {
   bytesMin = 1_000
   /** Called whenever operations have been opened. */
   onOpened = () => {}
-  private readonly random: Prng
+  private random: Prng
 
-  constructor(nodes: string, { replicationFactor = 3, shardCount = 16, seed = 1 } = {}) {
-    const [first, ...others] = nodes.split(' ') as [string, ...string[]]
+  constructor(nodes: string, options: Options = {}) {
+    const { replicationFactor = 3, shardCount = 16, seed = 1, layoutSeed = seed } = options
+    const name = `${nodes} ${replicationFactor} ${shardCount} ${layoutSeed}`
+    const known = grown.get(name)
+    this.meta = new MetaShard(known?.meta)
+    if (known === undefined) {
+      this.random = new Prng(layoutSeed)
+      this.grow(nodes, replicationFactor, shardCount)
+      grown.set(name, { meta: new MetaShard(this.meta), created: [...this.created] })
+    } else this.created = [...known.created]
     this.random = new Prng(seed)
+  }
+
+  private grow(nodes: string, replicationFactor: number, shardCount: number): void {
+    const [first, ...others] = nodes.split(' ') as [string, ...string[]]
     this.meta.level = featureLevels.placement
     this.meta.found({
       settings: { ...settings, shardCount, replicationFactor },

@@ -13,7 +13,7 @@ const sum = (values: readonly number[]) => values.reduce((all, value) => all + v
 
 /** Its sizes are not recorded yet, and its disks are nearly empty. */
 function skewed(seed: number, nodes = 'n1 n2 n3 n4 n5 n6'): PlannedCluster {
-  const cluster = new PlannedCluster(nodes, { shardCount: 32, seed })
+  const cluster = new PlannedCluster(nodes, { shardCount: 32, seed, layoutSeed: seed % 2 })
   cluster.shardBytes = zipfianBytes(new Prng(seed), 32, 1)
   cluster.created = []
   return cluster
