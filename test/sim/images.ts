@@ -164,14 +164,20 @@ class Scene {
   private async restore(shard: number, sources: readonly Source[]): Promise<void> {
     for (;;) {
       await this.pause(50)
-      const { node } = this.pick(this.cluster.machines)
+      const machine = this.pick(this.cluster.machines)
+      const { node } = machine
       if (node === null) continue
+      // The object of a process that has crashed would still write to the disk, unknown to the next process.
+      const call = <Result>(start: () => Promise<Result>) =>
+        machine.node === node
+          ? withinTime(this.cluster, start())
+          : Promise.reject(new Error('the connection is closed'))
       const service: ImageService = {
-        write: chunk => withinTime(this.cluster, node.images.write(chunk)),
+        write: chunk => call(() => node.images.write(chunk)),
         install: async request => {
           for (let attempt = 1; ; attempt++)
             try {
-              return await withinTime(this.cluster, node.images.install(request))
+              return await call(() => node.images.install(request))
             } catch (error) {
               if (attempt === 10 || !hasCode(error, 'NO_LEADER', 'UNREACHABLE', 'NOT_READY')) throw error
               await this.pause(200)
@@ -181,9 +187,7 @@ class Scene {
       const run: KeyTarget['run'] = async (command, args) => {
         // A sweep can come between two slices.
         await this.pause(this.random.below(command === 'IMAGE.MERGE' ? 3_000 : 100))
-        return plain(
-          (await withinTime(this.cluster, node.execute(plainCall(command, args.map(toBytes), 3_000)))).reply,
-        )
+        return plain((await call(() => node.execute(plainCall(command, args.map(toBytes), 3_000)))).reply)
       }
       try {
         if (this.outcomes.has(shard)) {
