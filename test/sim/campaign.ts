@@ -375,8 +375,13 @@ async function run(
   await settle('healing')
   if (isBroken()) return finish()
   if (operator !== null && violations.length === 0) {
-    const wrong =
-      (await operator.check()) ?? ((await operator.undo()) ? null : 'the placement cannot be reset')
+    let wrong = await operator.check()
+    // A leader keeps its shard while a follower catches up, and throttled followers may do so until the clients stop.
+    if (wrong !== null && !isBroken() && throttlesFollowers(cluster.settings)) {
+      workload.stop()
+      wrong = await operator.check()
+    }
+    wrong ??= (await operator.undo()) ? null : 'the placement cannot be reset'
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('resetting the placement')
