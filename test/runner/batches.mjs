@@ -10,6 +10,7 @@ import { tierOf } from './tiers.mjs'
 
 const filesPerBatchMax = { unit: 48, integration: 4 }
 const stopwatch = pathToFileURL(join(import.meta.dirname, 'stopwatch.mjs')).href
+const loader = pathToFileURL(join(import.meta.dirname, 'load-in-turn.mjs')).href
 const timesPath = compiled => join(compiled.directory, 'times.jsonl')
 
 /** The integration tests of the protocols run much the same code, which a shared process loads and optimizes once. */
@@ -46,9 +47,19 @@ export function writeBatches(compiled) {
   for (const group of [...groups, ...alone.map(file => [file])]) {
     // Node.js 22 and later sort the files by name.
     const path = join(compiled.directory, 'tests', `batch-${String(batches.size).padStart(3, '0')}.js`)
-    const members = group.map(({ module, source }) => ({ source, url: pathToFileURL(module).href }))
-    const call = `await loadBatch(${JSON.stringify(members)}, ${JSON.stringify(timesPath(compiled))})`
-    writeFileSync(path, `import { loadBatch } from ${JSON.stringify(stopwatch)}\n${call}\n`)
+    const urls = group.flatMap(({ module, source }) => [
+      `${stopwatch}?${new URLSearchParams({ file: source, log: timesPath(compiled) })}`,
+      pathToFileURL(module).href,
+    ])
+    // A file of its own may have top-level hooks, which must all exist before the marker test starts.
+    const lines =
+      group.length === 1
+        ? urls.map(url => `import ${JSON.stringify(url)}`)
+        : [
+            `import { loadInTurn } from ${JSON.stringify(loader)}`,
+            `await loadInTurn(${JSON.stringify(urls)})`,
+          ]
+    writeFileSync(path, lines.join('\n'))
     batches.set(
       path,
       group.map(({ source }) => source),

@@ -1,6 +1,14 @@
-/** Loads the files of a batch and measures each of them, from its marker test to the next. The first includes the loading. */
+/**
+ * Measures one test file. A batch imports this module before each file, with the file's path in the query string, and
+ * the marker test that it registers runs just before the tests of that file. The first file includes process startup.
+ */
 import { appendFileSync, readFileSync } from 'node:fs'
 import { it } from 'node:test'
+import { loaded } from './load-in-turn.mjs'
+
+const query = new URL(import.meta.url).searchParams
+/** The file that is being measured, shared by all instances of this module. */
+const current = Symbol.for('roundhouse.stopwatch')
 
 /** CPU time of this process and, on Linux, of the child processes that have exited. */
 function cpuMs() {
@@ -12,30 +20,17 @@ function cpuMs() {
   return own + (Number(fields[13]) + Number(fields[14])) * 10
 }
 
-/** Registers the tests of `files` (`{ source, url }`), and appends each file's time to `log` when it has run. */
-export async function loadBatch(files, log) {
-  let running = null
-  const stop = () => {
-    if (running === null) return { wallMs: 0, cpuMs: 0 }
-    const now = { wallMs: performance.now(), cpuMs: cpuMs() }
-    const time = { file: running.file, wallMs: now.wallMs - running.wallMs, cpuMs: now.cpuMs - running.cpuMs }
-    appendFileSync(log, `${JSON.stringify(time)}\n`)
-    return now
-  }
-  process.on('exit', stop)
-
-  // No test runs before all files are loaded, because a test may change a limit that a later file reads as it loads.
-  let release
-  const loaded = new Promise(resolve => {
-    release = resolve
-  })
-  for (const { source, url } of files) {
-    it(`start of ${source}`, async () => {
-      await loaded
-      running = { file: source, ...stop() }
-    })
-    // With static imports, a file that awaits at its top level would register its tests behind the markers of later files.
-    await import(url).catch(error => void it('loads', () => Promise.reject(error)))
-  }
-  release()
+function stop() {
+  const { file, ...start } = globalThis[current]
+  const now = { wallMs: performance.now(), cpuMs: cpuMs() }
+  const time = { file, wallMs: now.wallMs - start.wallMs, cpuMs: now.cpuMs - start.cpuMs }
+  appendFileSync(query.get('log'), `${JSON.stringify(time)}\n`)
+  return now
 }
+
+it(`start of ${query.get('file')}`, async () => {
+  await loaded
+  const isFirst = globalThis[current] === undefined
+  if (isFirst) process.on('exit', stop)
+  globalThis[current] = { file: query.get('file'), ...(isFirst ? { wallMs: 0, cpuMs: 0 } : stop()) }
+})
