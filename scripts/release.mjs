@@ -72,7 +72,7 @@ function publish(options) {
       .digest('hex')
   writeFileSync(join(out, 'SHA256SUMS'), names.map(name => `${sumOf(name)}  ${name}\n`).join(''))
   image(options, '--push')
-  const notes = `Image: \`${options.image.toLowerCase()}:${version}\`. Before you upgrade, read docs/operations/upgrading.md.`
+  const notes = `Image: \`${options.image.toLowerCase()}:${version}\`. Before you upgrade, read CHANGELOG.md.`
   const flags = ['--verify-tag', '--notes', notes, ...(version.includes('-') ? ['--prerelease'] : [])]
   run('gh', ['release', 'create', tag, ...flags, ...[...names, 'SHA256SUMS'].map(name => join(out, name))])
 }

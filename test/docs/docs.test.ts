@@ -11,6 +11,7 @@ const root = resolve(import.meta.dirname, '../..')
 const read = (path: string) => readFileSync(join(root, path), 'utf8')
 const pages = [
   'README.md',
+  'CHANGELOG.md',
   'CONTRIBUTING.md',
   ...readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' })
     .filter(name => name.endsWith('.md'))
@@ -109,6 +110,7 @@ describe('the documentation', () => {
       read('docs/operations/upgrading.md'),
     )!
     assert.deepEqual([reported, Number(level)], [version, supportedLevel])
+    assert.equal(/^## (.+)$/m.exec(read('CHANGELOG.md'))![1], version)
   })
 
   it('names only files that exist', () => {
