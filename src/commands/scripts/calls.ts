@@ -17,6 +17,7 @@ import type { RedisValue } from '../redis/value.ts'
 import { isLimitError } from '../server/limit-errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { withoutLongKeys } from '../shared/long-keys.ts'
+import { SortPatternError } from '../shared/sort.ts'
 import { cursorIndexes, positionOf, withDecimalCursor } from './cursors.ts'
 import { type ScriptNeed, scriptNeedsOf } from './grants.ts'
 import type { Meter, ScriptHost } from './redis-library.ts'
@@ -132,7 +133,7 @@ export class ScriptCalls implements ScriptHost {
       return redisValue(command, args, cursorAt === undefined ? reply : withDecimalCursor(reply))
     }
     meter.spend(callCosts.error)
-    const text = redisError(reply)
+    const text = !isCurrent && reply instanceof SortPatternError ? reply.frozenText : redisError(reply)
     if (this.backend.level >= featureLevels.limitsRejectAll && isLimitError(reply))
       this.overLimit = { error: reply, text }
     return { kind: 'error', text }

@@ -60,8 +60,19 @@ function checkPattern(key: Bytes, pattern: string, option: string): void {
   if (!pattern.includes('*')) return
   // A hash tag before the * applies to every key that the pattern produces.
   const isTagged = /^[^*{]*\{[^}*]+\}/.test(pattern)
-  if (!isTagged || slotOf(fromLatin1(pattern)) !== slotOf(key))
-    rejectOptions(`${option} option of SORT denied in cluster mode`)
+  if (!isTagged || slotOf(fromLatin1(pattern)) !== slotOf(key)) throw new SortPatternError(option)
+}
+
+export class SortPatternError extends RoundhouseError<'SYNTAX'> {
+  /** Every replica runs a script of level 4, which can store this text, so it must not change. */
+  readonly frozenText: string
+
+  constructor(option: string) {
+    super('SYNTAX', {
+      words: `${option} pattern of SORT must have the hash tag of the sorted key before its *, except in databases 1 to 15`,
+    })
+    this.frozenText = `ERR ${option} option of SORT denied in cluster mode`
+  }
 }
 
 /** Returns the values of the result, with undefined where a GET pattern finds nothing. Throws WRONG_TYPE, SYNTAX. */

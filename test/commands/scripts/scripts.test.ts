@@ -87,6 +87,17 @@ describe('a script', () => {
     assert.equal(await node.call(['EVALSHA', shaOf(increment), '1', a]), 1)
   })
 
+  it('gets the error of a SORT pattern with its remedy, but the frozen text in an entry of level 4', async () => {
+    const node = new ScriptedNode()
+    const sort = () => node.eval("return redis.pcall('sort', KEYS[1], 'by', 'w*').err", ['ids'])
+    assert.equal(
+      await sort(),
+      'ERR BY pattern of SORT must have the hash tag of the sorted key before its *, except in databases 1 to 15',
+    )
+    node.level = 4
+    assert.equal(await sort(), 'ERR BY option of SORT denied in cluster mode')
+  })
+
   it('needs feature level 4, and clients cannot call its internal commands', async () => {
     const node = new ScriptedNode()
     assert.match(String(await node.call(['SCRIPT.CLEAR'])), /unknown command/)
