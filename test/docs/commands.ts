@@ -2,6 +2,7 @@
 import { familyOf } from '../../src/cli/core/help.ts'
 import { isServed } from '../../src/commands/redis/call.ts'
 import { userCommands } from '../../src/commands/user-commands.ts'
+import { groupBy } from '../../src/lib/lists.ts'
 import type { OwnCommand } from '../../src/wire/resp/own-command.ts'
 import { ownCommands } from '../../src/wire/resp/own-commands.ts'
 
@@ -54,22 +55,63 @@ function usageOf({ info: { name, arity }, subcommands }: OwnCommand): string {
   return usage
 }
 
-export function commandsTable(): string {
-  const cell = (text: string) => text.replaceAll('|', '\\|')
-  const families = new Map<string, string[]>()
-  const add = (family: string, form: string, summary: string, protocols: string) => {
-    const row = `| \`${cell(form.trim())}\` | ${cell(summary)} | ${protocols} |`
-    families.set(family, [...(families.get(family) ?? []), row])
-  }
-  for (const command of userCommands) {
+/** Redis's manual describes its commands. These are newer than Redis 7.4 or behave differently, so they get a description. */
+const unlikeRedis = new Set(['FLUSHALL', 'OBJECT', 'MEMORY', 'HGETDEL', 'HGETEX', 'HSETEX', 'SCRIPT'])
+/** The groups in which the protocol's own commands behave as in Redis. */
+const ownLikeRedis = new Set(['connection', 'list', 'sorted-set', 'pubsub', 'transactions'])
+
+interface Entry {
+  readonly family: string
+  readonly form: string
+  /** Null if the command behaves as in Redis. */
+  readonly summary: string | null
+  readonly protocols: keyof typeof captions
+}
+
+const captions = {
+  all: [],
+  redis: ['Only over the Redis protocol:'],
+  others: ['Not over the Redis protocol:'],
+}
+
+function entries(): Entry[] {
+  const ofTable = userCommands.map((command): Entry => {
     const { name, usage, summary } = command
-    add(familyOf(command), `${name} ${usage}`, summary, isServed(command) ? 'all' : 'not Redis')
-  }
-  for (const command of ownCommands) {
+    const isLikeRedis = isServed(command) && !name.includes('.') && !unlikeRedis.has(name)
+    return {
+      family: familyOf(command),
+      form: `${name} ${usage}`.trim(),
+      summary: isLikeRedis ? null : summary,
+      protocols: isServed(command) ? 'all' : 'others',
+    }
+  })
+  const ofProtocol = ownCommands.map((command): Entry => {
     const { name, group, summary } = command.info
-    const family = ownFamilies[group] ?? familyOf({ name, redis: { group } })
-    add(family, `${name.toUpperCase()} ${usageOf(command)}`, summary, 'Redis')
-  }
-  const head = '| Command | Description | Protocols |\n|---|---|---|'
-  return [...families].map(([family, rows]) => `### ${family}\n\n${head}\n${rows.join('\n')}`).join('\n\n')
+    return {
+      family: ownFamilies[group] ?? familyOf({ name, redis: { group } }),
+      form: `${name.toUpperCase()} ${usageOf(command)}`.trim(),
+      summary: ownLikeRedis.has(group) ? null : summary,
+      protocols: 'redis',
+    }
+  })
+  return [...ofTable, ...ofProtocol]
+}
+
+/** Returns a block with the syntax of the commands that behave as in Redis, and a list that describes the others. */
+function blocksOf(listed: readonly Entry[]): string[] {
+  const forms = listed.filter(({ summary }) => summary === null).map(({ form }) => form)
+  const items = listed.flatMap(({ form, summary }) => (summary === null ? [] : `- \`${form}\`: ${summary}.`))
+  return [forms.length === 0 ? '' : ['```text', ...forms, '```'].join('\n'), items.join('\n')].filter(Boolean)
+}
+
+export function commandsTable(): string {
+  return [...groupBy(entries(), ({ family }) => family)]
+    .flatMap(([family, members]) => [
+      `### ${family}`,
+      ...Object.entries(captions).flatMap(([protocols, caption]) => {
+        const listed = members.filter(each => each.protocols === protocols)
+        return listed.length === 0 ? [] : [...caption, ...blocksOf(listed)]
+      }),
+    ])
+    .join('\n\n')
 }

@@ -1,6 +1,8 @@
 /** The table in docs/reference/errors.md. After adding a code here, run `npm run docs`. */
+
 import { status } from '@grpc/grpc-js'
-import { type ErrorCode, kindOf, RemoteError } from '../../src/errors.ts'
+import { type ErrorCode, type ErrorKind, kindOf, RemoteError } from '../../src/errors.ts'
+import { groupBy } from '../../src/lib/lists.ts'
 import { codeOfKind } from '../../src/net/grpc/status.ts'
 import { failure } from '../../src/wire/http/failure.ts'
 
@@ -121,11 +123,31 @@ const descriptions: Record<ErrorCode, string> = {
   WRONG_TYPE: 'The key holds a different data type.',
 }
 
+const advice: Readonly<Record<ErrorKind, string>> = {
+  invalid: 'Correct the request.',
+  precondition: 'The request conflicts with the current state. Resolve the conflict before you retry.',
+  out_of_range: 'Use a position that exists.',
+  unavailable: 'Retry, preferably on another node.',
+  outcome_unknown:
+    '**The write may have been applied.** Retry with the same [session and sequence](../guides/grpc.md#sessions), or read the data to find out.',
+  exhausted: 'A limit was reached. Slow down, request less or free capacity.',
+  unauthenticated: 'Check the [credentials](../operations/security.md).',
+  denied: 'Check the [rules](../operations/security.md#rules).',
+  data_loss: 'See [Troubleshooting](../operations/troubleshooting.md#disk-failures).',
+}
+
+/** Returns a section for each kind. A code shows its HTTP status only if most codes of its kind have another. */
 export function errorsTable(): string {
-  const rows = (Object.keys(descriptions) as ErrorCode[]).sort().map(code => {
-    const kind = kindOf(code)
-    const http = failure(new RemoteError(code, '')).status
-    return `| \`${code}\` | ${kind} | ${status[codeOfKind[kind]]} | ${http} | ${descriptions[code]} |`
+  const httpOf = (code: ErrorCode) => failure(new RemoteError(code, '')).status
+  const sections = (Object.keys(advice) as ErrorKind[]).map(kind => {
+    const codes = (Object.keys(descriptions) as ErrorCode[]).filter(code => kindOf(code) === kind).sort()
+    const [usual] = [...groupBy(codes, httpOf)].sort(([, a], [, b]) => b.length - a.length)[0]!
+    const items = codes.map(
+      code =>
+        `- \`${code}\`${httpOf(code) === usual ? '' : ` (HTTP ${httpOf(code)})`}: ${descriptions[code]}`,
+    )
+    const statuses = `The gRPC status is ${status[codeOfKind[kind]]}, and the HTTP status is ${usual}.`
+    return `## ${kind}\n\n${advice[kind]} ${statuses}\n\n${items.join('\n')}`
   })
-  return ['| Code | Kind | gRPC status | HTTP | Meaning |', '|---|---|---|--:|---|', ...rows].join('\n')
+  return sections.join('\n\n')
 }

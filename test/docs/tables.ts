@@ -9,10 +9,13 @@ import { join } from 'node:path'
 import { familyOf } from '../../src/cli/core/help.ts'
 import { commands as clientMethods } from '../../src/client/commands/table.ts'
 import { commands } from '../../src/commands/table.ts'
+import type { Form } from '../../src/config/forms.ts'
 import { entries, fallbackText, flagsOf, variablesOf } from '../../src/config/table.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'
 import { commandsTable } from './commands.ts'
 import { errorsTable } from './error-codes.ts'
+
+const clusterNote = 'Reported only by the leader of the meta shard.'
 
 export const tables = [
   { name: 'settings', page: 'docs/reference/configuration.md', create: settingsTable },
@@ -39,27 +42,47 @@ export function withTable(page: string, name: string, text: string): string {
 }
 
 function settingsTable(): string {
-  const code = (texts: readonly string[]) => texts.map(each => `\`${each}\``).join(', ')
-  const rows = entries.map(
-    ([, setting]) =>
-      `| ${code(flagsOf(setting).map(flag => `--${flag}`))} | ${code(variablesOf(setting))} | ` +
-      `${setting.isRequired ? '(required)' : fallbackText(setting)} | ${setting.meaning} Accepted: ${setting.form.accepted}. |`,
-  )
-  return ['| Flag | Variable | Default | Meaning |', '|---|---|---|---|', ...rows].join('\n')
+  const rows = entries.map(([, setting]) => {
+    const flags = flagsOf(setting)
+    const [usual, variables] = [flags[0]!.toUpperCase().replaceAll('-', '_'), variablesOf(setting)]
+    assert.ok(variables.includes(usual), `the page says that ${usual} is a variable`)
+    const names = [...flags.map(flag => `--${flag}`), ...variables.filter(each => each !== usual)]
+    const fallback = setting.isRequired ? '(required)' : fallbackText(setting)
+    return `| ${names.map(name => `\`${name}\``).join(', ')} | ${fallback} | ${setting.meaning}${valuesOf(setting.form)} |`
+  })
+  return ['| Setting | Default | Meaning |', '|---|---|---|', ...rows].join('\n')
+}
+
+/** Returns the accepted values as a sentence, without what the page says once for all settings of that form. */
+function valuesOf({ name, accepted }: Form<unknown>): string {
+  if (['a path', 'true or false'].includes(accepted)) return ''
+  if (!['integer', 'duration', 'size', 'address'].includes(name)) return ` Accepted: ${accepted}.`
+  const short = accepted
+    .replace(/^(an integer|a duration|a size) from /, '')
+    .replace(/, such as [^;(]*[^;( ]/, '')
+  return ` Accepted: ${short}.`
 }
 
 function metricsTable(): string {
-  const rows = families.map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help} |`)
-  return `| Metric | Type | Description |\n|---|---|---|\n${rows.join('\n')}`
+  const table = (ofCluster: boolean) => [
+    '| Metric | Type | Description |',
+    '|---|---|---|',
+    ...families
+      .filter(({ help }) => help.endsWith(clusterNote) === ofCluster)
+      .map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help.replace(clusterNote, '').trim()} |`),
+  ]
+  const caption =
+    'Only the leader of the meta shard reports the following metrics, so aggregate them with `max`.'
+  return [...table(false), '', caption, '', ...table(true)].join('\n')
 }
 
+/** Lists the methods that are not simply named after their command. */
 function methodsTable(): string {
   const groups = new Map<string, string[]>()
   for (const command of commands.values()) {
     const names = Object.entries(clientMethods).flatMap(([name, spec]) =>
-      spec.name === command.name ? [name] : [],
+      spec.name === command.name && name !== command.name.toLowerCase() ? [name] : [],
     )
-    if (command.redis?.reply === 'page') names.push(command.name.toLowerCase())
     if (names.length > 0) groups.set(familyOf(command), [...(groups.get(familyOf(command)) ?? []), ...names])
   }
   const rows = [...groups].map(([group, names]) => `| ${group} | \`${names.join(' ')}\` |`)
