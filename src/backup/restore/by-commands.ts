@@ -9,6 +9,7 @@ import type { FenceLine, GroupLine } from '../format/lines.ts'
 import { type StreamEntry, sizeOf } from '../format/manifest.ts'
 import { BackupReader } from './backup-reader.ts'
 import { restoreFences } from './fences.ts'
+import type { KeyTarget } from './key-writer.ts'
 import { bitmapOf, shardsIn } from './note.ts'
 import type { Skipped } from './report.ts'
 import type { Run } from './run.ts'
@@ -74,6 +75,17 @@ export async function restoreByCommands(run: Run, target: CommandTarget): Promis
     hasGroups: true,
   }
   const onDamaged = ({ message }: Error) => void report.skipped.push({ what: 'a key', why: message })
+  const onKeptIn = (database: number): Pick<KeyTarget, 'onKept'> => ({
+    onKept: (key, type) => run.keptKeys.add(type, database, key),
+  })
+  const { inDatabase } = target
+  const naming: WriteTarget = {
+    ...target,
+    ...onKeptIn(0),
+    ...(inDatabase && {
+      inDatabase: async number => ({ ...(await inDatabase(number)), ...onKeptIn(number) }),
+    }),
+  }
   const done = shardsIn(note.shards)
   const [groups, fences, ends] = [[] as GroupLine[], [] as FenceLine[], new Map<string, number>()]
   const reader = new BackupReader(run.directory, run.signal)
@@ -83,7 +95,7 @@ export async function restoreByCommands(run: Run, target: CommandTarget): Promis
       const own = done.has(shard.shard) ? { ...selection, key: () => null, hasGeoObjects: false } : selection
       // While clients are held, a large key is written in place, and an interruption may have left a part of it.
       const writer = new WriteBack(
-        target,
+        naming,
         own,
         rule === 'overwrite' || filter.isAll ? 'replace' : 'new',
         report,

@@ -6,6 +6,8 @@ export interface Choice {
   readonly hasKeys?: boolean
   /** Selects keys of this database only: those with one of the prefixes, or all if there are none. */
   readonly database?: number | undefined
+  /** The database that gets the keys of `database`, if it is another one. */
+  readonly intoDatabase?: number | undefined
   readonly prefixes: readonly string[]
   readonly streams: readonly string[]
   /** A new name for the single selected prefix or stream, or null to keep the names. */
@@ -22,6 +24,8 @@ export class Filter {
   /** Whether every key and geo object is selected. */
   readonly hasAllKeys: boolean
   readonly renamesKeys: boolean
+  /** Whether a key gets another name or database, and with it any shard. */
+  readonly movesKeys: boolean
   private readonly choice: Choice
   private readonly prefixes: readonly Buffer[]
   private readonly excluded: readonly Buffer[]
@@ -36,6 +40,7 @@ export class Filter {
     const hasKeyspace = this.hasAllKeys || isNarrow
     this.prefixes = (prefixes.length === 0 && hasKeyspace ? [''] : prefixes).map(each => Buffer.from(each))
     this.renamesKeys = hasKeyspace && as !== null
+    this.movesKeys = this.renamesKeys || choice.intoDatabase !== undefined
   }
 
   get hasKeys(): boolean {
@@ -44,6 +49,11 @@ export class Filter {
 
   hasKeysIn(database: number): boolean {
     return this.hasKeys && (this.choice.database ?? database) === database
+  }
+
+  /** Returns the database of the cluster that gets the selected keys of this one. */
+  databaseFor(database: number): number {
+    return this.choice.intoDatabase ?? database
   }
 
   /** Returns the key's name in the cluster, or null if it is not selected. */

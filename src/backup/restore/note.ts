@@ -39,11 +39,12 @@ const digestOf = (value: unknown) =>
 
 export function newNote(
   manifest: Manifest,
-  { prefixes, streams, as, database, hasKeys }: Choice,
+  { prefixes, streams, as, database, intoDatabase, hasKeys }: Choice,
   extendedToMs: number | null,
 ): Note {
   const rest: unknown[] = [
     ...(database === undefined ? [] : [database]),
+    ...(intoDatabase === undefined ? [] : [`into ${intoDatabase}`]),
     ...(hasKeys === true ? ['keys'] : []),
     ...(extendedToMs === null ? [] : ['extended']),
   ]

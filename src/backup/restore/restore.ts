@@ -16,6 +16,7 @@ import { type CommandTarget, restoreByCommands } from './by-commands.ts'
 import { fencesIn, restoreFences } from './fences.ts'
 import { type Choice, Filter } from './filter.ts'
 import type { InstallTarget } from './image-upload.ts'
+import { KeptKeys } from './kept-keys.ts'
 import { restoreKeys } from './keys/restore-keys.ts'
 import { type Compress, withLinesAsRows } from './line-source.ts'
 import type { Rule } from './note.ts'
@@ -63,6 +64,12 @@ export interface RestoreOptions extends Choice {
   readonly onProgress: (bytes: number) => void
 }
 
+export interface Restored extends Report {
+  readonly keptKeys: KeptKeys
+  readonly usesImages: boolean
+  readonly imagesLevel: number
+}
+
 /** The limit of a list in a request to the meta shard. */
 const replacedPerCallMax = 1_000
 /** Higher than any shard can sustain. Streams are assumed to be created at no more than one per second. */
@@ -78,7 +85,7 @@ export async function restore(
   manifest: Manifest,
   target: RestoreTarget,
   options: RestoreOptions,
-): Promise<Report & { readonly usesImages: boolean; readonly imagesLevel: number }> {
+): Promise<Restored> {
   const { rule, isDryRun, extendsTtl } = options
   const filter = new Filter(options)
   const rejection = (why: string) => new RoundhouseError('BACKUP', { directory, why })
@@ -91,18 +98,19 @@ export async function restore(
   const usesImages = level >= imagesLevel
   // With commands, a repeated run could not tell its own unfinished streams from those that it must keep.
   const keepsStreams = rule === 'keep' && (filter.isAll || options.streams.length > 0)
-  const newer = isDryRun
-    ? '--dry-run'
-    : extendsTtl
-      ? '--extend-ttl'
-      : keepsStreams
-        ? '--keep-existing for more than keys'
-        : null
-  if (!usesImages && newer !== null)
+  const newer = [
+    isDryRun && '--dry-run',
+    extendsTtl && '--extend-ttl',
+    options.intoDatabase !== undefined && '--into-database',
+    keepsStreams && '--keep-existing for more than keys',
+  ].find(Boolean)
+  if (!usesImages && newer !== undefined)
     throw rejection(
       `${newer} needs feature level ${imagesLevel}, and the cluster has ${level}; finish its upgrade`,
     )
-  const databases = [0, ...databasesOf(manifest.shards)].filter(database => filter.hasKeysIn(database))
+  const databases = [0, ...databasesOf(manifest.shards)]
+    .filter(database => filter.hasKeysIn(database))
+    .map(database => filter.databaseFor(database))
   // This fails before anything is written if the cluster does not support databases yet.
   for (const database of databases) if (database !== 0) await target.inDatabase?.(database)
 
@@ -156,6 +164,7 @@ export async function restore(
     filter,
     note,
     report,
+    keptKeys: new KeptKeys(),
     save,
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
     leastId,
@@ -173,7 +182,7 @@ export async function restore(
       restoreImages(run, target, source, fences),
     )
   if (!isDryRun) await endRestore(target, note.nonce)
-  return { ...report, usesImages, imagesLevel }
+  return { ...report, keptKeys: run.keptKeys, usesImages, imagesLevel }
 }
 
 export const endRestore = (target: RestoreTarget, restoreId: string) =>
@@ -320,7 +329,7 @@ async function findConflict(
     for (const prefix of filter.newPrefixes) {
       if (!(await target.hasKeysWith(prefix, database))) continue
       const where = database === 0 ? '' : ` in database ${database}`
-      return `keys with the prefix ${JSON.stringify(prefix)} exist${where}; ${advice}, and --as restores under another prefix`
+      return `keys with the prefix ${JSON.stringify(prefix)} exist${where}; ${advice}, and --as or --into-database restores beside it`
     }
   return null
 }

@@ -1,4 +1,5 @@
 import type { Filter } from './filter.ts'
+import type { KeptKeys } from './kept-keys.ts'
 import type { Note, Rule } from './note.ts'
 import type { Report } from './report.ts'
 import type { StreamsOptions, StreamsSource } from './streams/ports.ts'
@@ -10,6 +11,7 @@ export interface Run extends StreamsSource, StreamsOptions {
   readonly skipsDamaged?: boolean
   readonly note: Note
   readonly report: Report
+  readonly keptKeys: KeptKeys
   /** Stores the note in the cluster. */
   save(): Promise<void>
 }

@@ -1,24 +1,39 @@
+import { jsonOf } from '../../api/json/bytes.ts'
 import type { Manifest } from '../../backup/format/manifest.ts'
 import type { Filter } from '../../backup/restore/filter.ts'
-import type { Report } from '../../backup/restore/report.ts'
-import { regainsRetention } from '../../backup/restore/restore.ts'
+import { type Restored, regainsRetention } from '../../backup/restore/restore.ts'
+import { quote } from '../../lib/bytes.ts'
 import { formatDuration } from '../../lib/units.ts'
 import { countText } from '../core/print.ts'
 
 interface Outcome {
-  readonly report: Report & { readonly usesImages: boolean; readonly imagesLevel: number }
+  readonly report: Restored
   readonly manifest: Manifest
   readonly filter: Filter
   readonly isDryRun: boolean
 }
 
+const namesPerLineMax = 10
+
 export function reportJson({ report, isDryRun }: Outcome): object {
-  const { loaded, merged, replacedStreams, keptStreams, usesImages, imagesLevel: _, ...counts } = report
+  const {
+    loaded,
+    merged,
+    replacedStreams,
+    keptStreams,
+    keptKeys,
+    usesImages,
+    imagesLevel: _,
+    ...counts
+  } = report
   return {
     ...counts,
     geo_objects: counts.places,
     replaced_streams: replacedStreams,
     kept_streams: keptStreams,
+    kept_keys: [...keptKeys.byType].flatMap(([type, keys]) =>
+      keys.map(({ database, name }) => ({ database, key: jsonOf(name), type })),
+    ),
     shards_loaded: loaded,
     shards_merged: merged,
     checked: usesImages && !isDryRun,
@@ -28,7 +43,7 @@ export function reportJson({ report, isDryRun }: Outcome): object {
 
 export function reportText(outcome: Outcome): string {
   const { report, isDryRun } = outcome
-  const { keys, places, records, streams, groups, expired, kept, replaced, loaded, merged } = report
+  const { keys, places, records, streams, groups, expired, kept, replaced } = report
   const ifAny = (count: number, text: string) => (count === 0 ? [] : [text])
   const data = [
     countText(keys, 'key'),
@@ -42,6 +57,7 @@ export function reportText(outcome: Outcome): string {
       ...ifAny(replaced, `${isDryRun ? 'would replace' : 'replaced'} ${replaced} that already existed`),
       ...ifAny(expired, `${expired} had expired`),
     ].join('; '),
+    ...keptLines(outcome),
     ...ifAny(streams, `streams: ${streams}, with the offsets of ${countText(groups, 'group')}`),
     ...report.replacedStreams.map(
       name => `${isDryRun ? 'would replace' : 'replaced'} the existing stream ${name}`,
@@ -50,13 +66,32 @@ export function reportText(outcome: Outcome): string {
     ...report.skipped.map(({ what, why }) => `not as in the backup: ${what}: ${why}`),
   ]
   if (isDryRun) return lines.join('\n')
-  const ways = [...ifAny(loaded, `${loaded} loaded whole`), ...ifAny(merged, `${merged} merged`)]
   lines.push(
     report.usesImages
-      ? `checked: counts and checksums match the backup${ways.length === 0 ? '' : ` (shards: ${ways.join(', ')})`}`
+      ? 'checked: counts and checksums match the backup'
       : `not checked: below feature level ${report.imagesLevel}, the data is written with commands`,
   )
   return [...lines, ...retentionLines(outcome)].join('\n')
+}
+
+function keptLines({ report: { keptKeys, kept }, isDryRun }: Outcome): string[] {
+  if (keptKeys.byType.size === 0) return []
+  let unnamed = kept
+  const lines = [...keptKeys.byType].map(([type, keys]) => {
+    const names = keys
+      .toSorted((a, b) => a.database - b.database || a.name.compare(b.name))
+      .slice(0, namesPerLineMax)
+      .map(({ database, name }) => quote(name) + (database === 0 ? '' : ` in database ${database}`))
+    unnamed -= names.length
+    return `  ${type}: ${names.join(', ')}`
+  })
+  return [
+    `left out: what the backup has in these keys, which ${isDryRun ? 'would keep' : 'have kept'} their current contents`,
+    ...lines.sort(),
+    ...(unnamed > 0 ? [`  and ${unnamed} more; --output json names up to 1,000 keys of each type`] : []),
+    '  A queue or an index whose keys are partly old and partly new may not work. To get all of it back, restore it into an',
+    '  empty database with --database N --into-database M.',
+  ]
 }
 
 function retentionLines({ report, manifest, filter }: Outcome): string[] {

@@ -44,6 +44,11 @@ export const restoreSubcommand: Subcommand = {
     ...selectionOptions,
     database: { kind: 'text', describe: 'Only keys in this database', elsewhere: ['db'] },
     as: { kind: 'text', describe: 'New prefix or stream name for the restored data' },
+    'into-database': {
+      kind: 'text',
+      describe: 'Restore the keys of --database into this database',
+      elsewhere: ['to-database', 'target-db'],
+    },
     overwrite: {
       kind: 'boolean',
       describe: 'Replace existing keys and streams that are also in the backup',
@@ -81,16 +86,18 @@ export const restoreSubcommand: Subcommand = {
       'the same from an archive, as of ten minutes ago',
     ],
     ['restore /mnt/backups/monday --prefix user: --as old:user:', 'restores next to the current keys'],
+    ['restore /mnt/backups/monday --database 1 --into-database 9', 'restores a queue beside the current one'],
   ],
   notes:
     'The cluster can have any number of nodes and shards. During a full restore, clients receive the error RESTORING. The\n' +
     'cluster keeps serving while selected keys or streams are restored. See docs/operations/backup.md.',
   async run(input, shell) {
-    const database =
-      input.options.database === undefined
-        ? undefined
-        : parseDatabase(String(input.options.database), '--database')
-    const choice = choiceOf(input, database)
+    const [database, into] = ['database', 'into-database'].map(name =>
+      input.options[name] === undefined ? undefined : parseDatabase(String(input.options[name]), `--${name}`),
+    )
+    if (into !== undefined && database === undefined)
+      throw new UsageError(['--into-database requires --database, which selects the keys to restore there'])
+    const choice = { ...choiceOf(input, database), intoDatabase: into === database ? undefined : into }
     for (const [one, other] of [
       ['overwrite', 'keep-existing'],
       ['dry-run', 'give-up'],

@@ -25,7 +25,11 @@ export interface Destination {
   readonly keys: KeyReader
   targetOf(
     database: number,
-  ): Promise<Required<KeyTarget> & { readonly client: Pick<Client<Buffer>, 'run' | 'atomic'> }>
+  ): Promise<
+    Required<Pick<KeyTarget, 'load' | 'staging'>> & {
+      readonly client: Pick<Client<Buffer>, 'run' | 'atomic'>
+    }
+  >
 }
 
 export interface Batch {

@@ -116,6 +116,50 @@ describe('a backup of databases', () => {
     assert.deepEqual(await send(to, 'GET a; SELECT 1; DBSIZE; SELECT 3; DBSIZE'), ['live', 2, 0])
   })
 
+  it('names the keys whose contents it has left out, with images and with commands', async () => {
+    const older = await startCluster({ nodes: 1, shardCount: 2, settings: { feature_level_max: '7' } })
+    try {
+      for (const cluster of [to, older]) {
+        await send(cluster, 'SET a new; SELECT 1; RPUSH long new; SET other new')
+        const text = await run(cluster, 'restore', path('full'), '--keys', '--keep-existing')
+        assert.match(
+          text,
+          /kept 2 .*\nleft out: .*\n {2}list: "long" in database 1\n {2}string: "a"\n {2}A queue/,
+        )
+        assert.match(text, cluster === to ? /\nchecked/ : /\nnot checked/)
+      }
+    } finally {
+      await older.stop()
+    }
+    const again = ['restore', path('full'), '--database', '3', '--prefix', 's', '--keep-existing']
+    const { kept_keys } = JSON.parse(await run(to, ...again, '--dry-run', '--output', 'json'))
+    assert.deepEqual(kept_keys, [{ database: 3, key: 's', type: 'stream' }])
+  })
+
+  it('is restored into another database, beside the current keys', async () => {
+    await run(from, 'backup', path('lines-3'), '--format', 'jsonl', '--full-speed')
+    const contents = async (cluster: Cluster, database: string) =>
+      (await exported(cluster, '--database', database)).map(line => line.replace(/^.*?key":/, ''))
+    for (const [backup, own, into] of [
+      ['full', '1', '9'],
+      ['full', '1', '0'],
+      ['full', '0', '2'],
+      ['lines-3', '3', '4'],
+    ] as const) {
+      await send(to, `FLUSHALL; SELECT ${own}; SET a live`)
+      const args = ['restore', path(backup), '--database', own, '--into-database', into]
+      await run(to, ...args)
+      assert.deepEqual(await contents(to, into), await contents(from, own))
+      assert.deepEqual(await send(to, `SELECT ${own}; GET a; DBSIZE`), ['live', 1])
+      assert.match((await attempt(to, ...args)).err, /keys with the prefix "" exist/)
+      await run(to, 'verify')
+    }
+    assert.match(
+      (await attempt(to, 'restore', path('full'), '--into-database', '2')).err,
+      /requires --database/,
+    )
+  })
+
   it('is exported in lines without the field `key`, which earlier releases reject, and imported again', async () => {
     const lines = await exported(from, '--database', '1', '--prefix', 'a')
     assert.deepEqual(lines, [

@@ -252,7 +252,7 @@ describe('a restore into as many shards', () => {
       assert.equal(await client.run('DBSIZE'), 1)
       assert.match(
         await run(to, ...undo),
-        /^restored: 206 keys, 2 geo objects, 0 records; kept 1 .*3 loaded whole, 1 merged/s,
+        /^restored: 206 keys, 2 geo objects, 0 records; kept 1 .*\nleft out: .*\n {2}string: "key:1"\n {2}A queue/,
       )
       assert.deepEqual(await popped, ['{list}', 'a'])
       assert.deepEqual([await client.get('key:1'), await client.get('key:2')], ['later', 'value 2'])
@@ -269,7 +269,10 @@ describe('a restore into as many shards', () => {
       const watcher = client.watch({ key: 'key:1' })
       await watcher.ready()
       const ended = assert.rejects(watcher[Symbol.asyncIterator]().next(), { name: 'CompactedError' })
-      assert.match(await run(to, 'restore', directory, '--keys'), /4 loaded whole/)
+      assert.equal(
+        JSON.parse(await run(to, 'restore', directory, '--keys', '--output', 'json')).shards_loaded,
+        4,
+      )
       await ended
       await assert.rejects(client.run('KEY.GUARD', 'key:1', token), { code: 'CONDITION_NOT_MET' })
       await client.run('DEL', 'key:1')
@@ -290,7 +293,11 @@ describe('a restore into as many shards', () => {
     withCluster({ nodes: 1, shardCount: 2 }, async to => {
       const lines = join(directory, 'lines')
       await run(from, 'backup', lines, '--format', 'jsonl', '--full-speed')
-      assert.match(await run(to, 'restore', lines), /207 keys, 2 geo objects, 60 records.*2 loaded whole/s)
+      const report = JSON.parse(await run(to, 'restore', lines, '--output', 'json'))
+      assert.deepEqual(
+        [report.keys, report.geo_objects, report.records, report.shards_loaded],
+        [207, 2, 60, 2],
+      )
       // An export lists a fence once per shard.
       assert.deepEqual(new Set(await contentOf(to)), new Set(expected))
     }))

@@ -254,7 +254,7 @@ describe('a restore', () => {
   it('adds selected keys and streams to the existing data', async () => {
     assert.equal(
       await run(to, 'restore', directory, '--prefix', 'key:', '--as', 'old:'),
-      'restored: 50 keys, 0 records\nchecked: counts and checksums match the backup (shards: 8 merged)\n',
+      'restored: 50 keys, 0 records\nchecked: counts and checksums match the backup\n',
     )
     assert.equal(await target.get('old:49'), 'value 49')
     await run(to, 'restore', directory, '--stream', 'orders', '--as', 'orders-then')

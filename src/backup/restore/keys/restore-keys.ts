@@ -16,6 +16,7 @@ import type { ShardEntry } from '../../format/manifest.ts'
 import { CallWindow } from '../call-window.ts'
 import type { Filter } from '../filter.ts'
 import { ImageUpload, type InstallTarget, withRestarts } from '../image-upload.ts'
+import type { KeptKeys } from '../kept-keys.ts'
 import type { Report } from '../report.ts'
 import { KeyImage } from './key-image.ts'
 import { type RowKind, SourceRows, type SourceShard } from './source-rows.ts'
@@ -33,6 +34,8 @@ export interface KeyOptions {
   readonly filter: Filter
   readonly overwrite: boolean
   readonly isDryRun: boolean
+  /** Collects names for the report. */
+  readonly keptKeys?: KeptKeys
   /** Lists a source whose keys are miscounted, instead of failing. */
   readonly skipsDamaged?: boolean | undefined
   /** The shards of the cluster that an earlier run has restored and checked. */
@@ -64,8 +67,8 @@ export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promi
   const { shardCount } = await target.images.describe()
   const ratio = shardCount / options.sourceCount
   // A key's new name has any slot, so the sources of an image would be too many to sort.
-  const mayLoad = !options.filter.renamesKeys && Math.max(ratio, 1 / ratio) <= ratioMax && !options.isDryRun
-  const span = options.filter.renamesKeys ? shardCount : Math.max(1, ratio)
+  const mayLoad = !options.filter.movesKeys && Math.max(ratio, 1 / ratio) <= ratioMax && !options.isDryRun
+  const span = options.filter.movesKeys ? shardCount : Math.max(1, ratio)
   const width = mayLoad ? Math.min(span, uploadsMax) : span
   const jobs = Array.from({ length: shardCount / width }, (_, i) => {
     const shards = Array.from({ length: width }, (_, j) => i * width + j)
@@ -198,7 +201,7 @@ class Job {
     const byShard: KeyImage[] = []
     for (const image of images) byShard[image.shard] = image
     const feeds = ({ shard: own, databases = [] }: KeySource, { shard }: KeyImage) =>
-      filter.renamesKeys ||
+      filter.movesKeys ||
       (ratio > 1 ? Math.floor(shard / ratio) === own : Math.floor(own * ratio) === shard) ||
       databases.some(
         database => filter.hasKeysIn(database) && shardOfDatabase(database, shardCount) === shard,
@@ -207,7 +210,7 @@ class Job {
       source => source[isForGeo ? 'places' : 'keys'] > 0 && images.some(image => feeds(source, image)),
     )
     for (const [position, source] of sources.entries()) {
-      const onlyShard = ratio > 1 || filter.renamesKeys ? null : Math.floor(source.shard * ratio)
+      const onlyShard = ratio > 1 || filter.movesKeys ? null : Math.floor(source.shard * ratio)
       const onRead = (bytes: number) => this.options.onProgress(Math.floor(bytes * this.share))
       const facts = { filter, shardCount, nowMs, position, sources: sources.length, onlyShard, onRead }
       yield new SourceRows(source, { ...facts, skipsDamaged, images: byShard })
@@ -216,15 +219,21 @@ class Job {
 
   /** Returns once the shards have applied these rows. */
   private async slice(reader: SourceRows, kind: RowKind, images: readonly KeyImage[]): Promise<void> {
-    const { overwrite, isDryRun } = this.options
+    const { overwrite, isDryRun, keptKeys } = this.options
     const calls = new CallWindow(slices.bytesInFlightMax)
     const rule = overwrite ? 'OVERWRITE' : 'KEEP'
     const isGeo = kind === 'geo objects'
     for (const image of images) {
       const send = async (slice: Buffer) => {
         const { shard, revision } = image
-        const found = isDryRun ? Number(await this.call('IMAGE.EXISTING', shard, slice)) : 0
+        const countExisting = async (part: Buffer) => Number(await this.call('IMAGE.EXISTING', shard, part))
+        const found = isDryRun ? await countExisting(slice) : 0
         image.existing[isGeo ? 'places' : 'keys'] += found
+        // A key that appears after this, or that the user may write but not read, is counted without its name.
+        if (kind === 'headers' && !overwrite)
+          await keptKeys
+            ?.addExisting(slice, countExisting)
+            .catch((error: unknown) => hasCode(error, 'DENIED') || Promise.reject(error))
         // A shard stops early once its fences have emitted many events.
         for (let left = isDryRun ? 0 : slice.length; left > 0; )
           left = Number(await this.call('IMAGE.MERGE', shard, String(revision), rule, slice.subarray(-left)))

@@ -185,11 +185,13 @@ export class SourceRows {
     const { cursor, image, name } = this
     const code = cursor.block[cursor.namespaceAt]
     if (code === headerCode || code === geoCode) image.counts[code === geoCode ? 'places' : 'keys']++
-    if (name === null) {
+    const database = this.to.filter.databaseFor(cursor.database)
+    if (name === null && database === cursor.database) {
       image.add(cursor.block, cursor.start, cursor.end)
       return
     }
-    const row = databasePrefix(cursor.database) + prefixes.header + name.toString('latin1')
+    const row =
+      databasePrefix(database) + String.fromCharCode(code!) + (name ?? cursor.name).toString('latin1')
     const packed = Buffer.allocUnsafe(packedBytes(row, cursor.value))
     image.add(packed, 0, packRow(packed, 0, row, cursor.value))
   }
@@ -232,9 +234,9 @@ export class SourceRows {
   /** Returns the image of a selected key, even if it has expired, and sets `name` if that changes. */
   private imageOf(cursor: RowCursor): KeyImage | undefined {
     const { filter, images, shardCount, onlyShard } = this.to
-    const { database } = cursor
+    const database = filter.databaseFor(cursor.database)
     if (filter.hasAllKeys && database === 0 && onlyShard !== null) return images[onlyShard]
-    const name = filter.key(cursor.name, database)
+    const name = filter.key(cursor.name, cursor.database)
     if (name === null) return undefined
     if (filter.renamesKeys) this.name = name
     if (database !== 0) return images[shardOfDatabase(database, shardCount)]

@@ -5,6 +5,7 @@ import { shardOfSlot, slotOf } from '../../../../src/api/slot.ts'
 import { dump } from '../../../../src/backup/dump/dump.ts'
 import { countsOf } from '../../../../src/backup/dump/shard-facts.ts'
 import { type Choice, Filter } from '../../../../src/backup/restore/filter.ts'
+import { KeptKeys } from '../../../../src/backup/restore/kept-keys.ts'
 import {
   type KeySource,
   type KeyTarget,
@@ -101,6 +102,7 @@ async function restore(olds: readonly Shard[], news: readonly Shard[], given: Gi
     isDryRun,
     skipsDamaged: given.skipsDamaged,
     done: new Set(),
+    keptKeys: new KeptKeys(),
     onDone: async (_shard, part) => addToReport(report, part),
     onProgress: () => {},
   })

@@ -1,0 +1,46 @@
+import { decodeHeader, type Header, prefixes } from '../../keyspace/rows/rows.ts'
+import { RowCursor } from '../format/row-cursor.ts'
+
+export interface KeptKey {
+  readonly database: number
+  readonly name: Buffer
+}
+
+/** The limit is per type, so that the hashes of a queue's jobs cannot crowd out the list that schedules them. */
+const namesPerTypeMax = 1_000
+
+/** The names of the keys that existed, so that a restore has left out what the backup has for them. */
+export class KeptKeys {
+  /** By the type that the key has in the backup. */
+  readonly byType = new Map<Header['type'], KeptKey[]>()
+  private readonly known = new Set<string>()
+
+  add(type: Header['type'], database: number, name: Buffer): void {
+    const id = `${database} ${name.toString('latin1')}`
+    if (this.isFull(type) || this.known.has(id)) return
+    this.known.add(id)
+    if (!this.byType.has(type)) this.byType.set(type, [])
+    this.byType.get(type)!.push({ database, name: Buffer.from(name) })
+  }
+
+  /** Adds the keys of a slice that exist. A shard only counts those, so the slice is halved until all of a part exist, or none. */
+  async addExisting(slice: Buffer, countExisting: (slice: Buffer) => Promise<number>): Promise<void> {
+    const keys: (KeptKey & { type: Header['type']; row: Buffer })[] = []
+    for (const cursor = new RowCursor(slice, 'a slice'); cursor.next(); ) {
+      if (slice[cursor.namespaceAt] !== prefixes.header.charCodeAt(0)) continue
+      const { database, name, value, start, end } = cursor
+      keys.push({ database, name, type: decodeHeader(value, false).type, row: slice.subarray(start, end) })
+    }
+    const search = async (given: typeof keys): Promise<void> => {
+      const part = given.filter(({ type }) => !this.isFull(type))
+      const found = part.length === 0 ? 0 : await countExisting(Buffer.concat(part.map(({ row }) => row)))
+      if (found === part.length) for (const { type, database, name } of part) this.add(type, database, name)
+      else if (found > 0) await Promise.all([part.splice(0, part.length >> 1), part].map(search))
+    }
+    await search(keys)
+  }
+
+  private isFull(type: Header['type']): boolean {
+    return (this.byType.get(type)?.length ?? 0) >= namesPerTypeMax
+  }
+}
