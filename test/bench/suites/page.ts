@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- page` measures every table of benchmarks.md, resource-use.md and the README. Each table stands
+ * `npm run bench -- page` measures every table of benchmarks.md and the README. Each table stands
  * between markers, with a line that says where it was measured, so a run of only some suites leaves the other labels true.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -28,8 +28,6 @@ export const pageFlags: readonly string[] = [
   // Loading 50 million keys takes over an hour.
   ...['--large-keys', '5000000'],
   ...['--cpu-duration', '6s'],
-  // Release 0.5.0.
-  ...['--baseline', 'e74840d2'],
   ...['--out', join(tmpdir(), 'roundhouse-figures')],
 ]
 
@@ -82,7 +80,7 @@ export const sections: readonly Section[] = [
   {
     suite: 'cpu',
     page,
-    columns: { Operation: 'operation', 'CPU µs': 'current', 'Release 0.5.0': 'baseline', Ratio: 'ratio' },
+    columns: { Operation: 'operation', 'CPU µs': 'current' },
   },
   {
     suite: 'collections',
@@ -118,7 +116,7 @@ export const sections: readonly Section[] = [
   {
     suite: 'kafka-cost',
     page,
-    columns: { Measure: 'measure', Result: 'result', Baseline: 'baseline', Target: 'target' },
+    columns: { Measure: 'measure', Result: 'result' },
   },
   {
     suite: 'kafka',
@@ -194,10 +192,10 @@ export const sections: readonly Section[] = [
   },
   {
     suite: 'idle',
-    page: 'docs/reference/resource-use.md',
+    page,
     columns: { Shards: 'shards', 'CPU per node, % of a core': 'mean', 'Private memory, MiB': 'private MiB' },
   },
-  { suite: 'archive', page, columns: { Measure: 'measure', Result: 'result', Target: 'target' } },
+  { suite: 'archive', page, columns: { Measure: 'measure', Result: 'result' } },
   {
     suite: 'large',
     page,
