@@ -64,16 +64,21 @@ function valuesOf({ name, accepted }: Form<unknown>): string {
 }
 
 function metricsTable(): string {
-  const table = (ofCluster: boolean) => [
-    '| Metric | Type | Description |',
-    '|---|---|---|',
-    ...families
-      .filter(({ help }) => help.endsWith(clusterNote) === ofCluster)
-      .map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help.replace(clusterNote, '').trim()} |`),
-  ]
-  const caption =
-    'Only the leader of the meta shard reports the following metrics, so aggregate them with `max`.'
-  return [...table(false), '', caption, '', ...table(true)].join('\n')
+  for (const { name, type } of families) {
+    const implied = name.endsWith('_total')
+      ? 'counter'
+      : name.endsWith('_duration_seconds')
+        ? 'histogram'
+        : 'gauge'
+    assert.equal(type, implied, `the page derives the type of ${name} from its name`)
+  }
+  const list = (isOfCluster: boolean) =>
+    families
+      .filter(({ help }) => help.endsWith(clusterNote) === isOfCluster)
+      .map(({ name, help }) => `- \`${name}\`: ${help.replace(clusterNote, '').trim()}`)
+      .join('\n')
+  const caption = 'Only the leader of the meta shard reports these metrics, so aggregate them with `max`.'
+  return ['## Node', list(false), '## Cluster', caption, list(true)].join('\n\n')
 }
 
 /** Lists the methods that are not simply named after their command. */

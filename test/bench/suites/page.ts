@@ -117,6 +117,7 @@ export const sections: readonly Section[] = [
     suite: 'kafka-cost',
     page,
     columns: { Measure: 'measure', Result: 'result' },
+    keeps: row => !/^(SET|kafka-python)/.test(String(row.measure)),
   },
   {
     suite: 'kafka',
@@ -141,8 +142,8 @@ export const sections: readonly Section[] = [
       'p50 ms': 'p50 ms',
       'p99 ms': 'p99',
     },
-    // The page has the rate of SET once, in the comparison with etcd.
-    keeps: row => !String(row.operation).startsWith('SET'),
+    // The page has the rate of SET once, in the comparison with etcd, and describes only the highest feature level.
+    keeps: row => !/^SET|feature level/.test(String(row.operation)),
     detail: (_, [set, transfer]) =>
       `With ${set!.clients} clients, transfers reach ${cellText(Number(transfer!['ops/s']) / Number(set!['ops/s']))} times the rate of SET.`,
   },
