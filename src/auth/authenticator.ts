@@ -41,7 +41,7 @@ export interface Credentials {
   /** Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
   login(user: string, password: string): Principal | Promise<Principal>
   /** Names a password or peer secret that the connection relies on and that has been removed; null if there is none. */
-  lapse(): string | null
+  whyUntrusted(): string | null
 }
 
 /** `hasOtherCalls` says whether the connection has open calls besides the one that is being authenticated. */
@@ -107,7 +107,7 @@ export function fixedCredentials(
     hasUsers: false,
     connected: () => principal,
     ofRequest: () => principal,
-    lapse: () => null,
+    whyUntrusted: () => null,
     login: () => {
       throw new RoundhouseError('UNAUTHENTICATED', { why: 'this node has no users' })
     },
@@ -178,7 +178,7 @@ class UserCredentials implements Credentials {
     return this.login(text.slice(0, colon), text.slice(colon + 1), header)
   }
 
-  lapse(): string | null {
+  whyUntrusted(): string | null {
     for (const { name, isRemoved } of this.secrets ?? []) if (isRemoved) return `${name} was removed`
     return null
   }

@@ -71,8 +71,8 @@ export interface Command {
   readonly mayBeLarge?: true
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean
-  /** True if an argument packs many values. The value limit then applies to each of them, not to the argument. */
-  readonly isPacked?: boolean
+  /** True if an argument holds many values. The value limit then applies to each of them, not to the argument. */
+  readonly bundlesValues?: boolean
   /** True if it writes stored elements back. A field with its name can be larger than an entry, like the HSET that wrote it. */
   readonly carriesElements?: true
   /** True for commands that only the cluster proposes. Clients cannot call them. */
@@ -152,7 +152,7 @@ const blank: Record<keyof Command, undefined> = {
   access: undefined, events: undefined, run: undefined, destination: undefined, rights: undefined,
   returns: undefined, names: undefined, redis: undefined, since: undefined, sinceOf: undefined,
   frees: undefined, takes: undefined, freesOf: undefined, takesOf: undefined, isIdempotent: undefined,
-  touchesAnyKey: undefined, isReplyLong: undefined, isPacked: undefined, isInternal: undefined, isRouted: undefined,
+  touchesAnyKey: undefined, isReplyLong: undefined, bundlesValues: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
   prepare: undefined, mayBeLarge: undefined, carriesElements: undefined,

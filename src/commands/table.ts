@@ -104,7 +104,7 @@ export function parseSpanningCall(
   }
   let bytes = 0
   for (const { length } of args) {
-    if (command.isPacked !== true) checkSize('value', length, largeLimits.valueBytesMax)
+    if (command.bundlesValues !== true) checkSize('value', length, largeLimits.valueBytesMax)
     bytes += length
   }
   // The size of a packed write is checked without its framing, when it is unpacked.

@@ -1,6 +1,6 @@
 /**
  * The messages of Peer.Calls. Each is a roundhouse.v1.Packed that holds a batch of calls or outcomes
- * (commands/machine/packed-calls.ts). An outcome carries the ID of its call, so a slow shard does not delay other
+ * (commands/machine/call-codec.ts). An outcome carries the ID of its call, so a slow shard does not delay other
  * shards.
  *
  * ```
@@ -15,7 +15,7 @@ import {
   readOutcome,
   writeCall,
   writeOutcome,
-} from '../commands/machine/packed-calls.ts'
+} from '../commands/machine/call-codec.ts'
 import { ByteReader, Malformed } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'

@@ -15,7 +15,7 @@ import {
   status,
 } from '@grpc/grpc-js'
 import { peerHeader } from '../auth/peer-proof.ts'
-import { packedBytesMax } from '../commands/machine/packed-calls.ts'
+import { encodedBytesMax } from '../commands/machine/call-codec.ts'
 import { type RemoteError, RoundhouseError } from '../errors.ts'
 import { remoteErrorOf } from '../net/grpc/status.ts'
 
@@ -35,7 +35,7 @@ export const channelOptions = {
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5_000,
   'grpc.keepalive_permit_without_calls': 1,
-  'grpc.max_receive_message_length': packedBytesMax,
+  'grpc.max_receive_message_length': encodedBytesMax,
   // The default window of 64 KiB would limit throughput to 3 MB/s at a round-trip time of 20 ms.
   'grpc-node.flow_control_window': 2 * 1024 * 1024,
 } as const

@@ -4,7 +4,7 @@
  */
 import { requireIdentity } from '../auth/caller.ts'
 import type { Principal } from '../auth/principal.ts'
-import { packedBytesMax } from '../commands/machine/packed-calls.ts'
+import { encodedBytesMax } from '../commands/machine/call-codec.ts'
 import { RoundhouseError } from '../errors.ts'
 import { AskRequest, AskResponse, PeerService as Contract } from '../gen/roundhouse/v1/peer.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -27,7 +27,7 @@ function rawMethod({
 export const peerMethods = {
   frames: rawMethod(Contract.frames),
   ask: rawMethod(Contract.ask),
-  calls: { ...rawMethod(Contract.calls), messageBytesMax: packedBytesMax },
+  calls: { ...rawMethod(Contract.calls), messageBytesMax: encodedBytesMax },
 }
 
 /**

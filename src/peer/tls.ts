@@ -38,8 +38,8 @@ export function nodeCredentials(
   }
   watch.onPoll(() => {
     for (const [socket, trust] of dialed) {
-      const lapse = trust?.lapse(watch.current.peer.authorities, Date.now()) ?? null
-      if (lapse !== null) socket.destroy(new Error(lapse))
+      const reason = trust?.whyUntrusted(watch.current.peer.authorities, Date.now()) ?? null
+      if (reason !== null) socket.destroy(new Error(reason))
     }
   })
   return {

@@ -1,6 +1,6 @@
 /** Fuzzes the batches of calls that nodes forward to each other, and their outcomes. */
 import assert from 'node:assert/strict'
-import { type Outcome, withReport, writeCall } from '../../src/commands/machine/packed-calls.ts'
+import { type Outcome, withReport, writeCall } from '../../src/commands/machine/call-codec.ts'
 import { type ErrorCode, RoundhouseError } from '../../src/errors.ts'
 import { ByteWriter } from '../../src/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { readCall, writeCall } from '../../src/commands/machine/packed-calls.ts'
+import { readCall, writeCall } from '../../src/commands/machine/call-codec.ts'
 import { ByteReader } from '../../src/lib/byte-reader.ts'
 import { ByteWriter } from '../../src/lib/byte-writer.ts'
 import { extended } from '../../src/lib/extended.ts'

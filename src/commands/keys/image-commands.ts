@@ -63,7 +63,7 @@ const merge = write({
     rowsIn(args[3]!).some(row => row.kind === 'key' && isPacked(row.header))
       ? featureLevels.packedCollections
       : common.since,
-  isPacked: true,
+  bundlesValues: true,
   carriesElements: true,
   touchesAnyKey: true,
   check(args) {
@@ -113,7 +113,7 @@ const existing = read({
   summary: 'Counts the keys and geo objects of a slice that the shard has',
   usage: 'key slice',
   rights: args => rightsOf('read', args[1]!),
-  isPacked: true,
+  bundlesValues: true,
   touchesAnyKey: true,
   run: (keyspace, args) =>
     count(

@@ -23,7 +23,7 @@ export const load = write({
   keys: 'alternate',
   since: 3,
   sinceOf: args => (args.some((arg, i) => i % 2 === 1 && arg[0] === typeBytes.stream) ? 4 : 3),
-  isPacked: true,
+  bundlesValues: true,
   carriesElements: true,
   check(args) {
     for (let i = 1; i < args.length; i += 2) {

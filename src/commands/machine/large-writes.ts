@@ -15,7 +15,7 @@ export const packedWrite = write({
   since: featureLevels.largestLimits,
   isInternal: true,
   isRouted: true,
-  isPacked: true,
+  bundlesValues: true,
   mayBeAtomic: false,
   touchesAnyKey: true,
   takes: true,

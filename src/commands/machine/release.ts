@@ -29,7 +29,7 @@ export function levelOf(
     if (level >= featureLevels.largeLimits) continue
     const hasLevel3Limits =
       args.length > limits.firstArgumentsMax ||
-      args.some(arg => arg.length > limits.valueBytesMax && command?.isPacked !== true) ||
+      args.some(arg => arg.length > limits.valueBytesMax && command?.bundlesValues !== true) ||
       command?.names?.(args).some(name => name.length > shortNameBytesMax)
     if (hasLevel3Limits) level = featureLevels.largeLimits
   }

@@ -21,7 +21,7 @@ export const streamBatch = write({
   since: 2,
   sinceOf: args => (args.some((arg, i) => i >= 3 && hasExtensions(arg)) ? featureLevels.recordExtensions : 1),
   mayBeAtomic: false,
-  isPacked: true,
+  bundlesValues: true,
   check(args) {
     partitionOf(args)
     let records = 0
@@ -42,7 +42,7 @@ export const streamCompressed = write({
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
-  isPacked: true,
+  bundlesValues: true,
   check(args) {
     partitionOf(args)
     checkPacked(args[3]!, limits.firstArgumentsMax, { allowsBatches: true })

@@ -37,7 +37,7 @@ export const streamCopyCompressed = write({
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
-  isPacked: true,
+  bundlesValues: true,
   ...copying(
     'STREAM.COPY.COMPRESSED',
     run =>

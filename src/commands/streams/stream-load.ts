@@ -22,7 +22,7 @@ export const streamLoad = write({
   since: featureLevels.stagedStreams,
   rights: { kind: 'stream', action: 'admin', isAppend: true },
   mayBeAtomic: false,
-  isPacked: true,
+  bundlesValues: true,
   check(args) {
     partitionOf(args)
     checkItems('records', args[3]!, value => decodeStored(value) !== null)

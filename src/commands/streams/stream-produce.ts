@@ -22,7 +22,7 @@ const shared = {
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
-  isPacked: true,
+  bundlesValues: true,
 } as const
 
 export const streamProduce = write({

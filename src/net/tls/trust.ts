@@ -40,7 +40,7 @@ export class Trust {
   }
 
   /** Why a certificate that the handshake accepted is no longer trusted; null if it still is. */
-  lapse(authorities: Authorities, wallMs: number): string | null {
+  whyUntrusted(authorities: Authorities, wallMs: number): string | null {
     const leaf = this.chain[0]!
     if (this.untilMs === null) {
       // OpenSSL may have found a path that is unknown here: a resumed session has no intermediate certificates, and

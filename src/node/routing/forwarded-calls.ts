@@ -1,4 +1,4 @@
-import { type Outcome, reportIn } from '../../commands/machine/packed-calls.ts'
+import { type Outcome, reportIn } from '../../commands/machine/call-codec.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'

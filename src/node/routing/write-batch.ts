@@ -5,7 +5,7 @@
  * A batch contains only writes of one session, so each can be retried safely whatever happens to the batch.
  *
  * ```
- *  argument   the calls, concatenated (commands/machine/packed-calls.ts)
+ *  argument   the calls, concatenated (commands/machine/call-codec.ts)
  *  response   one value: their outcomes in the same order, as many as fit
  * ```
  */
@@ -16,7 +16,7 @@ import {
   readOutcome,
   writeCall,
   writeOutcome,
-} from '../../commands/machine/packed-calls.ts'
+} from '../../commands/machine/call-codec.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'

@@ -3,7 +3,7 @@
  * serves it for that node adds a report to its response.
  */
 import { partsOf } from '../../api/slow-calls.ts'
-import { type Outcome, withReport } from '../../commands/machine/packed-calls.ts'
+import { type Outcome, withReport } from '../../commands/machine/call-codec.ts'
 import { hasCode } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Clock } from '../../lib/clock.ts'

@@ -4,7 +4,7 @@
  * its response.
  */
 
-import type { Outcome } from '../../commands/machine/packed-calls.ts'
+import type { Outcome } from '../../commands/machine/call-codec.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { shortList } from '../../lib/short-list.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'

@@ -59,8 +59,9 @@ export class Revocations {
     const wallMs = this.clock.wall()
     for (const [connection, { handshake, closer }] of this.open) {
       const trust = handshake?.isAuthorized === true ? handshake.trust : null
-      const lapse = connection.credentials.lapse() ?? trust?.lapse(current!.authorities, wallMs) ?? null
-      if (lapse !== null) connection.reportDenied('connection', `it was closed because ${lapse}`)
+      const reason =
+        connection.credentials.whyUntrusted() ?? trust?.whyUntrusted(current!.authorities, wallMs) ?? null
+      if (reason !== null) connection.reportDenied('connection', `it was closed because ${reason}`)
       else if (handshake === null || !needsNewHandshake(connection, handshake, current!)) continue
       this.open.delete(connection)
       this.close(connection, closer)

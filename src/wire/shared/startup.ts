@@ -73,7 +73,7 @@ const rejectCaller = (): never => {
 const noCredentials: Credentials = {
   rejection: notReady(),
   hasUsers: false,
-  lapse: () => null,
+  whyUntrusted: () => null,
   connected: rejectCaller,
   ofRequest: rejectCaller,
   login: rejectCaller,

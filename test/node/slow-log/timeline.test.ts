@@ -1,11 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import {
-  readOutcome,
-  reportIn,
-  withReport,
-  writeOutcome,
-} from '../../../src/commands/machine/packed-calls.ts'
+import { readOutcome, reportIn, withReport, writeOutcome } from '../../../src/commands/machine/call-codec.ts'
 import { hasCode, RoundhouseError } from '../../../src/errors.ts'
 import { ByteReader } from '../../../src/lib/byte-reader.ts'
 import { ByteWriter } from '../../../src/lib/byte-writer.ts'

@@ -24,7 +24,7 @@ import type { Reply } from '../command.ts'
 import { readDatabase, sessionIdBytes } from './envelope.ts'
 import { readReply, writeReply } from './reply-codec.ts'
 
-export interface PackedCall {
+export interface CallFields {
   readonly command: string
   readonly args: readonly Bytes[]
   readonly session: SessionUse | null
@@ -59,14 +59,14 @@ export function reportIn(outcome: Outcome): readonly number[] | undefined {
 }
 
 /** The largest call or reply, with its encoding. */
-export const packedBytesMax = 80 * 1024 * 1024
+export const encodedBytesMax = 80 * 1024 * 1024
 
 const flagSession = 1
 const flagShard = 2
 const flagStale = 4
 const flagDatabase = 8
 
-export function writeCall(writer: ByteWriter, call: PackedCall): void {
+export function writeCall(writer: ByteWriter, call: CallFields): void {
   const { command, args, session, read, shard, database = 0 } = call
   writer.byte(
     (session === null ? 0 : flagSession) |
@@ -90,7 +90,7 @@ export function writeCall(writer: ByteWriter, call: PackedCall): void {
 export function readCall(
   reader: ByteReader,
   timeoutMs: number,
-): PackedCall & { readonly forward: false; readonly hops: 1; readonly timeoutMs: number } {
+): CallFields & { readonly forward: false; readonly hops: 1; readonly timeoutMs: number } {
   const flags = reader.byte()
   if (flags > (flagSession | flagShard | flagStale | flagDatabase)) throw new Malformed(`flags ${flags}`)
   const session =
