@@ -164,10 +164,7 @@ async function importDatabase(
     stop: source.ended.signal,
     abort: shell.signal,
     retryMs: 0,
-    vanished: 'stop',
     temporary: () => null,
-    rejection: () => null,
-    log: () => {},
   })
   try {
     await follower.run(from)

@@ -1,12 +1,13 @@
 /** `mirror`: copies streams from another cluster with the same offsets and timestamps, and follows them as they grow. */
 
 import { Glob } from '../../commands/shared/glob.ts'
-import { RoundhouseError } from '../../errors.ts'
-import { Mirror, partitionsMax } from '../../import/streams/mirror.ts'
-import type { Sides } from '../../import/streams/ports.ts'
+import { isTransient, RoundhouseError } from '../../errors.ts'
+import { Follower } from '../../import/follow/follower.ts'
+import { Mirror } from '../../import/streams/mirror.ts'
 import { fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { sum } from '../../lib/lists.ts'
 import { bytesText } from '../../lib/units.ts'
+import { destinationOf, keysOf } from '../backup/import-follow.ts'
 import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
 import { ProgressBar } from '../core/progress.ts'
@@ -63,7 +64,7 @@ export const mirrorSubcommand: Subcommand = {
     const addresses = parseNodes([from].flat().join(','), '--from')
     const source = Nodes.ofSource(addresses, input, shell, target.timeoutMs)
     try {
-      return await runMirror({ source, target }, input, shell)
+      return await runMirror(source, target, input, shell)
     } finally {
       source.close()
       target.close()
@@ -71,25 +72,37 @@ export const mirrorSubcommand: Subcommand = {
   },
 }
 
-async function runMirror(sides: Sides, input: Input, shell: Shell): Promise<number> {
+async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shell): Promise<number> {
   const given = [input.options.streams ?? '*'].flat()
   const globs = given.flatMap(each => String(each).split(',')).map(each => new Glob(toLatin1(fromUtf8(each))))
   const once = input.options.once === true
-  const mirror = new Mirror(sides, {
-    once,
+  const mirror = new Mirror({
+    source,
+    target,
     skipGaps: input.options['skip-gaps'] === true,
     isWanted: name => globs.some(glob => glob.matches(toLatin1(fromUtf8(name)))),
-    tooMany: new UsageError([
-      `more than ${partitionsMax} partitions: choose some of the streams with --streams`,
-    ]),
+    keysOf: signal => keysOf(source, signal),
     signal: shell.signal,
   })
   const startedMs = Date.now()
+  let advanced = { copied: 0, atMs: startedMs }
+  // With --once an unavailable source ends the mirror; without it the mirror waits for its return.
+  const temporary = (error: unknown) => {
+    const copied = sum(partsOf(mirror).map(each => each.progress.copied))
+    if (copied > advanced.copied) advanced = { copied, atMs: Date.now() }
+    return isTransient(error) && !(once && Date.now() > advanced.atMs + source.timeoutMs) ? '' : null
+  }
+  const follower = new Follower(mirror, destinationOf(target, null, 'new'), {
+    stop: once ? AbortSignal.abort() : new AbortController().signal,
+    abort: shell.signal,
+    retryMs: Number.POSITIVE_INFINITY,
+    temporary,
+  })
   const progress = new ProgressBar(shell.stderr, 'mirror', 'records')
   const timer = setInterval(() => show(mirror, progress, startedMs), progressMs)
   try {
-    await mirror.run()
-    if (once && mirror.parts.length === 0)
+    await follower.run(null).catch(error => shell.signal.aborted || Promise.reject(error))
+    if (once && mirror.streams.size === 0 && !shell.signal.aborted)
       throw new RoundhouseError('NO_SUCH_STREAM', { stream: `${given.join(', ')} (at the source)` })
     show(mirror, progress, startedMs)
   } finally {
@@ -100,8 +113,10 @@ async function runMirror(sides: Sides, input: Input, shell: Shell): Promise<numb
   return exitCodes.done
 }
 
-function show({ parts }: Mirror, progress: ProgressBar, startedMs: number): void {
-  const all = parts.map(each => each.progress)
+const partsOf = ({ streams }: Mirror) => [...streams.values()].flatMap(({ parts }) => parts)
+
+function show(mirror: Mirror, progress: ProgressBar, startedMs: number): void {
+  const all = partsOf(mirror).map(each => each.progress)
   const copied = sum(all.map(each => each.copied))
   const left = sum(all.map(each => Math.max(0, each.end - each.next)))
   const seconds = Math.max(0.001, (Date.now() - startedMs) / 1_000)
@@ -110,8 +125,8 @@ function show({ parts }: Mirror, progress: ProgressBar, startedMs: number): void
     progress.show({ done: copied, total: copied + left, detail: `${rate}, ${all.length} partitions` })
 }
 
-function report({ parts, streams }: Mirror, input: Input, { stdout }: Shell): void {
-  const all = parts.map(({ name, progress: { copied, bytes, next, skipped } }) => ({
+function report(mirror: Mirror, input: Input, { stdout }: Shell): void {
+  const all = partsOf(mirror).map(({ name, progress: { copied, bytes, next, skipped } }) => ({
     partition: name,
     copied,
     bytes,
@@ -120,7 +135,7 @@ function report({ parts, streams }: Mirror, input: Input, { stdout }: Shell): vo
   }))
   const copied = sum(all.map(each => each.copied))
   const skipped = sum(all.map(each => each.skipped))
-  const text = `${countText(copied, 'record')} copied, ${countText(streams.size, 'stream')}, ${countText(all.length, 'partition')}`
+  const text = `${countText(copied, 'record')} copied, ${countText(mirror.streams.size, 'stream')}, ${countText(all.length, 'partition')}`
   if (input.options.output === 'json') printJson(stdout, all)
   else stdout.write(`${text}${skipped === 0 ? '' : `, ${countText(skipped, 'offset')} skipped`}\n`)
 }

@@ -3,15 +3,13 @@ import { isDeepStrictEqual } from 'node:util'
 import { parsePartitioner } from '../../api/streams/partitioner.ts'
 import type { FenceLine } from '../../backup/format/lines.ts'
 import type { Filter } from '../../backup/restore/filter.ts'
-import { RoundhouseError } from '../../errors.ts'
-import { ConsumeRequest, LogClient, type Record } from '../../gen/log/v1/log.ts'
-import { type Stream, type StreamPartition, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import type { Record } from '../../gen/log/v1/log.ts'
+import type { Stream, StreamPartition } from '../../gen/roundhouse/v1/streams.ts'
 import type { Difference } from '../source.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
+import { consume, describe, rangeOf } from '../streams/reads.ts'
 import { catalogOf, fencesOf, groupsOf, idsOf, namespacesOf, objectsOf } from './reads.ts'
 import { deletionSettings } from './streams.ts'
-
-const readBytes = 1024 * 1024
 
 const howOf = (theirs: unknown, ours: unknown) =>
   ours === undefined ? 'missing' : theirs === undefined ? 'extra' : 'different'
@@ -80,19 +78,12 @@ async function* streamDetails(sides: Sides, theirs: Stream, ours: Stream, isFenc
   const settings = (stream: Stream) => new Map(Object.entries(settingsOf(stream)))
   for (const [name, one, other] of paired(settings(theirs), settings(ours)))
     if (!isDeepStrictEqual(one, other)) yield `its ${name}`
-  const describe = async (cluster: Cluster) => {
-    const { partitions } = await cluster.call('read', StreamsClient, each => each.describe, {
-      name: ours.name,
-    })
-    for (const { error: why } of partitions) if (why !== '') throw new RoundhouseError('NOT_READY', { why })
-    return partitions
-  }
-  const ranges = await describe(sides.source)
-  for (const copy of await describe(sides.target)) {
+  const { partitions: ranges } = await describe(sides.source, ours.name)
+  for (const copy of (await describe(sides.target, ours.name)).partitions) {
     const range = ranges[copy.partition] ?? { ...copy, startOffset: 0n, endOffset: 0n }
-    const textOf = ({ startOffset, endOffset }: StreamPartition) => `${startOffset} to ${endOffset}`
+    const [theirText, ourText] = [range, copy].map(rangeOf).map(({ start, end }) => `${start} to ${end}`)
     if (copy.endOffset !== range.endOffset || !(await startsAlike(sides, theirs, range, copy))) {
-      yield `partition ${copy.partition} has offsets ${textOf(copy)} instead of ${textOf(range)}`
+      yield `partition ${copy.partition} has offsets ${ourText} instead of ${theirText}`
       continue
     }
     const offset = await differingRecord(sides, theirs, copy.startOffset > range.startOffset ? copy : range)
@@ -147,13 +138,7 @@ async function* recordsOf(
 ): AsyncGenerator<Record, undefined> {
   const { partition, startOffset, endOffset } = range
   for (let offset = startOffset; offset < endOffset; ) {
-    const request = { stream, partition, offset, batches: true, maxBytes: readBytes, linearizable: true }
-    const { records } = await cluster.call(
-      'read',
-      LogClient,
-      log => log.consume,
-      ConsumeRequest.fromPartial(request),
-    )
+    const records = await consume(cluster, { stream, partition, offset, batches: true })
     yield* records.filter(each => each.offset < endOffset)
     offset = records.at(-1)!.offset + 1n
   }

@@ -9,12 +9,12 @@ import type { Filter } from '../../backup/restore/filter.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { AdminClient, type StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
-import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
 import type { Ledger } from '../follow/ledger.ts'
 import type { Changes, Difference, KeyReader, Source, Subscription } from '../source.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
+import { isWritten } from '../streams/reads.ts'
 import { differences } from './compare.ts'
 import type { Context } from './context.ts'
 import { barrierOf, Feed } from './feed.ts'
@@ -60,16 +60,8 @@ export class ClusterSource implements Source {
   async otherData(): Promise<string[]> {
     const { target, filter } = this.options
     const { streams, auditStream } = await catalogOf(target)
-    const written = await inParallel(
-      streams.filter(({ name }) => filter.stream(name) !== null),
-      callsMax.wide,
-      async ({ name }) => {
-        const { partitions } = await target.call('read', StreamsClient, each => each.describe, { name })
-        return (
-          name !== auditStream && partitions.some(({ endOffset, error }) => endOffset > 0n || error !== '')
-        )
-      },
-    )
+    const selected = streams.filter(({ name }) => name !== auditStream && filter.stream(name) !== null)
+    const written = await inParallel(selected, callsMax.wide, ({ name }) => isWritten(target, name))
     return [
       ...(written.includes(true) ? ['streams with records'] : []),
       ...(filter.hasAllKeys && (await namespacesOf(target)).size > 0 ? ['geo objects'] : []),

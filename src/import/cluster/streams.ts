@@ -1,6 +1,5 @@
 /**
- * Keeps the streams of the destination equal to those of the source. Each round mirrors the partitions that have grown, so
- * unlike `mirror` it needs no open call per partition.
+ * Keeps the streams of the destination equal to those of the source. Each round mirrors the partitions that have grown.
  *
  * A copy has no retention or compaction until `finish`. It would otherwise delete records under settings that the source may
  * have changed meanwhile, and no later round could put them back. It follows the start of the source's partitions instead.
@@ -9,15 +8,14 @@ import { isDeepStrictEqual } from 'node:util'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
-import { StreamMirror } from '../streams/stream-mirror.ts'
+import { isWritten } from '../streams/reads.ts'
+import { partitionsAtOnce, StreamMirror } from '../streams/stream-mirror.ts'
 import { type Context, namesIn } from './context.ts'
 import { GroupsCopy } from './groups.ts'
 import { callsMax, catalogOf, groupsOf } from './reads.ts'
 
 /** Each truncation is an event of the destination, so those of retention are followed only this often. */
 const retentionMs = 60_000
-/** Each holds a few MiB of records. */
-const partitionsAtOnce = 16
 
 /** A stream's name in the ledger. With the ID, a restart notices that the source has recreated the stream. */
 export const streamEntry = ({ id, name }: { readonly id: bigint | number; readonly name: string }) =>
@@ -94,24 +92,15 @@ export class StreamsCopy {
     const { kafkaConfigs: configs, partitions: count } = stream
     if (!isDeepStrictEqual(mirror.copy.kafkaConfigs, configs))
       await mirror.change({ kafkaConfigs: { configs } })
-    if (mirror.copy.partitions < count) await mirror.change({ partitions: count })
-    await mirror.extend(count, () => {})
-    const { stream: current, partitions } = await mirror.ranges.source.all()
-    if (current!.id > stream.id) return []
-    if (current!.id < stream.id)
-      throw new RoundhouseError('NOT_READY', { why: `it has an outdated ${stream.name}` })
-    return partitions
-      .slice(0, count)
-      .map(({ partition, startOffset, endOffset, timestampMs, error: why }) => {
-        if (why !== '') throw new RoundhouseError('NOT_READY', { why })
-        const part = mirror.parts[partition]!
-        const copy = async () => {
-          await part.run(Number(endOffset))
-          // A consumer's offset can be at the end of an empty partition, so that end must not wait.
-          if (followsStart || startOffset === endOffset) await part.startAt(Number(startOffset), timestampMs)
-        }
-        return () => copy().catch(error => this.requireDeleted(stream, error))
-      })
+    return (await mirror.plan(count)).map(({ part, ranges }) => {
+      const { startOffset, endOffset, timestampMs } = ranges.source!
+      const copy = async () => {
+        await part.run(ranges)
+        // A consumer's offset can be at the end of an empty partition, so that end must not wait.
+        if (followsStart || startOffset === endOffset) await part.startAt(Number(startOffset), timestampMs)
+      }
+      return () => copy().catch(error => this.requireDeleted(stream, error))
+    })
   }
 
   /** Rethrows the error unless the source has deleted the stream meanwhile. The next round deletes the copy. */
@@ -129,9 +118,8 @@ export class StreamsCopy {
     if (!this.mirrors.has(entry)) {
       const { streams: existing } = await target.call('read', StreamsClient, each => each.list, { name })
       if (existing.length > 0) {
-        const { partitions } = await target.call('read', StreamsClient, each => each.describe, { name })
         // As in a restore, a stream that a client has only created is replaced.
-        if (!this.overwrites && partitions.some(({ endOffset, error }) => endOffset > 0n || error !== '')) {
+        if (!this.overwrites && (await isWritten(target, name))) {
           const why =
             'a client has written to a stream of this name in the destination; delete it, or use --overwrite'
           throw new RoundhouseError('MIRROR', { partition: name, why })
@@ -142,7 +130,7 @@ export class StreamsCopy {
       this.mirrors.set(entry, null)
     }
     const held = { ...stream, retentionMs: undefined, retentionBytes: undefined, compactAfterMs: undefined }
-    const options = { once: true, skipGaps: true, isPlainLog: false, signal }
+    const options = { skipGaps: true, isPlainLog: false, signal }
     const mirror = await StreamMirror.open(held, this.context, options)
     this.mirrors.set(entry, mirror)
     return mirror

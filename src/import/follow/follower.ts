@@ -18,12 +18,12 @@ export interface FollowOptions {
   readonly abort: AbortSignal
   /** How long a drain keeps retrying after its first failure. */
   readonly retryMs: number
-  readonly vanished: VanishedRule
+  readonly vanished?: VanishedRule
   /** Returns the message of an error after which to try again, and null for any other. `hasCopied` rules out wrong settings. */
   temporary(error: unknown, hasCopied: boolean): string | null
   /** Returns the reason to leave out a key whose write fails with this error, or null if the key is not the cause. */
-  rejection(error: unknown): string | null
-  log(line: string): void
+  rejection?(error: unknown): string | null
+  log?(line: string): void
 }
 
 export interface Progress {
@@ -91,7 +91,7 @@ export class Follower {
     this.options = options
     this.backlog = backlog
     this.patches = new Patches(destination)
-    this.vanished = new VanishedKeys(destination, options.vanished)
+    this.vanished = new VanishedKeys(destination, options.vanished ?? 'stop')
   }
 
   get progress(): Progress {
@@ -128,7 +128,7 @@ export class Follower {
     if (stop.aborted) this.retryUntilMs = Math.min(this.retryUntilMs, performance.now() + retryMs)
     if (message === null || performance.now() >= this.retryUntilMs) return false
     if (complete !== this.logged.complete) this.logged = { messages: new Set(), complete }
-    if (!this.logged.messages.has(message)) log(`retrying: ${message}`)
+    if (!this.logged.messages.has(message)) log?.(`retrying: ${message}`)
     this.logged.messages.add(message)
     return true
   }
@@ -167,8 +167,9 @@ export class Follower {
       subscription = from
       this.hasSubscribed = true
       await this.vanished.start(from, this.source.databases, retry)
-      for (const task of [this.scan(from, signal), ...workers.map(lane => this.work(lane, from, signal))])
-        tasks.push(task.catch(fail))
+      if (this.source.databases.length > 0)
+        for (const task of [this.scan(from, signal), ...workers.map(lane => this.work(lane, from, signal))])
+          tasks.push(task.catch(fail))
       await this.follow(from, signal)
       await retry(async () => await from.finish?.())
       controller.abort()
@@ -191,7 +192,7 @@ export class Follower {
     const everything: Changes['everything'] = (databases, reason) => {
       this.vanished.suspect(databases)
       const added = databases.filter(database => this.backlog.addScan(database))
-      if (added.length > 0 && reason !== null) this.options.log(`copying again: ${reason}`)
+      if (added.length > 0 && reason !== null) this.options.log?.(`copying again: ${reason}`)
     }
     return {
       everything,
@@ -348,7 +349,7 @@ export class Follower {
       await vanished.check(from, retry)
       const batch = { database, entries, lane, patches, beforeDeleting }
       return await copyKeys(from, this.destination, batch).catch(
-        error => this.options.rejection(error) ?? Promise.reject(error),
+        error => this.options.rejection?.(error) ?? Promise.reject(error),
       )
     })
     if (typeof copied === 'string') {

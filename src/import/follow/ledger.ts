@@ -12,6 +12,7 @@
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { databaseCount } from '../../api/databases.ts'
+import { batchesOf } from '../../backup/restore/streams/restore-streams.ts'
 import type { Client } from '../../client/client.ts'
 import type { Page } from '../../client/commands/reply.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -108,17 +109,18 @@ export class Ledger {
   }
 
   async add(space: Space, names: readonly Buffer[]): Promise<void> {
-    for (const some of slicesOf(names)) await this.client.sadd(`${this.key}:${space}`, ...some)
+    for (const some of batchesOf(names, namesPerCall)) await this.client.sadd(`${this.key}:${space}`, ...some)
   }
 
   async remove(space: Space, names: readonly Buffer[]): Promise<void> {
-    for (const some of slicesOf(names)) await this.client.run('SREM', `${this.key}:${space}`, ...some)
+    for (const some of batchesOf(names, namesPerCall))
+      await this.client.run('SREM', `${this.key}:${space}`, ...some)
   }
 
   /** Returns the names that were copied. */
   async among(space: Space, names: readonly Buffer[]): Promise<Buffer[]> {
     const copied: Buffer[] = []
-    for (const some of slicesOf(names)) {
+    for (const some of batchesOf(names, namesPerCall)) {
       const isMember = await this.client.smismember(`${this.key}:${space}`, ...some)
       copied.push(...some.filter((_, i) => isMember[i]))
     }
@@ -150,8 +152,4 @@ export class Ledger {
       cursor = page.cursor
     } while (cursor !== '0')
   }
-}
-
-function* slicesOf(names: readonly Buffer[]): Generator<Buffer[]> {
-  for (let at = 0; at < names.length; at += namesPerCall) yield names.slice(at, at + namesPerCall)
 }

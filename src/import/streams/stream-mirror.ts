@@ -3,22 +3,20 @@ import { compressionField } from '../../api/streams/compression.ts'
 import { parsePartitioner, partitionerField } from '../../api/streams/partitioner.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type ChangeStreamRequest, type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
-import { pause } from '../../lib/clock.ts'
-import { PartitionMirror, type PartitionOptions } from './partition-mirror.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
+import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } from './partition-mirror.ts'
 import type { Sides } from './ports.ts'
-import { StreamRanges } from './stream-ranges.ts'
+import { describe } from './reads.ts'
 
-export interface StreamOptions extends Pick<PartitionOptions, 'once' | 'skipGaps' | 'isPlainLog'> {
-  readonly signal: AbortSignal
-}
+export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'signal'>
 
-const verifiedPollMs = 50
+/** Each holds a few MiB of records. */
+export const partitionsAtOnce = 16
 
 export class StreamMirror {
   readonly name: string
   /** The ID at the source. A recreated stream has a different one. */
   readonly id: bigint
-  readonly ranges: Sides<StreamRanges>
   readonly parts: PartitionMirror[] = []
   /** The copy as it was last created or changed. */
   copy: Stream
@@ -31,10 +29,6 @@ export class StreamMirror {
     this.copy = copy
     this.sides = sides
     this.options = options
-    this.ranges = {
-      source: new StreamRanges(sides.source, name),
-      target: new StreamRanges(sides.target, name),
-    }
   }
 
   /** Creates the copy unless it exists. It has no `parts` yet. */
@@ -75,39 +69,59 @@ export class StreamMirror {
     this.copy = stream ?? this.copy
   }
 
-  /**
-   * Adds parts up to this number, and passes each to `start`. Partitions cannot be removed again, so the copy gains some
-   * only after its existing ones have proved to be copies.
-   */
-  async extend(partitions: number, start: (part: PartitionMirror) => void): Promise<void> {
-    const { signal, ...options } = this.options
-    const { name: stream, id: streamId, parts, sides, ranges } = this
-    const addParts = () => {
-      while (parts.length < Math.min(partitions, this.copy.partitions)) {
-        const beforeAppend = () => this.followCompaction()
-        const own = { ...options, stream, streamId, partition: parts.length, beforeAppend }
-        parts.push(new PartitionMirror(own, sides, ranges, signal))
-        start(parts.at(-1)!)
-      }
-    }
-    addParts()
-    if (parts.length >= partitions) return
-    while (!signal.aborted && !parts.every(({ isVerified }) => isVerified))
-      await pause(verifiedPollMs, signal)
-    if (signal.aborted) return
-    await this.change({ partitions })
-    if (this.copy.partitions !== partitions)
-      throw this.rejection(
-        `it has ${partitions} partitions at the source, and the release of this cluster cannot add any`,
+  /** Returns this many parts, with the ranges for their `run`. Throws MIRROR if the source has recreated the stream. */
+  async plan(partitions: number): Promise<{ part: PartitionMirror; ranges: Ranges }[]> {
+    if (this.copy.partitions < partitions) {
+      // Partitions cannot be removed again, so the copy gains some only after its existing ones have proved to be copies.
+      await inParallel(await this.plan(this.copy.partitions), partitionsAtOnce, ({ part, ranges }) =>
+        part.run(ranges, 0),
       )
-    addParts()
+      await this.change({ partitions })
+      if (this.copy.partitions !== partitions)
+        throw this.rejection(
+          `it has ${partitions} partitions at the source, and the release of this cluster cannot add any`,
+        )
+    }
+    const { name: stream, id: streamId, parts } = this
+    for (let partition = parts.length; partition < partitions; partition++) {
+      const beforeAppend = () => this.followCompaction()
+      const describeAgain = async () => (await this.describe())[partition]!
+      parts.push(
+        new PartitionMirror({
+          ...this.sides,
+          ...this.options,
+          stream,
+          streamId,
+          partition,
+          beforeAppend,
+          describeAgain,
+        }),
+      )
+    }
+    return (await this.describe()).map((ranges, i) => ({ part: parts[i]!, ranges }))
+  }
+
+  private async describe(): Promise<Ranges[]> {
+    const { name, id, parts, sides } = this
+    const copy = parts.every(({ isTrusted }) => isTrusted) ? null : await describe(sides.target, name)
+    const source = this.options.isPlainLog ? null : await describe(sides.source, name)
+    const sourceId = source?.stream?.id ?? id
+    if (sourceId > id) throw this.rejection(recreatedText)
+    if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
+      throw new RoundhouseError('NOT_READY', { why: `a node has an outdated ${name}` })
+    return parts.map(({ progress }, i) => {
+      progress.end = Number(source?.partitions[i]?.endOffset ?? 0)
+      return { copy: copy?.partitions[i], source: source?.partitions[i] }
+    })
   }
 
   /** Runs before each append, because the copy must not compact records that the source keeps. */
   private async followCompaction(): Promise<void> {
     if (this.options.isPlainLog || this.copy.compactAfterMs === undefined) return
-    const { stream: source } = await this.ranges.source.all()
-    if (source?.id !== this.id || source.compactAfterMs !== undefined) return
+    const { streams } = await this.sides.source.call('read', StreamsClient, each => each.list, {
+      name: this.name,
+    })
+    if (!streams.some(({ id, compactAfterMs }) => id === this.id && compactAfterMs === undefined)) return
     await this.change({ compactAfterMs: 0n })
     if (this.copy.compactAfterMs !== undefined)
       throw this.rejection(

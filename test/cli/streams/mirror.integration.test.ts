@@ -1,13 +1,6 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
-import {
-  Server,
-  ServerCredentials,
-  type ServerUnaryCall,
-  type ServerWritableStream,
-  type sendUnaryData,
-  status,
-} from '@grpc/grpc-js'
+import { Server, ServerCredentials, type ServerUnaryCall, type sendUnaryData, status } from '@grpc/grpc-js'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { mirrorSubcommand } from '../../../src/cli/streams/mirror.ts'
 import { type ConsumeRequest, ConsumeResponse, LogService } from '../../../src/gen/log/v1/log.ts'
@@ -88,7 +81,7 @@ describe('mirror', () => {
     assert.deepEqual([only?.name, only?.retentionMs, more.length], ['orders', 60_000, 0])
   })
 
-  it('describes a stream once on each side, however many partitions it has', async () => {
+  it('describes a stream once per round, however many partitions it has', async () => {
     await create(existing, 'wide', 64)
     for (let partition = 0; partition < 64; partition++) await produce(existing, 'wide', partition, 'a')
     const requested = { there: 0, here: 0 }
@@ -99,7 +92,7 @@ describe('mirror', () => {
       }
     const { exit, out, err } = await run('--once')
     assert.deepEqual([exit, out], [0, '64 records copied, 1 stream, 64 partitions\n'], err)
-    assert.deepEqual(requested, { there: 1, here: 1 })
+    assert.deepEqual(requested, { there: 2, here: 1 })
   })
 
   it('resumes where it stopped and copies nothing twice, even with two instances at once', async () => {
@@ -200,15 +193,14 @@ describe('mirror', () => {
     }
   })
 
-  it('batches the records that a legacy log sends one by one, and waits for a slow append', async () => {
+  it('batches the records that a legacy log sends one by one', async () => {
     const log = Array.from({ length: 500 }, (_, i) => `r${i}`)
     const plain = await plainLogServer(log)
     const { streams } = here.service
     const { copy } = FakeStreams.prototype
     let calls = 0
     streams.copy = async (...request) => {
-      // This is longer than the idle time that marks the end of a legacy log.
-      if (++calls === 1) await new Promise(resolve => setTimeout(resolve, 1_200))
+      calls++
       return copy.apply(streams, request)
     }
     try {
@@ -221,15 +213,27 @@ describe('mirror', () => {
     }
   })
 
-  it('does not take the silence of a slow legacy log for its end', async () => {
-    const plain = await plainLogServer(['one', 'two'])
-    plain.stallNextStream()
-    try {
-      const { exit, out, err } = await run('--once', plain.address)
-      assert.deepEqual([exit, out], [0, '2 records copied, 1 stream, 1 partition\n'], err)
-    } finally {
-      plain.close()
+  it('follows the other partitions while one is unavailable', async () => {
+    await create(existing, 'orders', 40)
+    const { streams } = existing.service
+    streams.describe = async name => {
+      const described = await FakeStreams.prototype.describe.call(streams, name)
+      const partitions = described.partitions.map((each, i) =>
+        i === 0 ? { ...each, error: 'no leader' } : each,
+      )
+      return { ...described, partitions }
     }
+    const { shell, ended } = start('')
+    for (const [i, value] of ['a', 'b'].entries()) {
+      await produce(existing, 'orders', 39, value)
+      await until(
+        'it is there',
+        async () => (await held(here, 'orders', 39).catch(() => null))?.end === i + 1,
+      )
+    }
+    shell.controller.abort()
+    const { exit, out, err } = await ended
+    assert.deepEqual([exit, out], [0, '2 records copied, 1 stream, 40 partitions\n'], err)
   })
 
   it('stops with the reason if a legacy log no longer has the last copied record', async () => {
@@ -249,20 +253,19 @@ describe('mirror', () => {
   })
 })
 
-/** A legacy log server. It polls forever at the end of the log, and its records have only a value and an offset. */
+/** A legacy log server. Its records have only a value and an offset. */
 async function plainLogServer(
   log: readonly (string | undefined)[],
   outOfRange: status = status.OUT_OF_RANGE,
 ) {
   const server = new Server()
-  const { consume, consumeStream } = LogService
+  const { consume } = LogService
   const recordAt = (offset: number) => {
     const value = log[offset]
     return value === undefined
       ? null
       : ConsumeResponse.fromPartial({ record: { value: Buffer.from(value), offset: BigInt(offset) } })
   }
-  let isStalled = false
   const handlers = {
     consume: (
       call: ServerUnaryCall<ConsumeRequest, ConsumeResponse>,
@@ -272,19 +275,8 @@ async function plainLogServer(
       if (found === null) done({ code: outOfRange, details: 'offset out of range' })
       else done(null, found)
     },
-    consumeStream: (call: ServerWritableStream<ConsumeRequest, ConsumeResponse>) => {
-      let at = isStalled ? log.length : Number(call.request.offset)
-      isStalled = false
-      const timer = setInterval(() => {
-        for (let found = recordAt(at); found !== null; found = recordAt(at)) {
-          call.write(found)
-          at++
-        }
-      }, 5)
-      call.on('cancelled', () => clearInterval(timer))
-    },
   }
-  server.addService({ consume, consumeStream } as never, handlers as never)
+  server.addService({ consume } as never, handlers as never)
   const port = await new Promise<number>((resolve, reject) =>
     server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, found) =>
       error === null ? resolve(found) : reject(error),
@@ -293,8 +285,5 @@ async function plainLogServer(
   return {
     address: `127.0.0.1:${port}`,
     close: () => server.forceShutdown(),
-    stallNextStream() {
-      isStalled = true
-    },
   }
 }
