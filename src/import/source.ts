@@ -84,6 +84,8 @@ export interface Source extends ChangeSource {
   open(signal: AbortSignal): Promise<KeyReader>
   /** Describes the destination's data other than keys that the source could replace, such as "2 streams". */
   otherData?(): Promise<string[]>
+  /** Removes from the ledger what the source no longer has besides keys, so that it is never deleted. */
+  release?(): Promise<void>
   /** Compares everything other than keys. */
   otherDifferences?(): AsyncIterable<Difference>
   /** Describes what was not copied besides keys. Anything in `failures` makes the exit status 1. */

@@ -190,14 +190,16 @@ async function follow(
   shell: Shell,
   log: (line: string) => void,
 ): Promise<number> {
-  // The keys of a completed import belong to the application. Deleting them takes proof that this is the same source, and
-  // for Redis, which may have been flushed and reused since, also the flag.
+  // The data of a completed import belongs to the application. Deleting it takes proof that this is the same source, and
+  // also the flag, since the source may have been emptied and reused.
+  const { vanished } = input.options
   const lineage = (await ledger.get('lineage'))?.match(/\w+/g) ?? []
-  const isSame = lineage.some(id => source.aliases?.some(alias => alias.includes(id)))
-  const isResumed = source.clusterId !== null || (isSame && input.options.vanished === 'delete')
-  const isReleased = !isResumed && (await ledger.state()) === 'drained'
+  const isSame = source.clusterId !== null || lineage.some(id => source.aliases?.some(alias => alias.includes(id)))
+  const isReleased = !(isSame && vanished === 'delete') && (await ledger.state()) === 'drained'
+  // This precedes the claim, after which the import no longer counts as completed.
+  if (isReleased || vanished === 'keep') await source.release?.()
   const position = await ledger.claim(isReleased ? source.databases : [])
-  if (isReleased) log('the keys of the completed import stay, also those that the source no longer has')
+  if (isReleased) log('the data of the completed import stays, also what the source no longer has')
   const [finish, ended] = [new AbortController(), new AbortController()]
   const stop = AbortSignal.any([shell.signal, finish.signal])
   const destination = destinationOf(nodes, ledger, 'replace')
@@ -205,7 +207,7 @@ async function follow(
     stop: input.options.follow === true ? stop : AbortSignal.abort(),
     abort: nodes.signal,
     retryMs: nodes.timeoutMs,
-    vanished: (input.options.vanished ?? 'stop') as VanishedRule,
+    vanished: (vanished ?? 'stop') as VanishedRule,
     temporary: (error, hasCopied) => temporaryOf(error, nodes.signal, hasCopied),
     rejection: error => {
       // The errors of Redis are not those of a call.

@@ -10,6 +10,7 @@ import { batchesOf } from '../../backup/restore/streams/restore-streams.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { nameOf } from '../../keyspace/geo/object-rows.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
+import type { Cluster } from '../streams/ports.ts'
 import { differingObjects } from './compare.ts'
 import { type Context, namesIn } from './context.ts'
 import { Feed } from './feed.ts'
@@ -27,6 +28,17 @@ interface Followed {
   readonly feed: Feed
   /** The latin1 IDs of the changed objects, or null if any may differ. */
   changed: Set<string> | null
+}
+
+export const fenceEntry = ({ namespace, fence }: FenceLine) => Buffer.from(JSON.stringify([namespace, fence]))
+
+/** Returns the entries of the ledger whose objects do not exist. */
+export async function missingObjects(cluster: Cluster, entries: readonly Buffer[]): Promise<Buffer[]> {
+  const found = await inParallel(entries, callsMax.narrow, entry => {
+    const idAt = 2 + entry.readUInt16BE(0)
+    return objectsOf(cluster, entry.subarray(2, idAt), [entry.subarray(idAt)])
+  })
+  return entries.filter((_, i) => found[i]![0] === undefined)
 }
 
 export class GeoCopy {
@@ -133,7 +145,7 @@ export class GeoCopy {
     const { target, ledger } = this.context
     await ledger.add(
       'fences',
-      fences.map(({ namespace, fence }) => Buffer.from(JSON.stringify([namespace, fence]))),
+      fences.map(fenceEntry),
     )
     await restoreFences(fences, { run: (command, args) => run(target, command, args) }, 'replace')
   }

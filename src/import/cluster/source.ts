@@ -19,9 +19,9 @@ import { differences } from './compare.ts'
 import type { Context } from './context.ts'
 import { barrierOf, Feed } from './feed.ts'
 import { copyFirst, type FirstCopyPorts, firstCopyOf, positionOf } from './first-copy.ts'
-import { GeoCopy } from './geo.ts'
-import { callsMax, catalogOf, fencesOf, namespacesOf } from './reads.ts'
-import { StreamsCopy } from './streams.ts'
+import { fenceEntry, GeoCopy, missingObjects } from './geo.ts'
+import { callsMax, catalogOf, fencesOf, groupsOf, namespacesOf } from './reads.ts'
+import { StreamsCopy, streamEntry } from './streams.ts'
 
 export interface ClusterSourceOptions extends Sides, FirstCopyPorts {
   readonly clusterId: string
@@ -71,6 +71,22 @@ export class ClusterSource implements Source {
   async *otherDifferences(): AsyncGenerator<Difference> {
     await this.checkBoth()
     yield* differences(this.options, this.options.filter, this.hasGeoReads)
+  }
+
+  async release(): Promise<void> {
+    const { source, ledgerOf } = this.options
+    await this.checkSource()
+    const ledger = ledgerOf(this.name)
+    const { streams } = await catalogOf(source)
+    const present = {
+      streams: new Set(streams.map(each => Buffer.from(streamEntry(each)).toString('latin1'))),
+      groups: await groupsOf(source, streams),
+      fences: new Set((this.hasGeoReads ? await fencesOf(source) : []).map(each => fenceEntry(each).toString('latin1'))),
+    }
+    for (const [space, names] of Object.entries(present))
+      for await (const page of ledger.pages(space))
+        await ledger.remove(space, page.filter(name => !names.has(name.toString('latin1'))))
+    for await (const page of ledger.pages('geo')) await ledger.remove('geo', await missingObjects(source, page))
   }
 
   remarks() {

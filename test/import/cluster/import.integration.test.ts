@@ -144,7 +144,7 @@ describe('an import from a cluster', () => {
     await source.streams.create('remade')
     await source.produce('remade', 'third', { partition: 0 })
     assert.match((await run(t).ended).err, /this import was completed.*--overwrite/)
-    await succeeds(run(t, '--overwrite').ended)
+    await succeeds(run(t, '--overwrite', '--vanished', 'delete').ended)
     assert.deepEqual((await rangeOf(target, 'orders'))[0], [2, 2])
     await succeeds(run(t, '--compare').ended)
   })
@@ -210,6 +210,44 @@ describe('an import from a cluster', () => {
     const rejected = await run(t, '--overwrite').ended
     assert.match(`${rejected.exit} ${rejected.err}`, /^1 .*remade\/0.*record 1 differs/s)
   })
+})
+
+it('an import after a completed one deletes only what the source loses after its start', async t => {
+  const clusters = await Promise.all([2, 1].map(shardCount => startCluster({ nodes: 1, shardCount })))
+  const [from, to] = clusters.map(({ addresses }) => addresses[0]!) as [string, string]
+  const source = await connect(from)
+  t.after(() => source.close().then(() => Promise.all(clusters.map(each => each.stop()))))
+  const run = (...args: string[]) => start(t, { ROUNDHOUSE_NODE: to }, 'import', `roundhouse://${from}`, ...args)
+  const { id } = await source.streams.create('orders')
+  await source.streams.create('events', { partitions: 2 })
+  for (const name of ['before', 'during']) {
+    await source.set(name, '1')
+    await source.streams.create(name)
+    await source.run('GROUP.RESET', name, id, 0, 0)
+    await source.run('GEO.SAVE', 'fleet', name, 1, 1)
+    await source.run('GEO.FENCE.CREATE', 'other', name, 'events', 'CIRCLE', 0, 0, 9)
+  }
+  const remove = async (name: string) => {
+    await source.del(name)
+    await source.streams.delete(name)
+    await source.run('GROUP.DELETE', name)
+    await source.run('GEO.DELETE', 'fleet', name)
+    await source.geo.deleteFence('other', name)
+  }
+  assert.equal((await run().ended).exit, 0)
+  await remove('before')
+  const running = run('--follow', '--overwrite')
+  await running.prints(/^following/m)
+  await remove('during')
+  const { exit, err } = await running.stop()
+  assert.equal(exit, 0, err)
+  assert.deepEqual((await run('--compare').ended).out.split('\n').slice(0, -2), [
+    'extra key "before"',
+    'extra stream "before"',
+    'extra group "before"',
+    'extra geo object "before": in fleet',
+    'extra fence "before"',
+  ])
 })
 
 it('an import copies the keys and streams of a cluster at feature level 6, and rejects its geo objects', async t => {
