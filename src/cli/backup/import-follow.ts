@@ -194,7 +194,8 @@ async function follow(
   // also the flag, since the source may have been emptied and reused.
   const { vanished } = input.options
   const lineage = (await ledger.get('lineage'))?.match(/\w+/g) ?? []
-  const isSame = source.clusterId !== null || lineage.some(id => source.aliases?.some(alias => alias.includes(id)))
+  const isSame =
+    source.clusterId !== null || lineage.some(id => source.aliases?.some(alias => alias.includes(id)))
   const isReleased = !(isSame && vanished === 'delete') && (await ledger.state()) === 'drained'
   // This precedes the claim, after which the import no longer counts as completed.
   if (isReleased || vanished === 'keep') await source.release?.()
@@ -216,6 +217,8 @@ async function follow(
     },
     log,
   })
+  // A call would otherwise be retried for --timeout, and could be applied long after the import seems to have ended.
+  nodes.signal.addEventListener('abort', () => nodes.close())
   const serving = serveFinish(ledger, () => finish.abort(), ended.signal)
   const lag = new Lag()
   let shown = { phase: '', atMs: 0 }

@@ -490,6 +490,20 @@ describe('an import that follows Redis', () => {
     assert.equal(await target('DBSIZE'), 0)
   })
 
+  test('retries no call once it is abandoned, since that could be applied after a switch', async t => {
+    const own = await startCluster({ nodes: 1, shardCount: 1 })
+    t.after(() => own.stop())
+    const flags = [urlOf(redis!), '--follow', '--timeout', '1h']
+    const importer = new Importer([process.execPath, programPath()], own.addresses[0]!, ...flags)
+    t.after(() => importer.kill())
+    await importer.prints(/^following/m)
+    await own.nodes[0]!.stop()
+    await source('SET k 1')
+    await importer.prints(/^lagging/m)
+    void importer.kill('SIGHUP')
+    await importer.prints(/NOT complete/, 30_000)
+  })
+
   test('ends without a drain after a hangup, so that the same command resumes', async t => {
     await source('SET k 1')
     const importer = spawn(t, urlOf(redis!))
