@@ -39,7 +39,7 @@ const entryBytes = 128
 const scannedMax = 8_000
 
 export const idOf = (database: number, name: Buffer) =>
-  Buffer.concat([Buffer.of(database), name]).toString('latin1')
+  String.fromCharCode(database) + name.toString('latin1')
 export const databaseOf = (id: string) => id.charCodeAt(0)
 export const nameOf = (id: string) => Buffer.from(id.slice(1), 'latin1')
 
@@ -98,6 +98,12 @@ export class Backlog {
       if (ids.size > 0) return [...ids]
     }
     return []
+  }
+
+  /** Whether the next small key has waited longer than the next large one. */
+  get isSmallLaneOlder(): boolean {
+    const [[small], [large]] = [this.lanes.small.values(), this.lanes.large.values()]
+    return small !== undefined && large !== undefined && small.round.number < large.round.number
   }
 
   sizeOf(lane: Lane): number {

@@ -44,18 +44,16 @@ export interface LeftOut {
 
 const workers: readonly Lane[] = ['small', 'small', 'small', 'large', 'large', 'large']
 const batchKeys = { small: 4_000, large: 1 }
-/** The pause between syncs, and between batches that are not full, each of which costs an entry in every shard. */
+/** The pause between syncs. */
 const paceMs = 200
+/** The pause between batches that are not full, each of which costs an entry in every shard. */
+const batchPaceMs = 400
 const pollMs = 20
 const retryPauseMs = 500
-/**
- * A large key that has changed during its copy makes its worker rest for a multiple of the time of the copy. After a whole copy
- * and during the first, the rest lasts up to `yieldMs` longer while small keys are behind, since the copy would soon be obsolete.
- */
-const rests = {
-  patched: { factor: 1, msMax: 1_000, yieldMs: 0 },
-  whole: { factor: 2, msMax: 10_000, yieldMs: 30_000 },
-}
+/** A large key that has changed during its copy makes its worker rest for a multiple of the time of the copy. */
+const rests = { patched: { factor: 1, msMax: 1_000 }, whole: { factor: 2, msMax: 10_000 } }
+/** The rest lasts up to this much longer while small keys are further behind, since both lanes share one thread. */
+const yieldMs = 30_000
 const positionEveryMs = 1_000
 /** The second round confirms that the source did not fail over or move keys during the first. */
 const drainRounds = 2
@@ -292,14 +290,14 @@ export class Follower {
   private async work(lane: Lane, from: Subscription, signal: AbortSignal): Promise<void> {
     const { backlog } = this
     const { stop } = this.options
-    let [rest, restUntilMs] = [rests.whole, Number.NEGATIVE_INFINITY]
+    let restUntilMs = Number.NEGATIVE_INFINITY
     while (!signal.aborted) {
       const startedMs = performance.now()
       const hasFullBatch = backlog.sizeOf('small') >= batchKeys.small
       const dueMs =
         lane === 'small'
-          ? this.lastBatchMs + (hasFullBatch ? 0 : paceMs)
-          : restUntilMs + (hasFullBatch ? rest.yieldMs : 0)
+          ? this.lastBatchMs + (hasFullBatch ? 0 : batchPaceMs)
+          : restUntilMs + (backlog.isSmallLaneOlder ? yieldMs : 0)
       const entries = startedMs >= dueMs || stop.aborted ? backlog.take(lane, batchKeys[lane]) : []
       if (entries.length === 0) {
         await pause(pollMs, signal)
@@ -322,7 +320,7 @@ export class Follower {
         backlog.release(entries)
       }
       if (lane === 'small' || !backlog.isWaiting(entries[0]!.id)) continue
-      rest = isPatched && backlog.complete !== null ? rests.patched : rests.whole
+      const rest = isPatched ? rests.patched : rests.whole
       const restMs = Math.min(rest.factor * (performance.now() - startedMs), rest.msMax)
       restUntilMs = performance.now() + Math.max(paceMs, restMs)
       // A drain does not rest, but it must not spin on one key either.

@@ -16,13 +16,17 @@ import { batchesOf } from '../../backup/restore/streams/restore-streams.ts'
 import type { Client } from '../../client/client.ts'
 import type { Page } from '../../client/commands/reply.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { sum } from '../../lib/lists.ts'
 import type { Retry } from '../source.ts'
+import { Fingerprints } from './fingerprints.ts'
 
 export const ledgerDatabase = databaseCount - 1
 const prefix = 'roundhouse:import:'
 /** How long the ledger outlives a completed import. */
 const retainedMs = 24 * 3_600_000
 const namesPerCall = 4_000
+/** The names in memory, in all databases. */
+const knownMax = 3_000_000
 
 export const isReserved = (database: number, name: Buffer) =>
   database === ledgerDatabase && name.toString('latin1', 0, prefix.length) === prefix
@@ -37,6 +41,12 @@ export class Ledger {
   private readonly aliases: readonly string[]
   private readonly key: string
   private readonly owner = randomBytes(8).toString('hex')
+  /**
+   * The names of a database once they are loaded, unless they are too many. A lookup for each change would make the ledger's
+   * shard the bottleneck. After a failed call, this can lack a name that the ledger has, but only one whose key is not written.
+   */
+  private readonly known = new Map<Space, Fingerprints>()
+  private readonly loads = new Map<Space, Promise<void>>()
 
   /** `client` must use `ledgerDatabase`. */
   constructor(client: Client<Buffer>, source: string, aliases: readonly string[] = []) {
@@ -110,15 +120,25 @@ export class Ledger {
 
   async add(space: Space, names: readonly Buffer[]): Promise<void> {
     for (const some of batchesOf(names, namesPerCall)) await this.client.sadd(`${this.key}:${space}`, ...some)
+    if (!this.fits(names.length)) this.known.delete(space)
+    for (const name of names) this.known.get(space)?.add(name)
   }
 
   async remove(space: Space, names: readonly Buffer[]): Promise<void> {
+    for (const name of names) this.known.get(space)?.delete(name)
     for (const some of batchesOf(names, namesPerCall))
       await this.client.run('SREM', `${this.key}:${space}`, ...some)
   }
 
-  /** Returns the names that were copied. */
+  /** Returns the names that were copied. While the first call for a database runs, its names must not change. */
   async among(space: Space, names: readonly Buffer[]): Promise<Buffer[]> {
+    if (typeof space === 'number' && !this.loads.has(space)) this.loads.set(space, this.load(space))
+    await this.loads.get(space)?.catch(error => {
+      this.loads.delete(space)
+      throw error
+    })
+    const known = this.known.get(space)
+    if (known !== undefined) return names.filter(name => known.has(name))
     const copied: Buffer[] = []
     for (const some of batchesOf(names, namesPerCall)) {
       const isMember = await this.client.smismember(`${this.key}:${space}`, ...some)
@@ -135,6 +155,17 @@ export class Ledger {
     return this.scan(cursor =>
       retry(() => this.client.run('SSCAN', `${this.key}:${space}`, cursor, 'COUNT', 1_000)),
     )
+  }
+
+  private async load(database: number): Promise<void> {
+    if (!this.fits(await this.sizeOf(database))) return
+    const known = new Fingerprints()
+    for await (const page of this.pages(database)) for (const name of page) known.add(name)
+    this.known.set(database, known)
+  }
+
+  private fits(more: number): boolean {
+    return more + sum(Array.from(this.known.values(), ({ size }) => size)) <= knownMax
   }
 
   private async keysWith(start: string): Promise<Buffer[]> {

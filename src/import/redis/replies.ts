@@ -30,7 +30,7 @@ const lineBytesMax = 64 * 1024
 const bulkBytesMax = 512 * 1024 * 1024
 /** The limit for nested arrays. CLUSTER SLOTS has four levels. */
 const depthMax = 16
-const integer = /^-?\d{1,19}$/
+const digitsMax = 19
 
 /** Bulk strings are views of the pushed buffers. `push` throws NotRedis. */
 export class ReplyParser extends ChunkReader {
@@ -47,8 +47,10 @@ export class ReplyParser extends ChunkReader {
     if (at === bytes.length) return at
     const kind = String.fromCharCode(bytes[at]!)
     if (!'+-:$*_%>'.includes(kind)) throw notRedis(bytes, at)
-    const end = bytes.indexOf('\r\n', at, 'latin1')
-    if (end < 0) {
+    // Most lines have a few bytes, for which a loop is several times faster than `indexOf`.
+    let end = at + 1
+    while (end + 1 < bytes.length && (bytes[end] !== 0x0d || bytes[end + 1] !== 0x0a)) end++
+    if (end + 1 >= bytes.length) {
       if (bytes.length - at > lineBytesMax) throw notRedis(bytes, at)
       return at
     }
@@ -58,9 +60,9 @@ export class ReplyParser extends ChunkReader {
       this.put(kind === '+' ? text : new ErrorReply(text))
       return next
     }
-    const text = bytes.toString('latin1', at + 1, end)
-    const number = kind === '_' ? -1 : Number(text) * (kind === '%' ? 2 : 1)
-    if (kind === '_' ? text !== '' : !integer.test(text)) throw notRedis(bytes, at)
+    const number =
+      kind === '_' && end === at + 1 ? -1 : integerIn(bytes, at + 1, end) * (kind === '%' ? 2 : 1)
+    if (Number.isNaN(number) || (kind === '_' && end > at + 1)) throw notRedis(bytes, at)
     if (kind === ':') this.put(number)
     else if (number < 0) this.put(null)
     else if (kind !== '$') {
@@ -89,6 +91,17 @@ export class ReplyParser extends ChunkReader {
     }
     this.onReply(reply)
   }
+}
+
+/** Returns NaN for anything else than a decimal integer. */
+function integerIn(bytes: Buffer, from: number, to: number): number {
+  const first = bytes[from] === 0x2d ? from + 1 : from
+  let number = to > first && to - first <= digitsMax ? 0 : Number.NaN
+  for (let at = first; at < to; at++) {
+    const digit = bytes[at]! - 0x30
+    number = digit >= 0 && digit <= 9 ? 10 * number + digit : Number.NaN
+  }
+  return first > from ? -number : number
 }
 
 function notRedis(bytes: Buffer, at: number): NotRedis {

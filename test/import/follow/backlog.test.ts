@@ -13,6 +13,17 @@ describe('the backlog of an import', () => {
     assert.deepEqual(ids(backlog.take('small', 2)), ['c'])
   })
 
+  it('knows which lane is further behind', () => {
+    const backlog = new Backlog()
+    const isOlder = ['a', 'large', 'b'].map((id, i) => {
+      backlog.add({ id, round: backlog.round, isScanned: false }, id === 'large' ? 'large' : 'small')
+      backlog.endRound(syncAt(i))
+      return backlog.isSmallLaneOlder
+    })
+    backlog.take('small', 1)
+    assert.deepEqual([...isOlder, backlog.isSmallLaneOlder], [false, true, true, false])
+  })
+
   it('withholds a key that changes during its copy until that copy has ended', () => {
     const backlog = new Backlog()
     backlog.addChanged('a')
