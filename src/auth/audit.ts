@@ -4,6 +4,7 @@
  * ones and later reports how many.
  */
 import { sessionId } from '../api/sessions.ts'
+import { hasCode } from '../errors.ts'
 import { type Clock, sleep } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
@@ -88,8 +89,11 @@ export class AuditTrail {
       } catch (error) {
         const isMissing = (error as { readonly code?: string }).code === 'NO_SUCH_STREAM'
         if (isMissing && (await this.create(streams))) continue
-        if (!isReported) log.warn('cannot write to the audit stream; retrying', { error: error as Error })
-        isReported = true
+        // A restore holds off all writes, and `status` reports it.
+        if (!isReported && !hasCode(error, 'RESTORING')) {
+          log.warn('cannot write to the audit stream; retrying', { error: (error as Error).message })
+          isReported = true
+        }
         await sleep(clock, auditLimits.retryMs)
         const nowMs = this.timeMs()
         if (createdMs - nowMs <= aheadMsMax && nowMs - createdMs < sessionMsMax) continue

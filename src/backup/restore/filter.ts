@@ -16,6 +16,8 @@ export interface Choice {
   readonly excluded?: readonly string[]
   /** Leaves out single keys of the databases other than 0. */
   readonly omits?: (database: number, name: Buffer) => boolean
+  /** The cluster's audit stream. Only its nodes may write to it, so "everything" does not include it. */
+  readonly auditStream?: string | undefined
 }
 
 /** The filter of a restore or an import: the selected keys and streams, and their names in the cluster. */
@@ -77,7 +79,7 @@ export class Filter {
   }
 
   stream(name: string): string | null {
-    if (this.isAll) return name
+    if (this.isAll) return name === this.choice.auditStream ? null : name
     return this.choice.streams.includes(name) ? (this.choice.as ?? name) : null
   }
 

@@ -31,6 +31,7 @@ export interface RestoreTarget extends CommandTarget {
   readonly staged: StreamsTarget
   readonly compress: Compress
   featureLevel(): Promise<number>
+  auditStream(): Promise<string | undefined>
   /** The number of keys in all databases. */
   keyCount(): Promise<number>
   hasGeoObjects(): Promise<boolean>
@@ -87,7 +88,8 @@ export async function restore(
   options: RestoreOptions,
 ): Promise<Restored> {
   const { rule, isDryRun, extendsTtl } = options
-  const filter = new Filter(options)
+  const auditStream = await target.auditStream()
+  const filter = new Filter({ ...options, auditStream })
   const rejection = (why: string) => new RoundhouseError('BACKUP', { directory, why })
   for (const name of options.streams)
     if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
@@ -155,6 +157,11 @@ export async function restore(
   // The lost cluster kept running after the backup, and issued more revisions and stream IDs.
   const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   const report = emptyReport()
+  if (filter.isAll && manifest.streams.some(({ name }) => name === auditStream))
+    report.skipped.push({
+      what: `stream ${auditStream}`,
+      why: `only the nodes write to the audit stream; --stream ${auditStream} --as NAME restores it under another name`,
+    })
   const streamRule = hasRemains ? 'overwrite' : rule
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
   const given = {
@@ -315,7 +322,8 @@ async function findConflict(
   if (filter.hasAllKeys) {
     const keys = await target.keyCount()
     let streams = 0
-    for (const name of filter.isAll ? existing.keys() : []) if (!(await target.isUnwritten(name))) streams++
+    for (const name of filter.isAll ? existing.keys() : [])
+      if (filter.stream(name) !== null && !(await target.isUnwritten(name))) streams++
     if (keys + streams > 0) {
       const written = filter.isAll ? ` and ${streams} streams with records` : ''
       return `the cluster has ${keys} keys${written}; ${advice}, and --prefix or --stream restores a part`

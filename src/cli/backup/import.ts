@@ -161,10 +161,12 @@ async function importLines(
   const target = targetOf(nodes, await (await nodes.inDatabase(database)).connected(), true)
   const existing = await target.streams()
   const created = new Map<string, number>()
-  const filter = new Filter(choiceOf(input))
+  const restoring = restoreTargetOf(nodes, await nodes.connected(), true)
+  const filter = new Filter({ ...choiceOf(input), auditStream: await restoring.auditStream() })
   const selection: Selection = {
     key: (name, database) => filter.key(name, database),
-    appendsTo: name => filter.stream(name) !== null,
+    // A record that is meant for the audit stream gets the cluster's error.
+    appendsTo: name => filter.isAll || filter.stream(name) !== null,
     stream: name => {
       if (filter.stream(name) === null) return null
       if (created.has(name)) return name
@@ -177,7 +179,10 @@ async function importLines(
       { stream: name, partitions, partitioner, compact_after_ms = null, kafka_configs },
       isDone,
     ) => {
-      if (filter.stream(name) === null) return
+      if (filter.stream(name) === null) {
+        if (filter.isAll) shell.stderr.write(`skipped: the stream ${name}, because it is the audit stream\n`)
+        return
+      }
       const id = existing.get(name)
       // An earlier attempt may have created a stream after the line at which it resumes, or not yet replaced it.
       if (id !== undefined && (isDone || (fromLine > 1 && !overwrite))) {
@@ -212,7 +217,6 @@ async function importLines(
   )
   const { texts, numbering } = await jsonTextsOf(source, lineBytesMax)
   const onIgnored = ignoredFieldWarner(text => shell.stderr.write(text), numbering)
-  const restoring = restoreTargetOf(nodes, await nodes.connected(), true)
   const replaced = new ReplacedStreams(async name => {
     if (!existing.has(name) || filter.stream(name) === null) return false
     const obstacle = await obstacleIn(restoring)

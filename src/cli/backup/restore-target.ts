@@ -2,6 +2,7 @@ import type { RestoreTarget } from '../../backup/restore/restore.ts'
 import type { Client } from '../../client/client.ts'
 import { CallError } from '../../client/core/call-error.ts'
 import { AdminClient, RestoreRequest } from '../../gen/roundhouse/v1/admin.ts'
+import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { compressCopied } from '../../node/streams/compress.ts'
 import type { Nodes } from '../core/connection.ts'
 import { installTargetOf } from './install-target.ts'
@@ -18,6 +19,7 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, isServing:
     staged: streamsTargetOf(nodes, client),
     compress: compressCopied,
     featureLevel: async () => (await nodes.admin('status', {})).featureLevel,
+    auditStream: async () => (await nodes.call('read', StreamsClient, each => each.list, {})).auditStream,
     keyCount: async () => {
       const others = await client.run('DATABASE.SIZES').catch((error: unknown) => {
         // A cluster with a node of an earlier release has only database 0.

@@ -25,10 +25,6 @@ import type { Backup, Operation, World } from '../world.ts'
 
 const conflict = /not restored because/
 
-/** A copy of everything has the audit stream, which a cluster with the same settings rejects. */
-const possible = ({ setup }: World, selection: Selection) =>
-  setup.hasAudit && selection === everything ? allKeys : selection
-
 /** Replacing a stream deletes it. */
 const mayBeForbidden = ({ setup }: World, flag: string) =>
   flag === '--overwrite' && setup.forbidden.includes('delete-stream')
@@ -169,9 +165,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
     async run(world, dice) {
       const backup = (await someMoment(world, dice)) ?? world.backups.at(dice.pick([-1, -1, -1, 0]))
       if (backup === undefined) return
-      const selection = dice.chance(0.15)
-        ? allKeys
-        : possible(world, someSelection(dice, backup.copy.streams, true))
+      const selection = dice.chance(0.15) ? allKeys : someSelection(dice, backup.copy.streams, true)
       const flag = someRule(dice)
       if (dice.chance(0.9)) await restore(world, backup, selection, flag)
       else
@@ -213,7 +207,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
     weight: 1.5,
     async run(world, dice) {
       const backup = (await someMoment(world, dice)) ?? world.backups.at(-1)
-      if (backup === undefined || possible(world, everything) !== everything) return
+      if (backup === undefined) return
       const [shape, flag] = [someShape(dice), someRule(dice)]
       const awaits = dice.chance(0.4)
       await world.withoutClients(async () => {
@@ -242,8 +236,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
     async run(world, dice) {
       const [path, moment] = [world.newPath('export'), await someMoment(world, dice)]
       const wanted = someSelection(dice, (moment?.copy ?? world.model.state).streams, false)
-      const isPossible = !mayBeForbidden(world, '--overwrite') && possible(world, wanted) === wanted
-      const selection = isPossible ? wanted : someKeys(null, 0, null)
+      const selection = mayBeForbidden(world, '--overwrite') ? someKeys(null, 0, null) : wanted
       const from = moment === undefined ? '' : `--from ${moment.path}`
       const current = await copyWith(world, `export ${from} --file ${path} ${selection.flags}`)
       const copy = moment?.copy ?? current
