@@ -5,7 +5,7 @@ import kafkajs from 'kafkajs'
 import { CallError } from '../../src/client/core/call-error.ts'
 import { Consumer } from './consumer.ts'
 import type { Dice } from './dice.ts'
-import { Fault } from './fault.ts'
+import { Fault, inTime } from './fault.ts'
 import { keyTypes, keyWrite, valueText } from './keys.ts'
 import type { Value, Write } from './model.ts'
 import type { Site } from './site.ts'
@@ -111,7 +111,7 @@ export class Clients {
       for (let ms = firstMs; ; ms = pauseMs()) {
         await sleep(ms)
         if (signal.aborted) return
-        await request(dice)
+        await inTime('a request of a client never ends', String(request), request(dice))
       }
     }
     this.loops.push(loop().catch(this.onFault))

@@ -29,3 +29,11 @@ export async function eventually<Result>(rule: string, attempt: () => Promise<Re
     await sleep(pollMs)
   }
 }
+
+/** Fails the run instead of hanging. It allows for a client's own timeouts, of which several may follow each other. */
+export function inTime(rule: string, details: string, work: Promise<void>): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new Fault(rule, details)), 3 * patienceMs)
+    work.then(resolve, reject).finally(() => clearTimeout(timer))
+  })
+}

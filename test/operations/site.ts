@@ -1,6 +1,6 @@
 /** One cluster with its model and its connections. */
 
-import { equal } from 'node:assert/strict'
+import { equal, fail } from 'node:assert/strict'
 import { once } from 'node:events'
 import { Redis } from 'ioredis'
 import { type ISocketFactory, Kafka, logLevel } from 'kafkajs'
@@ -102,7 +102,11 @@ export class Site {
         enableReadyCheck: false,
       })
       redis.on('error', () => {}).on('end', () => this.open.delete(name))
-      await once(redis, 'ready')
+      // A node that is killed may close the connection without an error.
+      await Promise.race([
+        once(redis, 'ready'),
+        once(redis, 'end').then(() => fail('the connection is closed')),
+      ])
       return redis
     }
     return this.shared(name, open, async redis => (await redis).disconnect())
