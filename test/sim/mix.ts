@@ -35,6 +35,8 @@ export interface Mix {
   readonly copiesCalls: boolean
   /** Transfers of leadership that are aborted while writes wait (aborted-transfers.ts). */
   readonly abortsTransfers: boolean
+  /** Collections that expire and change their form (expiring-collections.ts). */
+  readonly growsCollections: boolean
 }
 
 export const noMix: Mix = {
@@ -51,6 +53,7 @@ export const noMix: Mix = {
   disturbsDownloads: false,
   copiesCalls: false,
   abortsTransfers: false,
+  growsCollections: false,
 }
 
 /** The seeds up to this one mix in nothing. Most mutations are recorded with them, and stay so when a feature is added. */
@@ -77,6 +80,7 @@ export function drawMix(seed: number): Mix {
     disturbsDownloads: chance(0.5),
     copiesCalls: chance(0.5),
     abortsTransfers: chance(0.3),
+    growsCollections: chance(0.1),
   }
 }
 

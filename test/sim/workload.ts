@@ -19,6 +19,7 @@ import { type CallCounters, Client, History, itemsOf, type Outcome, Session } fr
 import { CompactedStream } from './compacted.ts'
 import { Databases } from './databases.ts'
 import { Erasures } from './erasures/erasures.ts'
+import { ExpiringCollections } from './expiring-collections.ts'
 import { GeoObjects } from './geo-objects.ts'
 import { ConsumerGroups } from './groups.ts'
 import { KafkaGroup } from './kafka-groups.ts'
@@ -74,6 +75,7 @@ const largeWritesWeight = 2
 const erasuresShare = 0.6
 const batchesShare = 0.2
 const pipelinesShare = 0.3
+const collectionsShare = 0.05
 
 /** A key that expires, as its owner knows it. */
 interface Lease {
@@ -186,6 +188,10 @@ export class Workload {
     if (mix.hasBatches) this.families.push([batchesShare * weightOf(), client => this.batches.act(client)])
     if (mix.abortsTransfers && mix.erasures !== 'all keys')
       this.families.push([pipelinesShare * weightOf(), client => pipelines.act(client)])
+    if (mix.growsCollections && mix.erasures !== 'all keys') {
+      const collections = new ExpiringCollections(text => this.violated(text))
+      this.families.push([collectionsShare * weightOf(), client => collections.act(client)])
+    }
     if (mix.erasures !== null)
       this.families.push([erasuresShare * weightOf(), client => this.erasures!.act(client)])
     this.weights = weightOf()
