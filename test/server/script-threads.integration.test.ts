@@ -173,6 +173,17 @@ describe('script threads', () => {
     await Promise.all([assertSameEffects(short), assertSameEffects(short)])
   })
 
+  it('serve the reads of clients in turn', async () => {
+    const clients = { greedy: {}, quiet: {} }
+    const served: string[] = []
+    for (const name of ['greedy', 'greedy', 'greedy', 'quiet'] as const) {
+      const job = readOf(command('DBSIZE'))
+      pool.start({ group: 0, replica: 1, rows, job, client: clients[name] }, () => void served.push(name))
+    }
+    await until('all are served', () => served.length === 4, 60_000)
+    assert.deepEqual(served, ['greedy', 'quiet', 'greedy', 'greedy'])
+  })
+
   it('read the rows of one moment while writes and checkpoints continue', async () => {
     const setBoth = (value: number) => apply(command(`MSET {r}a ${value} {r}b ${value}`))
     const slowly = script(`local first = redis.call('get', '{r}a')

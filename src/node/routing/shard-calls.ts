@@ -533,7 +533,16 @@ export class ShardCalls {
     let isStamped = false
     const { database = 0 } = call
     if (command.access === 'read')
-      replica.enqueueRead({ command, args, database, mayFollow: isAtFollower, deadline, trace, settle })
+      replica.enqueueRead({
+        command,
+        args,
+        database,
+        mayFollow: isAtFollower,
+        client: call.order,
+        deadline,
+        trace,
+        settle,
+      })
     else {
       const operations = command.operations?.(args) ?? [{ command: command.name, args }]
       try {

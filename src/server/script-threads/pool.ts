@@ -1,6 +1,7 @@
 /**
  * Runs the scripts and commands that are too long for the main thread on a few threads. Writes go first, because their
- * shards wait for them, and reads leave one thread to them if there are several. Otherwise the order is that of arrival.
+ * shards wait for them, and reads leave one thread to them if there are several. Clients take turns with their reads.
+ * Otherwise the order is that of arrival.
  *
  * A run only computes effects. It can therefore be failed at any moment, without waiting for its thread, and whatever
  * happens to the thread affects no other call.
@@ -50,7 +51,7 @@ export class ThreadPool implements ScriptThreads {
   private readonly options: ThreadPoolOptions
   private readonly threads: readonly ScriptThread[]
   private readonly idle: Set<ScriptThread>
-  /** The tasks whose callers are waiting, in order of arrival. */
+  /** The tasks whose callers are waiting, in the order in which they get a thread. */
   private readonly tasks = new Set<Task>()
   private startedCount = 0
   private stoppedCount = 0
@@ -140,9 +141,15 @@ export class ThreadPool implements ScriptThreads {
       (error: Error): RunOutcome => ({ kind: 'fault', why: error.stack ?? error.message }),
     )
     this.idle.add(thread)
+    if (isRead(task)) this.moveToBack(task.run.client)
     // After a cancellation the rows may have changed during the run, so its outcome means nothing.
     if (this.tasks.has(task)) this.settle(task, outcome)
     this.dispatch()
+  }
+
+  private moveToBack(client: LongRun['client']): void {
+    for (const task of [...this.tasks])
+      if (isRead(task) && task.run.client === client && this.tasks.delete(task)) this.tasks.add(task)
   }
 
   private limitTime(task: Task, ms: number): void {

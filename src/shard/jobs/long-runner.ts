@@ -12,6 +12,8 @@ export interface LongRun {
    */
   readonly rows: ReplicaState
   readonly job: LongJob
+  /** The reads of different clients take turns. */
+  readonly client?: object | undefined
   /** Called at the moment from which the run would see the rows. An error ends the run. During `start`, there is none. */
   readonly checkRows?: () => RoundhouseError | null
 }

@@ -9,7 +9,7 @@ import type { LeaderRunsOptions } from '../jobs/leader-runs.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { type Read, settledOf } from '../writes/proposal.ts'
 
-/** The most long reads of one replica, including those that wait for a thread. */
+/** The most long reads of one replica, including those that wait for a thread. Beyond it, each client may still have one. */
 export const longReadsMax = 256
 
 interface LongReadsOptions extends Pick<LeaderRunsOptions, 'longRunner' | 'clock' | 'delays'> {
@@ -44,19 +44,19 @@ export class LongReads {
     const { group, id, state: rows } = replica
     const { longRunner, serveAgain, clock, delays } = this.options
     // An earlier read of this turn may have halted the replica.
-    if (replica.halted !== null || running.size >= longReadsMax) {
+    if (replica.halted !== null || this.isFullFor(read)) {
       const facts = { what: `long reads in shard ${group}`, max: longReadsMax }
       const error = replica.halted === null ? new RoundhouseError('OVERLOADED', facts) : replica.notLeader()
       read.settle({ ok: false, error, isDefinite: true })
       return
     }
-    const { command, args, database = 0 } = read
+    const { command, args, database = 0, client } = read
     const job: ReadJob = { operations: [{ command: command.name, args }], database, wallNowMs }
     const why = `its replica of shard ${group} is applying a large write`
     const checkRows = () => (replica.rules.read === 'go' ? null : new RoundhouseError('NOT_READY', { why }))
     this.times.set(read, wallNowMs)
     const sinceMs = clock.now()
-    const cancel = longRunner.start({ group, replica: id, rows, job, checkRows }, outcome => {
+    const cancel = longRunner.start({ group, replica: id, rows, job, client, checkRows }, outcome => {
       running.delete(read)
       delays.end(read.trace, 'execution', group, sinceMs)
       if (isError(outcome, 'NOT_READY')) serveAgain(read, false)
@@ -67,6 +67,11 @@ export class LongReads {
       else read.settle(settledOf(decodeResult(outcome.result)))
     })
     running.set(read, cancel)
+  }
+
+  /** One pipeline can reach the limit by itself, and must not lock out the others. */
+  private isFullFor({ client }: Read): boolean {
+    return this.running.size >= longReadsMax && [...this.running.keys()].some(each => each.client === client)
   }
 
   /** Cancels the runs, and returns their reads. */

@@ -48,6 +48,8 @@ export interface Read {
   readonly database?: number | undefined
   /** A follower may serve the read. If it cannot, it rejects the read with NOT_LEADER. */
   readonly mayFollow?: boolean
+  /** The same object for all reads of one pipeline or stream. */
+  readonly client?: object | undefined
   readonly deadline: number
   readonly trace?: SpanSink | undefined
   settle(result: Settled): void
