@@ -13,8 +13,10 @@ export const isPatient = (timeoutMs: number, timeoutMsMax: number) => 2 * timeou
  * waiting in line, so it gets more time. A shard without a leader or a quorum is not busy, and its calls time out.
  */
 export class BusyShards {
-  private readonly options: Pick<ShardContext, 'host' | 'peers' | 'clock' | 'addressOf'>
+  private readonly options: Pick<ShardContext, 'host' | 'peers' | 'clock' | 'addressOf' | 'timeoutMsMax'>
   private readonly busyUntilMs = new Map<number, number>()
+  /** Until when a leader's report that it is busy holds. */
+  private readonly reportedUntilMs = new Map<number, number>()
   /** Infinity while a query is in flight. */
   private readonly nextQueryMs = new Map<number, number>()
 
@@ -24,7 +26,8 @@ export class BusyShards {
 
   has(shard: number): boolean {
     const { host, clock } = this.options
-    return host.group(shard)?.isBusyLeader === true || clock.now() < (this.busyUntilMs.get(shard) ?? 0)
+    const untilMs = Math.max(this.busyUntilMs.get(shard) ?? 0, this.reportedUntilMs.get(shard) ?? 0)
+    return host.group(shard)?.isBusyLeader === true || clock.now() < untilMs
   }
 
   note(shard: number): void {
@@ -33,15 +36,21 @@ export class BusyShards {
 
   /** Queries the node that a slow call was forwarded to. */
   query(shard: number, node: string): void {
-    const { peers, clock, addressOf } = this.options
+    const { peers, clock, addressOf, timeoutMsMax } = this.options
     const address = addressOf(node)
     if (address === null || clock.now() < (this.nextQueryMs.get(shard) ?? 0)) return
     this.nextQueryMs.set(shard, Number.POSITIVE_INFINITY)
+    // A busy node can be slow to respond, so its last report holds until the next one.
+    if (clock.now() < (this.reportedUntilMs.get(shard) ?? 0))
+      this.reportedUntilMs.set(shard, Number.POSITIVE_INFINITY)
     const received = ({ isBusy }: { readonly isBusy: boolean }) => {
+      this.reportedUntilMs.set(shard, isBusy ? clock.now() + busyMs : 0)
       if (isBusy) this.note(shard)
       this.nextQueryMs.set(shard, clock.now() + queryIntervalMs)
     }
     // A node that cannot be reached, or runs an earlier release, counts as not busy.
-    callPeer(peers, address, 'busy', { shard }, busyMs).then(received, () => received({ isBusy: false }))
+    callPeer(peers, address, 'busy', { shard }, Math.max(busyMs, timeoutMsMax)).then(received, () =>
+      received({ isBusy: false }),
+    )
   }
 }

@@ -2,6 +2,7 @@ import { type Outcome, reportIn } from '../../commands/machine/call-codec.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'
+import { Backlog } from '../../shard/loop/backlog.ts'
 import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult } from '../ports.ts'
 import { spansOfReport } from '../slow-log/timeline.ts'
@@ -11,6 +12,7 @@ import type { LocatedCall } from './located-call.ts'
 export interface ForwardedCallsOptions {
   readonly clock: Clock
   readonly delays: Delays
+  readonly timeoutMsMax: number
   /** The shard's known leader, which may be this node. */
   readonly leaderOf: (shard: number) => string | null
   readonly leaderTerm: (shard: number) => number
@@ -20,6 +22,8 @@ export interface ForwardedCallsOptions {
   readonly isLate: (located: LocatedCall) => boolean
   /** Called repeatedly while a response is slow to arrive. */
   readonly onSlow: (shard: number, node: string) => void
+  /** Called when a call's deadline passes while it waits behind other calls to its node. */
+  readonly onBacklog: (shard: number) => void
 }
 
 /** A call that is waiting for another node's response. */
@@ -52,6 +56,8 @@ export const forwardedGraceMs = 300_000
 export class ForwardedCalls {
   private readonly options: ForwardedCallsOptions
   private readonly byShard = new Map<number, ChurnMap<number, ForwardedCall>>()
+  /** By node. The leader knows nothing of a call that is still on its way, or whose response is. */
+  private readonly backlogs = new Map<string, Backlog>()
   private lastId = 0
 
   constructor(options: ForwardedCallsOptions) {
@@ -87,6 +93,7 @@ export class ForwardedCalls {
       response.then(
         result => {
           waiting.delete(id)
+          this.backlogOf(node).noteCompleted(this.options.clock.now() - sentMs)
           this.explain(each, result)
           resolve(applied(result))
         },
@@ -128,6 +135,18 @@ export class ForwardedCalls {
     else if (located.command.access === 'write') delays.share({ ...span, cause: 'long_write' })
   }
 
+  private backlogOf(node: string): Backlog {
+    const { clock, timeoutMsMax } = this.options
+    if (!this.backlogs.has(node)) this.backlogs.set(node, new Backlog(clock, timeoutMsMax))
+    return this.backlogs.get(node)!
+  }
+
+  private isLate({ located, node, sentMs }: ForwardedCall, nowMs: number): boolean {
+    const delayMs = nowMs < located.deadline ? 0 : this.backlogOf(node).delayMs
+    if (delayMs > 0 && nowMs < sentMs + delayMs + located.timeoutMs) this.options.onBacklog(located.shard)
+    return this.options.isLate(located)
+  }
+
   private addShard(shard: number): ChurnMap<number, ForwardedCall> {
     const waiting = new ChurnMap<number, ForwardedCall>()
     this.byShard.set(shard, waiting)
@@ -136,7 +155,8 @@ export class ForwardedCalls {
 
   /** Must be called every few ticks. */
   review(): void {
-    const beforeMs = this.options.clock.now() - responseMsMax
+    const nowMs = this.options.clock.now()
+    const beforeMs = nowMs - responseMsMax
     for (const [shard, waiting] of this.byShard) {
       if (waiting.size === 0) continue
       const leader = this.options.leaderOf(shard)
@@ -152,7 +172,7 @@ export class ForwardedCalls {
           call.isAbandoned = true
           const why = `${node} did not respond and no longer leads shard ${shard}`
           resolve(failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why })))
-        } else if (this.options.isLate(located)) {
+        } else if (this.isLate(call, nowMs)) {
           waiting.delete(id)
           this.explain(call, null)
           call.isAbandoned = true

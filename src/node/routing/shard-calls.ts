@@ -105,7 +105,9 @@ export class ShardCalls {
     this.forwarded = new ForwardedCalls({
       isLate: located => this.isLate(located),
       onSlow: (shard, node) => this.busy.query(shard, node),
+      onBacklog: shard => this.busy.note(shard),
       clock,
+      timeoutMsMax: options.timeoutMsMax,
       delays: options.host.delays,
       leaderTerm,
       isPartitioned: shard => this.isPartitioned(shard),

@@ -9,8 +9,9 @@ import {
   initialPosition,
   type Member,
 } from '../replica/configuration.ts'
-import { Replica } from '../replica/replica.ts'
+import { busyMs, Replica } from '../replica/replica.ts'
 import type { ReplicaOptions } from '../replica/replica-options.ts'
+import { Backlog } from './backlog.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
 
@@ -41,6 +42,7 @@ interface ReplicasOptions extends Pick<ReplicaOptions<Replica>, 'prefetcher' | '
  */
 export class Replicas {
   private readonly options: ReplicasOptions
+  private readonly backlog: Backlog
   private readonly byId = new Map<number, Replica>()
   private readonly byGroup = new Map<number, Replica>()
   readonly quarantined = new Map<number, Quarantined>()
@@ -49,6 +51,7 @@ export class Replicas {
 
   constructor(options: ReplicasOptions) {
     this.options = options
+    this.backlog = new Backlog(options.host.clock, Math.max(busyMs, options.host.timeoutMsMax ?? 0))
   }
 
   get(id: number): Replica | undefined {
@@ -120,6 +123,7 @@ export class Replicas {
       longRunner: host.longRunner ?? localLongRunner(tableOf(configuration.group), host.schedule),
       prefetcher: this.options.prefetcher,
       delays: loop.delays,
+      backlog: this.backlog,
       touch: each => loop.touch(each),
       raft,
       tickMs: host.tickMs,

@@ -7,6 +7,7 @@ import type { Random } from '../../lib/prng.ts'
 import type { Config } from '../../raft/raft.ts'
 import type { Entry, HardState, Snapshot } from '../../raft/types.ts'
 import type { LongRunner } from '../jobs/long-runner.ts'
+import type { Backlog } from '../loop/backlog.ts'
 import type { Delays } from '../loop/delays.ts'
 import type { Prefetcher } from '../loop/prefetcher.ts'
 import type { Journal, ReplicaState } from '../ports.ts'
@@ -38,6 +39,8 @@ export interface ReplicaOptions<Replica> extends SharedOptions {
   readonly longRunner: LongRunner
   readonly prefetcher: Prefetcher
   readonly delays: Delays
+  /** The entries of all replicas share the journal and the links to the other nodes. */
+  readonly backlog: Backlog
   /** Schedules a turn for the replica. */
   readonly touch: (replica: Replica) => void
   readonly hardState: HardState

@@ -131,6 +131,7 @@ export class Replica {
       random,
       isNearlyFull,
       subscribers,
+      backlog: options.backlog,
       stampMs: () => this.stampMs(),
       ...common,
     })
@@ -523,7 +524,7 @@ export class Replica {
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
     if (this.phase.kind === 'running') this.noteBusy()
-    const dueMs = this.suspendsDeadlines ? Number.NEGATIVE_INFINITY : nowMs
+    const dueMs = this.suspendsDeadlines ? Number.NEGATIVE_INFINITY : nowMs - this.backlogMs
     this.writes.expire(dueMs)
     this.reads.tick(dueMs)
   }
@@ -539,9 +540,14 @@ export class Replica {
     return this.options.clock.now() < this.busyUntilMs
   }
 
+  /** A former leader's writes wait for an election, and not behind the entries of other shards. */
+  private get backlogMs(): number {
+    return this.isLeader && this.writes.isWaiting ? this.options.backlog.delayMs : 0
+  }
+
   /** Whether callers should wait beyond their timeouts. A long read delays nothing else, so the others still time out here. */
   get isBusyLeader(): boolean {
-    return this.suspendsDeadlines || this.reads.hasLongReads
+    return this.suspendsDeadlines || this.backlogMs > 0 || this.reads.hasLongReads
   }
 
   /** Reloads the replica after a snapshot has replaced its rows. */

@@ -20,6 +20,7 @@ import type { Entry } from '../../raft/types.ts'
 import { mayShareBatch, runsAtLeader } from '../jobs/computed-batch.ts'
 import { LeaderRuns, type LeaderRunsOptions } from '../jobs/leader-runs.ts'
 import { holdsLocks, stalledError } from '../jobs/stalls.ts'
+import { type Backlog, backlogMsMin } from '../loop/backlog.ts'
 import { spanOf } from '../loop/delays.ts'
 import { batchPhaseOf, hasBatch } from '../replica/phases.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
@@ -31,6 +32,7 @@ import { reject, settledOf, type UncommittedBudget, type Write, withdraw } from 
 /** The private parts of a replica that its writes need. */
 export interface WritesOptions extends LeaderRunsOptions, ColdWritesOptions {
   readonly random: Random
+  readonly backlog: Backlog
   /** The timestamp that a new entry would get, or null while the cluster time is unknown. */
   readonly stampMs: () => number | null
   /** Whether the node reports its disk as nearly full. If absent, no disk is. */
@@ -48,8 +50,6 @@ interface Proposed {
 
 /** The most plain writes that join a batch in front of its first script. That saves the script a round trip. */
 const leadingWritesMax = 32
-/** An entry that takes this long from its proposal to its execution shows a backlog. */
-const slowEntryMs = 500
 
 /**
  * The writes of one replica. A write moves from queued → proposed (its entry has an index) → applied, in its
@@ -344,11 +344,9 @@ export class Writes {
     this.proposed.delete(entry.index)
     this.explain(waiting)
     // The entries behind a slow one have been waiting in line, and the line is moving.
-    if (
-      this.proposed.size + this.queued.length > 0 &&
-      this.options.clock.now() - waiting.times.proposedMs >= slowEntryMs
-    )
-      this.replica.noteBusy()
+    const tookMs = this.options.clock.now() - waiting.times.proposedMs
+    if (tookMs >= backlogMsMin && this.proposed.size + this.queued.length > 0) this.replica.noteBusy()
+    if (waiting.term === entry.term) this.options.backlog.noteCompleted(tookMs)
     const { writes, computed } = waiting
     // Another term at this index means that the proposal was overwritten. It cannot commit at any other index.
     if (waiting.term !== entry.term || results.length < writes.length)

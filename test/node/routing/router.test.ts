@@ -88,7 +88,7 @@ class Bench {
   nodes: NodeRecord[] = []
   forwarded: (address: string, call: Call) => Promise<CallResult> = async () => result('there')
   /** What the other nodes say about their shards. */
-  isBusy = false
+  isBusy: boolean | Promise<boolean> = false
   readonly prefetcher: Pick<Prefetcher, 'isCold' | 'read'> = { isCold: () => false, read: () => false }
   readonly router: Router
   private readonly replicas = new Map<number, Replica>()
@@ -105,7 +105,7 @@ class Bench {
       touch: () => {},
     }
     const peers: Pick<Peers, 'execute' | 'request'> = {
-      request: async () => JSON.stringify({ isBusy: this.isBusy }),
+      request: async () => JSON.stringify({ isBusy: await this.isBusy }),
       execute: (address, call) => {
         this.existing.push({ address, call })
         return this.forwarded(address, call)
@@ -129,6 +129,14 @@ class Bench {
       slowLog: idleSlowLog(this.clock),
       timeoutMsMax: 5_000,
     })
+  }
+
+  /** Lets time pass while forwarded calls wait. */
+  async pass(ms: number): Promise<void> {
+    for (let left = ms; left > 0; left -= 500) {
+      await sleep(this.clock, 500)
+      this.router.shards.forwarded.review()
+    }
   }
 
   /** Makes this node the shard's leader. An `respond` that returns null leaves the caller waiting. */
@@ -643,19 +651,38 @@ describe('an unknown outcome', () => {
     bench.forwarded = () => new Promise(() => {})
     const errors: unknown[] = []
     bench.run('SET', [keyOn(1), 'v'], { timeoutMs: 5_000 }).catch(error => errors.push(error.code))
-    const pass = async (ms: number) => {
-      for (let left = ms; left > 0; left -= 500) {
-        await new Promise<void>(resolve => void bench.clock.after(500, resolve))
-        bench.router.shards.forwarded.review()
-      }
-    }
     bench.isBusy = true
-    await pass(30_000)
+    await bench.pass(31_000)
+    const slowReport = deferred<boolean>()
+    bench.isBusy = slowReport.promise
+    await bench.pass(4_500)
     assert.deepEqual(errors, [])
-    bench.isBusy = false
-    await pass(8_000)
+    slowReport.resolve(false)
+    await bench.pass(8_000)
     assert.deepEqual(errors, ['DEADLINE'])
     assert.equal(bench.existing.length, 1)
+  })
+
+  it('is awaited while earlier calls to other shards of its node complete, but not while later ones pass it', async () => {
+    const bench = new Bench()
+    const responders: (() => void)[] = []
+    bench.forwarded = () => new Promise(resolve => responders.push(() => resolve(result('there'))))
+    const errors: unknown[] = []
+    const set = (shard: number) =>
+      void bench.run('SET', [keyOn(shard), 'v'], { timeoutMs: 5_000 }).catch(error => errors.push(error.code))
+    for (const shard of [1, 2, 1, 2, 1, 3]) set(shard)
+    for (let i = 0; i < 5; i++) {
+      await bench.pass(4_000)
+      responders[i]!()
+    }
+    await bench.pass(4_000)
+    assert.deepEqual(errors, [])
+    for (let i = 0; i < 12; i++) {
+      set(1)
+      await bench.pass(1_000)
+      responders.at(-1)!()
+    }
+    assert.deepEqual(errors, ['DEADLINE'])
   })
 
   it('does not use up the timeout of the calls that wait behind it', async () => {

@@ -5,14 +5,16 @@ import { commands } from '../../../src/commands/table.ts'
 import { encodePrepare } from '../../../src/commands/transactions/messages.ts'
 import { noLocks, transactionIdBytes } from '../../../src/keyspace/transactions/rows.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import type { RaftLimits } from '../../../src/shard/replica/replica-options.ts'
 import type { Settled } from '../../../src/shard/writes/proposal.ts'
 import { SingleHost } from '../single-host.ts'
 
 const slowMs = 20
 
 /** A host that leads replicas 1 to 3, on which INCR and STRLEN take `slowMs`. */
-async function slowHost(memtablesBytesMax = Number.POSITIVE_INFINITY) {
+async function slowHost(memtablesBytesMax = Number.POSITIVE_INFINITY, limits: RaftLimits = {}) {
   const host = new SingleHost()
+  host.raft = { ...host.raft, limits: { ...host.raft.limits, ...limits } }
   host.memtablesBytesMax = memtablesBytesMax
   const slowed = (name: string): [string, Command] => {
     const command = commands.get(name)!
@@ -53,6 +55,21 @@ describe('a shard with a backlog', () => {
     await host.run(50_000)
     assert.equal(outcomes.length, 0)
     await host.run(15_000)
+    assert.equal(outcomes[0]?.ok, false)
+  })
+
+  it('keeps the write of a quiet shard that waits behind it from timing out, unless later writes pass that one', async () => {
+    const { host, increment } = await slowHost(undefined, { maxSizePerMsg: 128 })
+    increment(1, 12_000 / slowMs)
+    // As if the entry were still on its way to the followers.
+    Object.defineProperty(host.host.replica(2)!, 'hasCommitted', { value: false })
+    const outcomes = host.propose(2, 'SET', 'k', 'v')
+    await host.run(13_000)
+    assert.deepEqual([outcomes, host.host.replica(2)!.isBusyLeader], [[], true])
+    for (let i = 0; i < 5; i++) {
+      increment(1, 800 / slowMs)
+      await host.run(1_000)
+    }
     assert.equal(outcomes[0]?.ok, false)
   })
 
