@@ -14,7 +14,7 @@ const allowedImports: Record<string, readonly string[]> = {
   api: ['gen', 'lib', 'feature-levels.ts'],
   net: ['gen', ...base],
   config: base,
-  'config.ts': ['config', 'net', ...base],
+  'config.ts': ['config', 'net', 'objects', ...base],
   raft: base,
   ring: ['api', ...base],
   gossip: base,
@@ -22,6 +22,7 @@ const allowedImports: Record<string, readonly string[]> = {
   keyspace: ['geometry', 'transfer', ...base],
   commands: ['lua', 'keyspace', 'geometry', 'api', ...base],
   system: base,
+  objects: ['system', ...base],
   transfer: base,
   log: ['system', ...base],
   storage: ['log', 'system', 'transfer', 'raft', 'keyspace', ...base],
@@ -43,6 +44,7 @@ const allowedImports: Record<string, readonly string[]> = {
   auth: ['api', 'node', 'metadata', 'commands', 'net', ...base],
   peer: ['auth', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
   backup: [
+    'objects',
     'metadata',
     'transfer',
     'shard',
@@ -56,6 +58,7 @@ const allowedImports: Record<string, readonly string[]> = {
     ...base,
   ],
   archive: [
+    'objects',
     'backup',
     'metadata',
     'transfer',
@@ -67,7 +70,7 @@ const allowedImports: Record<string, readonly string[]> = {
     'api',
     ...base,
   ],
-  import: ['backup', 'client', 'metadata', 'commands', 'keyspace', 'api', 'net', 'gen', ...base],
+  import: ['objects', 'backup', 'client', 'metadata', 'commands', 'keyspace', 'api', 'net', 'gen', ...base],
   wire: [
     'auth',
     'node',
@@ -85,6 +88,7 @@ const allowedImports: Record<string, readonly string[]> = {
   client: ['api', 'net', 'gen', ...base],
   bench: ['client', 'api', 'net', 'gen', ...base],
   cli: [
+    'objects',
     'archive',
     'backup',
     'import',
@@ -101,6 +105,7 @@ const allowedImports: Record<string, readonly string[]> = {
     ...base,
   ],
   server: [
+    'objects',
     'archive',
     'cli',
     'wire',

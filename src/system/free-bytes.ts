@@ -20,7 +20,8 @@ export function totalBytes(path: string): number {
   return blocks * (fragmentBytes(path) ?? bsize)
 }
 
-function fragmentBytes(path: string): number | null {
+/** The unit of the block counts of `statfs`, or null if it is not known. */
+export function fragmentBytes(path: string): number | null {
   const result = new Uint8Array(statvfsBytes)
   // Assumes a 64-bit long. 32-bit builds of Node.js are not supported.
   if (libc()?.statvfs(path, result) !== 0) return null
