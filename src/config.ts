@@ -5,6 +5,7 @@
  * The order of precedence is: flag, environment variable, `.env` in the working directory, configuration file, default.
  * All errors are collected and reported together, so that the operator can fix them in one pass.
  */
+
 import { networkInterfaces } from 'node:os'
 import { isAbsolute, join } from 'node:path'
 import { readSettingsFile, type SettingsFile } from './config/file.ts'
@@ -23,10 +24,12 @@ import {
   table,
   variablesOf,
 } from './config/table.ts'
-import { RoundhouseError } from './errors.ts'
+import { isError, RoundhouseError } from './errors.ts'
 import { featureLevels } from './feature-levels.ts'
 import { halfOf } from './net/tls/certificates.ts'
 import { loadNodeCertificates, type NodeCertificateFiles } from './net/tls/node-certificates.ts'
+import { readKeys } from './objects/keys.ts'
+import { bucketAt } from './objects/location.ts'
 
 // --- Flags ----------------------------------------------------------------------------------------------------------
 
@@ -225,11 +228,24 @@ function settle(found: ReadonlyMap<SettingName, Found>, wrong: string[]): Settin
   return { ...settings, host, port, secondPort }
 }
 
+function backupErrors({ backupDir, backupKeyFile }: Settings): string[] {
+  try {
+    bucketAt(backupDir)
+    readKeys(backupKeyFile)
+    return []
+  } catch (error) {
+    if (isError(error, 'CONFIG')) return [...error.facts.mistakes]
+    if (isError(error, 'BACKUP')) return [`${table.backupDir.key}: ${error.facts.why}`]
+    throw error
+  }
+}
+
 /** Errors that involve more than one setting. */
 function contradictions(settings: Settings): string[] {
   const wrong = [...timingErrors(settings), ...awaitErrors(settings)]
   if (settings.backupContinuous && settings.backupDir === '')
     wrong.push(`${table.backupContinuous.key} needs ${table.backupDir.key}, the directory for the archive`)
+  wrong.push(...backupErrors(settings))
   const tls = tlsFilesOf(settings)
   if (tls !== null) {
     const certificates = loadNodeCertificates(tls, Date.now())

@@ -142,4 +142,6 @@ export const featureLevels = {
   scriptReceivers: 8,
   /** Requests to the meta shard carry a session instead of an epoch (node/cluster/meta-requests.ts). */
   metaSessions: 8,
+  /** The nodes merge the files of their archive, which a node of an earlier release could then not continue. */
+  mergedArchives: 8,
 } as const

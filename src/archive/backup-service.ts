@@ -1,49 +1,72 @@
 import { sleep } from '../lib/clock.ts'
 import { systemRandom } from '../lib/prng.ts'
+import type { Storage } from '../objects/storage.ts'
 import { Archiver, type ArchiverOptions } from './archiver.ts'
+import { archiveIn } from './backup-list.ts'
 import { basesAmong } from './bases.ts'
-import { ArchiveDirectory } from './directory.ts'
-import { prune } from './ranges.ts'
+import { prune } from './pruning.ts'
 import { BackupSchedule, type ScheduleOptions } from './schedule.ts'
+import { Upkeep } from './upkeep.ts'
 
 export interface BackupServiceOptions extends Omit<ScheduleOptions, 'archive' | 'onPruned'> {
   readonly clusterId: string
   /** Null for scheduled backups alone. */
-  readonly continuous: Pick<
-    ArchiverOptions,
-    'id' | 'location' | 'source' | 'isResponsible' | 'onTaken'
-  > | null
+  readonly continuous:
+    | (Pick<ArchiverOptions, 'id' | 'location' | 'source' | 'isResponsible' | 'onTaken' | 'mayMerge'> & {
+        /** The same place as `storage`, with a thread of its own, so that the rounds do not wait for a backup or a deletion. */
+        readonly storage: Storage
+      })
+    | null
   /** Whether the cluster has any archive. Another process may write it into this directory. */
   readonly hasArchives: () => boolean
 }
 
 const closeMsMax = 500
-/** A node's disk counts as nearly full below two reserves. */
-const reservesMin = 3
 
 /** The scheduled backups in a directory, and the archive between them. A node runs it, and so does `backup --follow`. */
 export class BackupService {
   private readonly options: BackupServiceOptions
   private readonly schedule: BackupSchedule
   private readonly archiver: Archiver | undefined
+  private readonly upkeep: Upkeep | undefined
 
   constructor(options: BackupServiceOptions) {
-    const { directory, clusterId, continuous, clock, log, reserveBytes, hasArchives } = options
-    const storage = new ArchiveDirectory(directory, clusterId, reservesMin * reserveBytes)
-    const onRun = () => this.schedule.runResumed()
-    const archive =
-      continuous === null
-        ? undefined
-        : new Archiver({ ...continuous, storage, clock, log, random: systemRandom, onRun })
+    const { storage, clusterId, continuous, clock, log, hasArchives } = options
     this.options = options
-    this.archiver = archive
+    if (continuous !== null) {
+      this.archiver = new Archiver({
+        ...continuous,
+        storage: archiveIn(continuous.storage, clusterId),
+        compresses: true,
+        clock,
+        log,
+        random: systemRandom,
+        onRun: () => this.schedule.checkCoverage(),
+        onStored: (...stored) => this.upkeep!.merger.noteStored(...stored),
+      })
+      const onUncovered = () => this.schedule.checkCoverage()
+      const { mayMerge } = continuous
+      this.upkeep = new Upkeep({
+        storage,
+        clusterId,
+        archiver: this.archiver,
+        clock,
+        log,
+        compresses: true,
+        mayMerge,
+        onUncovered,
+      })
+    }
+    const { archiver } = this
     this.schedule = new BackupSchedule({
       ...options,
-      archive,
+      // A clone must neither add its backups to those of the original, nor delete any.
+      isResponsible: () => options.isResponsible() && archiver?.isContested !== true,
+      archive: this.upkeep,
       // The files of an archive that was turned off go with their backups too. A running one may be just between two runs.
       onPruned: async backups => {
-        if (archive === undefined ? hasArchives() : archive.run === null) return
-        await prune(storage, clusterId, basesAmong(backups), archive?.run ?? null)
+        if (archiver === undefined ? hasArchives() : archiver.run === null) return
+        await prune(archiveIn(storage, clusterId), clusterId, basesAmong(backups), archiver?.run ?? null)
       },
     })
   }
@@ -55,12 +78,14 @@ export class BackupService {
 
   start(): void {
     this.archiver?.start()
+    this.upkeep?.start()
     this.schedule.start()
   }
 
   /** With a `drainMs`, it first archives all that was acknowledged before the call, and returns whether that has succeeded. */
   async close(drainMs = 0): Promise<boolean> {
     const { archiver, options } = this
+    this.upkeep?.stop()
     const closing = this.schedule.close()
     const late = sleep(options.clock, drainMs || closeMsMax).then(() => false)
     const isDrained = archiver !== undefined && (await Promise.race([archiver.stop(drainMs > 0), late]))

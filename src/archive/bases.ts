@@ -6,11 +6,12 @@ export type BackupBase = Base & ListedBackup
 
 /** The backups that were taken while an archive was running. */
 export function basesAmong(backups: readonly ListedBackup[]): BackupBase[] {
-  return backups.flatMap(({ path, manifest }) => {
+  return backups.flatMap(backup => {
+    const { manifest } = backup
     if (manifest.archive === undefined) return []
     const copies = copiesOf(manifest)
     const positions = copies.map(({ index, snapshot }) => ({ index, term: snapshot!.term }))
     const latestMs = Math.max(...copies.map(({ time }) => Date.parse(time)))
-    return [{ path, manifest, run: manifest.archive.run, positions, latestMs }]
+    return [{ ...backup, run: manifest.archive.run, positions, latestMs }]
   })
 }

@@ -1,13 +1,11 @@
 /**
- * The files of an archive, as docs/reference/backup-format.md describes them. Each is a sequence of items (items.ts).
+ * The content of an archive's files (names.ts), as docs/reference/backup-format.md describes it. Each is a sequence of items
+ * (items.ts).
  *
  * ```
- *  000000012.open       the file that is being written: a header in JSON, then blocks
- *  000000011.entries    the same, once the next file exists; it never changes again
- *  RUN-LOG-INDEX.image  the parts of the image that this entry needs, in chunks
- *  RUN-LOG-INDEX.image.ID.part   one writer's unfinished copy of that file
- *
- *  block = varint through · slices (shard/archive/slices.ts)
+ *  file of one round = header in JSON · block
+ *  merged file       = header in JSON · blocks · an empty item
+ *  block             = varint through · slices (shard/archive/slices.ts)
  * ```
  * A *run* is a sequence of files between which no entry is missing. A gap starts the next run.
  */
@@ -18,18 +16,20 @@ import { ByteReader, Malformed } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../lib/bytes.ts'
 import { fits, isCount } from '../lib/shape.ts'
+import type { Storage } from '../objects/storage.ts'
 import {
   bytesOfSlices,
   type LogPosition,
+  positionAfter,
   readSlice,
   type Slice,
   writeSlice,
 } from '../shard/archive/slices.ts'
-import { corruptFile, type ReadableStorage, readItems } from './items.ts'
-import type { ArchiveStorage } from './ports.ts'
+import { corruptFile, type FileLength, readItems } from './items.ts'
+import { isOpen, type ListedFile } from './names.ts'
 
-export const archiveFormat = 1
-const headerReadBytes = 4_096
+/** Format 2 allows merged files. A node of release 0.7.0 can continue an archive of format 1. */
+export const archiveFormat = 2
 
 export interface Header {
   readonly format: number
@@ -38,12 +38,20 @@ export interface Header {
   readonly archive_id: string
   readonly run: string
   readonly sequence: number
-  /** The valid length of the previous file. Its writer may have been interrupted beyond it. */
+  /** The valid length of the previous file. */
   readonly previous_bytes: number
   /** As in the last block before this file, or 0 at the start of a run. */
   readonly through_ms: number
-  /** By log, the entry after which the file starts. */
+  /** By log, the index and the term of the entry after which the file starts. */
   readonly positions: readonly LogPosition[]
+  /** The other fields of those positions. Like all that follows, they are absent in the files of release 0.7.0. */
+  readonly clocks?: readonly number[]
+  readonly fingerprints?: readonly number[]
+  /** The number and the nonce under which the cluster knew the writer. */
+  readonly writer?: number
+  readonly nonce?: number
+  /** Present at the start of a run whose cluster has another history than the earlier files. These count only through this time. */
+  readonly fork_ms?: number
 }
 
 export interface Block {
@@ -52,60 +60,25 @@ export interface Block {
   readonly slices: readonly Slice[]
 }
 
-export interface ArchiveFile {
-  readonly name: string
+export interface ArchiveFile extends ListedFile {
   readonly header: Header
-  /** Its valid length, if the next file records it. */
-  readonly bytes: number | null
+  readonly length: FileLength
 }
 
-export const fileName = (sequence: number, isOpen: boolean) =>
-  `${String(sequence).padStart(9, '0')}.${isOpen ? 'open' : 'entries'}`
+export const isAppended = ({ writer }: Header) => writer === undefined
 
-export const imageName = (run: string, log: number, index: number) => `${run}-${log}-${index}.image`
-
-export const draftName = (image: string, id: string) => `${image}.${id}.part`
-export const isDraftOf = (image: string, name: string) => name.startsWith(`${image}.`)
-
-/** Also accepts the name of an unfinished copy. */
-export function parseImageName(name: string): { run: string; log: number; index: number } | null {
-  const [, run, log, index] = /^([0-9a-f]+)-(\d+)-(\d+)\.image(?:\.\w+\.part)?$/.exec(name) ?? []
-  return run === undefined ? null : { run, log: Number(log), index: Number(index) }
-}
-
-export interface ListedFile {
-  readonly name: string
-  readonly sequence: number
-  readonly isOpen: boolean
-}
-
-/** The files of entries, oldest first. A copy of the directory can have an earlier, open version beside a complete file. */
-export function filesAmong(names: readonly string[]): ListedFile[] {
-  const files = names.toSorted().flatMap(name => {
-    const [, digits, suffix] = /^(\d{9})\.(entries|open)$/.exec(name) ?? []
-    return digits === undefined ? [] : [{ name, sequence: Number(digits), isOpen: suffix === 'open' }]
-  })
-  return files.filter(({ sequence }, i) => files[i - 1]?.sequence !== sequence)
-}
-
-/** A running writer can complete an open file at any time after it was listed. */
-function acrossRename(storage: ReadableStorage): ReadableStorage {
-  const completed = (name: string) => name.replace(/\.open$/, '.entries')
-  return {
-    path: storage.path,
-    size: async name => (await storage.size(name)) ?? (await storage.size(completed(name))),
-    read: (name, position, length) =>
-      storage.read(name, position, length).catch((error: NodeJS.ErrnoException) => {
-        if (error.code === 'ENOENT') return storage.read(completed(name), position, length)
-        throw error
-      }),
-  }
+/** `next` is the header of the following file, if that is known. */
+export function withHeader(file: ListedFile, header: Header, next?: Header): ArchiveFile {
+  return { ...file, header, length: isAppended(header) ? next?.previous_bytes || 'unknown' : 'whole' }
 }
 
 export const encodeHeader = (header: Header) => fromUtf8(JSON.stringify(header))
 
 const isName = (value: unknown) => typeof value === 'string' && /^[\w-]{1,64}$/.test(value)
-const isPosition = fits<LogPosition>({ index: isCount, term: isCount })
+const isPosition = fits<Pick<LogPosition, 'index' | 'term'>>({ index: isCount, term: isCount })
+const isOptionalCount = (value: unknown) => value === undefined || isCount(value)
+const areOptionalCounts = (value: unknown) =>
+  value === undefined || (Array.isArray(value) && value.every(isCount))
 const isHeader = fits<Header>({
   format: isCount,
   cluster_id: isName,
@@ -115,28 +88,35 @@ const isHeader = fits<Header>({
   previous_bytes: isCount,
   through_ms: isCount,
   positions: value => Array.isArray(value) && value.length > 1 && value.every(isPosition),
+  clocks: areOptionalCounts,
+  fingerprints: areOptionalCounts,
+  writer: isOptionalCount,
+  nonce: isOptionalCount,
+  fork_ms: isOptionalCount,
 })
 
-/** Returns null for an open file whose creation was interrupted. Throws CORRUPT, and BACKUP for a later format. */
+/** Returns null for an open file whose creation was interrupted. Throws as `Storage.read` does, and BACKUP for a later format. */
 export async function readHeader(
-  storage: ArchiveStorage,
-  { name, sequence, isOpen }: ListedFile,
+  storage: Storage,
+  file: ListedFile,
   clusterId: string,
 ): Promise<Header | null> {
-  const corrupt = (what: string) => corruptFile(storage, name, what)
-  for await (const { body } of readItems(acrossRename(storage), name, null, headerReadBytes)) {
+  const { name, sequence } = file
+  const corrupt = (what: string) => corruptFile(storage.pathOf(name), what)
+  const length = isOpen(file) ? 'unknown' : 'whole'
+  for await (const { body } of readItems(storage.read(name, true), storage.pathOf(name), length)) {
     const header = parseJson(body) as Header | null
     if (isCount(header?.format) && header!.format > archiveFormat)
       throw new RoundhouseError('BACKUP', {
         directory: storage.path,
-        why: `${name} has format ${header!.format}, but this release reads only format ${archiveFormat}; use a newer release`,
+        why: `${name} has format ${header!.format}, but this release reads only formats 1 to ${archiveFormat}; use a newer release`,
       })
     if (header === null || !isHeader(header)) throw corrupt('its header is invalid')
     if (header.cluster_id !== clusterId) throw corrupt(`it belongs to another cluster, ${header.cluster_id}`)
     if (header.sequence !== sequence) throw corrupt(`it is a copy of file ${header.sequence}`)
     return header
   }
-  if (isOpen) return null
+  if (isOpen(file)) return null
   throw corrupt('its header is truncated')
 }
 
@@ -167,59 +147,72 @@ export function decodeBlock(bytes: Bytes, logCount: number): Block {
 
 /** Where a file ends, as far as it has been read. */
 export interface FileEnd {
-  bytes: number
   throughMs: number
   readonly positions: LogPosition[]
 }
 
-export const startOf = ({ through_ms, positions }: Header): FileEnd => ({
-  bytes: 0,
+export const startOf = ({ through_ms, positions, clocks, fingerprints }: Header): FileEnd => ({
   throughMs: through_ms,
-  positions: [...positions],
+  positions: positions.map(({ index, term }, log) => ({
+    index,
+    term,
+    clockMs: clocks?.[log] ?? 0,
+    fingerprint: fingerprints?.[log] ?? 0,
+  })),
 })
 
-/** Yields the blocks of a file, and moves `end` past each once the consumer has accepted it. Throws CORRUPT. */
-export async function* readBlocks(
-  storage: ArchiveStorage,
-  { name, header, bytes }: ArchiveFile,
-  end = startOf(header),
-): AsyncGenerator<Block> {
-  for await (const item of readItems(acrossRename(storage), name, bytes)) {
-    if (end.bytes > 0) {
-      const block = blockIn(storage, name, item.body, header)
-      yield block
-      end.throughMs = block.throughMs
-      for (const { log, last } of block.slices) end.positions[log] = last
-    }
-    end.bytes = item.end
-  }
+/** Moves `end` past the block. Throws Malformed. */
+export function advance(end: FileEnd, { throughMs, slices }: Block): void {
+  for (const slice of slices) end.positions[slice.log] = positionAfter(slice)
+  end.throughMs = throughMs
 }
 
-function blockIn(storage: ArchiveStorage, name: string, body: Bytes, { positions }: Header): Block {
+/** Turns Malformed into CORRUPT. */
+export const errorIn = (storage: Storage, { name }: ListedFile, error: unknown) =>
+  error instanceof Malformed ? corruptFile(storage.pathOf(name), error.message) : error
+
+/** Yields the blocks of a file, and returns its valid length. Throws as `Storage.read` does. */
+export async function* readBlocks(
+  storage: Storage,
+  file: ArchiveFile,
+  chunks: AsyncIterable<Buffer> = storage.read(file.name),
+): AsyncGenerator<Block, number> {
+  const { name, header, length, sequence, last } = file
+  let [bytes, isComplete] = [0, length !== 'whole']
   try {
-    return decodeBlock(body, positions.length)
+    for await (const { body, end } of readItems(chunks, storage.pathOf(name), length)) {
+      if (bytes > 0) {
+        const isEnd = last > sequence && body.length === 0
+        isComplete = last === sequence || isEnd
+        if (!isEnd) yield decodeBlock(body, header.positions.length)
+      }
+      bytes = end
+    }
   } catch (error) {
-    throw error instanceof Malformed ? corruptFile(storage, name, error.message) : error
+    throw errorIn(storage, file, error)
   }
+  if (!isComplete) throw corruptFile(storage.pathOf(name), 'it is truncated')
+  return bytes
 }
 
 /** Yields the chunks of an image's parts, in order. Throws CORRUPT, at the latest after the last chunk of a damaged part. */
 export async function* readImage(
-  storage: ArchiveStorage,
+  storage: Storage,
   name: string,
   { parts }: Image,
 ): AsyncGenerator<{ readonly part: string; readonly position: number; readonly bytes: Bytes }> {
-  const items = readItems(storage, name, null)
+  const where = storage.pathOf(name)
+  const items = readItems(storage.read(name), where, 'whole')
   for (const part of parts) {
     let [position, crc] = [0, 0]
     while (position < part.bytes) {
       const { done, value } = await items.next()
-      if (done === true) throw corruptFile(storage, name, 'it is truncated')
+      if (done === true) throw corruptFile(where, 'it is truncated')
       yield { part: part.name, position, bytes: value.body }
       position += value.body.length
       crc = crc32(value.body, crc)
     }
     if (position !== part.bytes || crc !== part.crc)
-      throw corruptFile(storage, name, `the part ${part.name} does not match its entry`)
+      throw corruptFile(where, `the part ${part.name} does not match its entry`)
   }
 }

@@ -1,54 +1,41 @@
 /**
- * Every file of an archive is a sequence of *items* in the frames of a physical backup (backup/format/frames.ts). An item is
- * appended with one write, and starts a frame.
+ * Every file of an archive is a sequence of *items* in the frames of a physical backup (backup/format/frames.ts). Each item starts
+ * a frame.
  *
  *     item = length u32, little-endian | bytes
  */
+
 import { brotliDecompressSync } from 'node:zlib'
 import { crc32 } from '@node-rs/crc32'
 import { decodeFrame, FrameEncoder, frameBytesMax, headBytes, type ReadAt } from '../backup/format/frames.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import type { ArchiveStorage } from './ports.ts'
+import { ChunkReader } from '../objects/chunk-reader.ts'
+import type { Write } from '../objects/ports.ts'
+import { MissingObject } from '../objects/storage.ts'
 
 const lengthBytes = 4
 /** Above the largest response of a node. */
 const itemBytesMax = 80 * 1024 * 1024
-const windowBytes = 4 * 1024 * 1024
 /** A shorter item, such as the block of an idle cluster, is not worth a trip to another thread. */
 const compressedBytesMin = 256
 
-export type ReadableStorage = Pick<ArchiveStorage, 'path' | 'size' | 'read'>
+export const corruptFile = (where: string, what: string) => new RoundhouseError('CORRUPT', { where, what })
 
-export const corruptFile = (storage: ReadableStorage, name: string, what: string) =>
-  new RoundhouseError('CORRUPT', { where: `${storage.path}/${name}`, what })
-
-/** Creates a file. After a failed `append`, it must not be used again. */
-export class ItemWriter {
-  readonly name: string
-  bytes = 0
-  private readonly storage: ArchiveStorage
-  private crc = 0
-
-  constructor(storage: ArchiveStorage, name: string) {
-    this.storage = storage
-    this.name = name
-  }
-
-  /** Resolves once the item is durable. */
-  async append(body: Bytes): Promise<void> {
+/** Returns a function that appends an item to a new file. Compression runs on other threads, which a simulation cannot have. */
+export function itemWriter(write: Write, compresses: boolean): Write {
+  let crc = 0
+  return async body => {
     const item = Buffer.allocUnsafe(lengthBytes + body.length)
     item.writeUInt32LE(body.length)
     item.set(body, lengthBytes)
-    const frames = new FrameEncoder(this.storage.compresses && item.length >= compressedBytesMin)
-    const chunks: Bytes[] = []
+    const frames = new FrameEncoder(compresses && item.length >= compressedBytesMin)
     for (let at = 0; at < item.length; at += frameBytesMax) {
       const piece = item.subarray(at, at + frameBytesMax)
-      this.crc = crc32(piece, this.crc)
-      chunks.push(...(await frames.encode(piece, this.crc)))
+      crc = crc32(piece, crc)
+      const frame: readonly Bytes[] = await frames.encode(piece, crc)
+      await write(Buffer.concat(frame))
     }
-    await this.storage.write(this.name, this.bytes, chunks)
-    for (const { length } of chunks) this.bytes += length
   }
 }
 
@@ -58,26 +45,28 @@ export interface Item {
   readonly end: number
 }
 
-/**
- * Yields the items in the first `bytes` of a file. If that is null, the file's length is not recorded anywhere, and an interrupted
- * last write is ignored. `readBytes` is the least to read at a time. Throws CORRUPT.
- */
+/** Release 0.7.0 appended to its files, so their last write may have been interrupted. Later files are whole. */
+export type FileLength = 'whole' | 'unknown' | number
+
+/** Yields the items of the file at `where`, or those in its first `length` bytes. Throws CORRUPT. */
 export async function* readItems(
-  storage: ReadableStorage,
-  name: string,
-  bytes: number | null,
-  readBytes = windowBytes,
+  chunks: AsyncIterable<Buffer>,
+  where: string,
+  length: FileLength,
 ): AsyncGenerator<Item> {
-  const size = await storage.size(name)
-  if (size === null) throw corruptFile(storage, name, 'it is missing')
-  const end = bytes ?? size
-  const read = windowed(storage, name, Math.min(size, end), readBytes)
-  let [position, crc] = [0, 0]
-  while (position < end) {
+  const reader = new ChunkReader(chunks)
+  const read: ReadAt = async (position, count) => {
+    const offset = position - reader.position
+    return (await reader.peek(offset + count)).subarray(offset)
+  }
+  let crc = 0
+  while (typeof length === 'number' ? reader.position < length : (await reader.peek(1)).length > 0) {
     const pieces: Buffer[] = []
     for (let missing = 1; missing > 0; ) {
-      const frame = await decodeFrame(read, position, crc, `${storage.path}/${name}`).catch(async error => {
-        if (bytes === null && isError(error, 'CORRUPT') && (await isTorn(read, position, end))) return null
+      const { position } = reader
+      const frame = await decodeFrame(read, position, crc, where).catch(async error => {
+        const isInvalid = isError(error, 'CORRUPT') && !(error instanceof MissingObject)
+        if (length === 'unknown' && isInvalid && (await isTorn(reader))) return null
         throw error
       })
       if (frame === null) return
@@ -85,27 +74,28 @@ export async function* readItems(
         missing = frame.bytes.length < lengthBytes ? -1 : lengthBytes + frame.bytes.readUInt32LE()
       missing -= frame.bytes.length
       if (missing < 0 || missing > itemBytesMax)
-        throw corruptFile(storage, name, `the item at byte ${position} has an invalid length`)
+        throw corruptFile(where, `the item at byte ${position} has an invalid length`)
       pieces.push(frame.bytes)
-      position = frame.next
+      reader.skip(frame.next - position)
       crc = frame.crc
     }
     const item = pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces)
-    yield { body: item.subarray(lengthBytes), end: position }
+    yield { body: item.subarray(lengthBytes), end: reader.position }
   }
 }
 
-/** Each write is synced before the next, so only the last can be interrupted. It then ends early, or in zeroes. */
-async function isTorn(read: ReadAt, position: number, end: number): Promise<boolean> {
-  const head = await read(position, headBytes)
+/** Each write was synced before the next, so only the last can be interrupted. It then ends early, or in zeroes. */
+async function isTorn(reader: ChunkReader): Promise<boolean> {
+  const head = await reader.peek(headBytes)
   if (head.length < headBytes) return true
   const [length, stored] = [head.readUInt32LE(0), head.readUInt32LE(4)]
-  const frameEnd = position + headBytes + (stored <= length && length <= frameBytesMax ? stored : 0)
+  const frameBytes = headBytes + (stored <= length && length <= frameBytesMax ? stored : 0)
+  const frame = await reader.peek(frameBytes)
   // If what remains is a whole compressed frame, its length is damaged instead.
-  if (frameEnd > end) return !isBrotliStream(await read(position + headBytes, stored), length)
+  if (frame.length < frameBytes) return !isBrotliStream(frame.subarray(headBytes), length)
   // The frame's last byte is included, so that damage to a complete last frame is reported.
-  for (let at = frameEnd - 1; at < end; at += windowBytes)
-    if ((await read(at, windowBytes)).some(byte => byte !== 0)) return false
+  reader.skip(frameBytes - 1)
+  for await (const chunk of reader.rest()) if (chunk.some(byte => byte !== 0)) return false
   return true
 }
 
@@ -114,18 +104,5 @@ function isBrotliStream(bytes: Buffer, length: number): boolean {
     return brotliDecompressSync(bytes, { maxOutputLength: length }).length === length
   } catch {
     return false
-  }
-}
-
-function windowed(storage: ReadableStorage, name: string, size: number, readBytes: number): ReadAt {
-  let start = 0
-  let window: Buffer = Buffer.alloc(0)
-  return async (position, length) => {
-    const end = Math.max(position, Math.min(position + length, size))
-    if (end > position && (position < start || end > start + window.length)) {
-      window = await storage.read(name, position, Math.min(Math.max(length, readBytes), size - position))
-      start = position
-    }
-    return window.subarray(position - start, end - start)
   }
 }

@@ -17,13 +17,15 @@ import { emptyBytes } from '../lib/bytes.ts'
 import { inParallel } from '../lib/in-parallel.ts'
 import { MetadataReader, metaCommands } from '../metadata/commands.ts'
 import type { ClusterMetadata } from '../metadata/metadata.ts'
+import type { Storage } from '../objects/storage.ts'
 import type { Entry } from '../raft/types.ts'
 import { entriesOf, type LogPosition, type Slice, timestampOf } from '../shard/archive/slices.ts'
 import type { ImageStore, ReplicaState } from '../shard/ports.ts'
 import { Causality, mayDepend } from './causality.ts'
-import { type ArchiveFile, imageName, readBlocks, readImage } from './format.ts'
+import { type ArchiveFile, errorIn, readImage } from './format.ts'
 import { corruptFile } from './items.ts'
-import type { ArchiveStorage } from './ports.ts'
+import { imageName } from './names.ts'
+import { readFiles } from './read-files.ts'
 
 export interface RollForwardOptions {
   readonly atMs: number
@@ -31,7 +33,7 @@ export interface RollForwardOptions {
   readonly states: readonly ReplicaState[]
   /** That of the store that has the states. */
   readonly images: ImageStore | null
-  readonly storage: ArchiveStorage
+  readonly storage: Storage
   /** Consecutive files of the backup's run, from one that starts at or before the backup. */
   readonly files: readonly ArchiveFile[]
   readonly signal?: AbortSignal
@@ -129,7 +131,7 @@ export class RollForward {
    */
   async apply(): Promise<void> {
     try {
-      for (let first: number | null = 0; first !== null; ) first = await this.readFiles(first)
+      for (let first: number | null = 0; first !== null; ) first = await this.applyFrom(first)
     } finally {
       await this.checkpointing
     }
@@ -140,28 +142,26 @@ export class RollForward {
    * Returns null at the moment, or the file from which to read again. One log can be hours behind the others in the archive, while
    * its shard has no quorum or its image is copied. The entries that depend on it are then read twice instead of held in memory.
    */
-  private async readFiles(first: number): Promise<number | null> {
+  private async applyFrom(first: number): Promise<number | null> {
     const { storage, files, atMs, signal, onProgress } = this.options
     for (const shard of this.shards) shard.skipsFrom = null
-    for (const [position, file] of files.entries()) {
-      if (position < first) continue
-      if (file.header.through_ms >= atMs) return null
-      for await (const { throughMs, slices } of readBlocks(storage, file)) {
-        signal?.throwIfAborted()
-        try {
-          for (const slice of slices) this.enqueue(slice, position)
-          while (await this.advanceAll(file.header.run));
-        } catch (error) {
-          throw error instanceof Malformed ? corruptFile(storage, file.name, error.message) : error
-        }
-        const skipping = this.shards.filter(({ skipsFrom, isComplete }) => skipsFrom !== null && !isComplete)
-        if (skipping.some(({ waiting }) => waiting.length === 0))
-          return Math.min(...skipping.map(({ skipsFrom }) => skipsFrom!))
-        onProgress?.(throughMs)
-        if (throughMs >= atMs) return null
+    if (files[first]!.header.through_ms >= atMs) return null
+    for await (const { position, file, block } of readFiles(storage, files, first)) {
+      signal?.throwIfAborted()
+      try {
+        for (const slice of block.slices) this.enqueue(slice, position)
+        while (await this.advanceAll(file.header.run));
+      } catch (error) {
+        throw errorIn(storage, file, error)
       }
+      const skipping = this.shards.filter(({ skipsFrom, isComplete }) => skipsFrom !== null && !isComplete)
+      if (skipping.some(({ waiting }) => waiting.length === 0))
+        return Math.min(...skipping.map(({ skipsFrom }) => skipsFrom!))
+      const { throughMs } = block
+      onProgress?.(throughMs)
+      if (throughMs >= atMs) return null
     }
-    throw corruptFile(storage, files.at(-1)!.name, `it ends before ${new Date(atMs).toISOString()}`)
+    throw corruptFile(storage.pathOf(files.at(-1)!.name), `it ends before ${new Date(atMs).toISOString()}`)
   }
 
   /** Throws Malformed. */

@@ -2,28 +2,36 @@
 import { installCopy } from '../backup/dump/pull.ts'
 import { copiesOf, type Manifest, streamEntryOf } from '../backup/format/manifest.ts'
 import { copyIn, readerOf } from '../backup/restore/backup-reader.ts'
+import { withLocalCopy } from '../backup/restore/local-copy.ts'
 import type { StreamsSource } from '../backup/restore/streams/ports.ts'
 import { type TemporaryShards, withTemporaryShards } from '../backup/restore/temporary-backup.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { pause } from '../lib/clock.ts'
 import { inParallel } from '../lib/in-parallel.ts'
-import { archivedClusters, readArchive } from './catalog.ts'
+import type { Storage } from '../objects/storage.ts'
+import { archivedClusters } from './backup-list.ts'
+import { readArchive } from './catalog.ts'
 import { chooseMoment, isEmpty, type Moment, type MomentRequest, timeText } from './moment.ts'
+import { paceOf } from './pace.ts'
 import { RollForward } from './roll-forward.ts'
+import type { Headers } from './survey.ts'
 
-export interface RolledRequest extends MomentRequest {
+export interface RolledRequest extends Omit<MomentRequest, 'directory'> {
+  readonly storage: Storage
   /** Selects one of several archives. */
   readonly clusterId?: string | undefined
   readonly signal: AbortSignal
+  /** Called once if the archive has not reached the moment yet. */
+  readonly onWait?: (msMax: number) => void
   /** Called before the work starts, and again if damage leads to an earlier backup. */
   readonly onMoment: (moment: Moment) => void
   /** Called with the share of the archive that has been applied. */
   readonly onProgress?: (share: number) => void
 }
 
-/** How long to wait for a running archive to reach the moment. */
-const catchUpMsMax = 10_000
-const pollMs = 250
+/** How much later than its next round a running archive may reach the moment. */
+const lateMsMax = 8_500
+const pollsMax = 40
 /** Saving a shard mostly waits for the disk and for other threads. */
 const savesAtOnce = 4
 /** Cluster time differs between nodes by far less. */
@@ -60,35 +68,48 @@ export async function withRolledBackup<Result>(
 }
 
 async function findMoment(request: RolledRequest, isThorough: boolean): Promise<Moment> {
-  const { directory, at, clusterId, signal } = request
-  const known = await archivedClusters(directory)
+  const { storage, at, clusterId, signal } = request
+  const directory = storage.path
+  const known = await archivedClusters(storage)
   if (clusterId !== undefined && !known.includes(clusterId))
     throw new RoundhouseError('BACKUP', {
       directory,
       why: `it has no archive of the cluster ${clusterId}, only of: ${known.join(', ') || 'none'}`,
     })
-  for (const untilMs = Date.now() + catchUpMsMax; ; await pause(pollMs, signal)) {
+  const ids = clusterId === undefined ? known : [clusterId]
+  const headers = ids.map((): Headers => new Map())
+  const catchUpMsMax = paceOf(storage).idleMs + lateMsMax
+  const untilMs = Date.now() + catchUpMsMax
+  for (let polls = 0; ; await pause(catchUpMsMax / pollsMax, signal)) {
     signal.throwIfAborted()
-    const ids = clusterId === undefined ? known : [clusterId]
-    const archives = await Promise.all(ids.map(id => readArchive(directory, id, isThorough, signal)))
+    const archives = await Promise.all(
+      ids.map((id, i) => readArchive(storage, id, { isThorough, signal, headers: headers[i]! })),
+    )
     const mayReach = archives.some(({ spans }) => {
       const endMs = spans.at(-1)?.throughMs ?? 0
       return at !== 'latest' && at > endMs && at < untilMs && Date.now() - endMs < catchUpMsMax
     })
-    if (!mayReach || isThorough || Date.now() > untilMs) return chooseMoment(archives, request)
+    if (!mayReach || isThorough || Date.now() > untilMs)
+      return chooseMoment(archives, { ...request, directory })
+    if (polls++ === 0 && storage.store.isRemote) request.onWait?.(catchUpMsMax)
   }
 }
 
 async function roll(
   { atMs, archive, range }: Moment,
   { store, save }: TemporaryShards,
-  { directory, signal, onProgress, clusterId }: RolledRequest,
+  { storage, signal, onProgress, clusterId }: RolledRequest,
 ): Promise<Manifest> {
-  const { path, manifest } = range.base
+  const { manifest } = range.base
+  const directory = storage.path
   const copies = copiesOf(manifest)
   const states = copies.map(({ shard }) => store.open(shard + 1))
-  for (const [log, entry] of copies.entries())
-    await installCopy(states[log]!, entry.shard, copyIn(entry), readerOf(path, entry, signal))
+  await withLocalCopy(range.base.storage, copies, { signal }, async (path, damaged) => {
+    const [why] = damaged?.values() ?? []
+    if (why !== undefined) throw new RoundhouseError('CORRUPT', { where: range.base.path, what: why })
+    for (const [log, entry] of copies.entries())
+      await installCopy(states[log]!, entry.shard, copyIn(entry), readerOf(path, entry, signal))
+  })
   const rolling = new RollForward({
     atMs,
     states,
@@ -121,7 +142,7 @@ async function roll(
     shards,
   }
   // The time may be from after the loss of the cluster that was meant.
-  const others = (await archivedClusters(directory)).filter(id => id !== archive.clusterId)
+  const others = (await archivedClusters(storage)).filter(id => id !== archive.clusterId)
   if (clusterId === undefined && others.length > 0 && isEmpty(rolled))
     throw new RoundhouseError('BACKUP', {
       directory,

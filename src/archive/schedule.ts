@@ -1,31 +1,23 @@
-import { mkdir, rm, statfs } from 'node:fs/promises'
-import { basename, join } from 'node:path'
 import type { Job } from '../api/byte-progress.ts'
 import { type BackupSource, backUp } from '../backup/dump/backup.ts'
 import { sharingThread } from '../backup/dump/pace.ts'
-import { bytesOf, type Manifest, readManifest, unfinishedName } from '../backup/format/manifest.ts'
+import { bytesOf, type Manifest } from '../backup/format/manifest.ts'
 import { jobReporter, ProgressMeter } from '../backup/progress.ts'
 import { hasCode, isTransient } from '../errors.ts'
-import { type Clock, pause, sleep } from '../lib/clock.ts'
-import type { Logger } from '../lib/logger.ts'
+import { pause, sleep } from '../lib/clock.ts'
 import type { BackupRecord } from '../metadata/metadata.ts'
-import { freeBytes } from '../system/free-bytes.ts'
-import { archiveDirectory, backupName, backupPaths, type ListedBackup, listBackups } from './backup-list.ts'
+import type { Storage } from '../objects/storage.ts'
+import { archiveIn, backupName, listBackups } from './backup-list.ts'
+import { type RetentionOptions, removeOldBackups } from './retention.ts'
 
 /**
  * Scheduled backups (`--backup-dir`, `backup --follow`). The leader of the meta shard takes them, so only one runs at a time.
- * Leadership moves, so all nodes should share the directory (backup-list.ts). Each backup reuses unchanged files of the previous
- * one. Old backups are deleted only after a new one is complete.
+ * Leadership moves, so all nodes should share the directory (backup-list.ts). In a directory, each backup links unchanged files
+ * of the previous one. Old backups are deleted only after a new one is complete.
  */
-export interface ScheduleOptions {
-  readonly directory: string
-  readonly intervalMs: number
-  /** The number of complete backups to keep. */
-  readonly keep: number
+export interface ScheduleOptions extends RetentionOptions {
   /** Free space that a backup must leave. */
   readonly reserveBytes: number
-  readonly clock: Clock
-  readonly log: Logger
   /** Whether this node should take backups now. */
   readonly isResponsible: () => boolean
   /** The backups started by any node, newest first. */
@@ -39,11 +31,14 @@ export interface ScheduleOptions {
   /** Records a backup in the cluster metadata. */
   readonly note: (created: Omit<BackupRecord, 'nodeId'>) => Promise<void>
   /** With continuous backup, each run of the archive needs a backup (archive/archiver.ts). */
-  readonly archive?: { readonly run: string | null; covered(run: string): Promise<boolean> } | undefined
-  /** Whether this schedule counts and deletes a backup. A node and `backup --follow` may share the directory. */
-  readonly isOwn?: (manifest: Manifest) => boolean
-  /** Called with the backups that remain after old ones were deleted. */
-  readonly onPruned?: (backups: readonly ListedBackup[]) => Promise<void>
+  readonly archive?: ScheduledArchive | undefined
+}
+
+/** See upkeep.ts. */
+export interface ScheduledArchive {
+  readonly run: string | null
+  isRestorable(run: string): Promise<boolean>
+  covered(run: string): Promise<boolean>
 }
 
 const pollMs = 10_000
@@ -53,7 +48,7 @@ const attemptsMax = 10
 const attemptPauseMs = 250
 /** The longest wait before a failed backup is retried. */
 const retryMsMax = 600_000
-/** Storage that hangs blocks a thread for each shard, and one for the archive. The journal needs the fourth. */
+/** Each compresses on one of the four threads that also sync the journal. */
 const shardsAtOnce = 2
 
 export class BackupSchedule {
@@ -65,6 +60,7 @@ export class BackupSchedule {
   private coveredRun: string | null = null
   /** The last backup for an uncovered run. Repeated gaps or failures lengthen the pause after it. */
   private covering = { endedMs: Number.NEGATIVE_INFINITY, pauseMs: 0 }
+  private readonly failed = new Set<string>()
 
   constructor(options: ScheduleOptions) {
     this.options = options
@@ -77,8 +73,8 @@ export class BackupSchedule {
     })
   }
 
-  /** The archive has started a run, or continues one after a failure. The cluster may not know of its backup then. */
-  runResumed(): void {
+  /** The archive has started a run, continues one after a failure, or has lost a file. */
+  checkCoverage(): void {
     this.coveredRun = null
     this.check()
   }
@@ -116,27 +112,20 @@ export class BackupSchedule {
   }
 
   private async run(): Promise<void> {
-    const { directory, clock, backups, isEmpty, archive } = this.options
+    const { storage, clock, backups, isEmpty, archive } = this.options
     const source = this.options.source()
     let uncovered = this.uncoveredRun()
     // If a check fails, the backup fails too, and reports why.
-    const existing = uncovered === null ? [] : await listBackups(directory, source.clusterId).catch(() => [])
-    if (existing.some(({ manifest }) => manifest.archive?.run === uncovered)) {
-      await this.cover(uncovered!)
+    if (uncovered !== null && (await archive!.isRestorable(uncovered).catch(() => false))) {
+      await this.cover(uncovered)
       uncovered = null
     }
     if (uncovered === null && !this.isDue()) return
     // A new cluster may replace a lost one. Its empty backup would be the newest in the directory, and would put off the next.
     const isNew = backups().every(({ error }) => error !== '') && (await isEmpty().catch(() => false))
     if (isNew && uncovered === null) return
-    // A backup is named after the second in which it starts.
-    if (existing.some(({ path }) => basename(path) === backupName(clock.wall()))) await sleep(clock, 1_000)
     const run = archive?.run ?? undefined
-    const created = await this.backUp(
-      source,
-      isNew ? archiveDirectory(directory, source.clusterId) : directory,
-      run,
-    )
+    const created = await this.backUp(source, isNew ? archiveIn(storage, source.clusterId) : storage, run)
     if (created === null) return
     if (uncovered !== null) {
       const isRepeated = clock.now() < this.covering.endedMs + 2 * retryMsMax
@@ -154,46 +143,64 @@ export class BackupSchedule {
   /** Returns null if it was aborted. */
   private async backUp(
     source: BackupSource,
-    parent: string,
+    parent: Storage,
     archiveRun: string | undefined,
   ): Promise<Omit<BackupRecord, 'nodeId'> | null> {
-    const { directory, clock, log } = this.options
+    const { storage, clock, log, archive, isResponsible } = this.options
+    const { clusterId } = source
     const restoresEnded = this.options.restoresEnded()
-    const startedMs = Math.floor(clock.wall())
-    const path = join(parent, backupName(startedMs))
+    let startedMs = Math.floor(clock.wall())
     const meter = new ProgressMeter(jobReporter('backup', this.options.report))
     let error = ''
     let manifest: Manifest | null = null
     try {
-      await mkdir(directory, { recursive: true, mode: 0o700 })
-      const previous = (await listBackups(directory, source.clusterId)).at(-1)
+      await storage.probe()
+      const { backups, unfinished } = await listBackups(storage, clusterId)
+      const previous = backups.at(-1)
       await this.requireFreeSpace(previous?.manifest ?? null)
+      // A backup is named after the second in which it starts, and another process may just have started one.
+      const taken = new Set([...backups, ...unfinished].map(({ name }) => name))
+      while (taken.has(backupName(startedMs))) startedMs += 1_000
       const run = {
-        directory: path,
+        storage: parent.within(backupName(startedMs)),
         openState: null,
         signal: this.stop.signal,
         hasBarrier: false,
         pace: sharingThread(),
         onProgress: meter.set,
-        since: previous?.path ?? null,
+        // A bucket has no links, and a copy through this process would cost more than the cluster's.
+        since: storage.store.isRemote ? null : (previous?.storage ?? null),
         archiveRun,
         shardsAtOnce,
       }
       manifest = await this.retrying(() => backUp(source, run))
-      await this.removeOld(path, source.clusterId)
+      const latest = {
+        name: backupName(startedMs),
+        clusterId,
+        isContinuous: archive !== undefined,
+        failed: this.failed,
+      }
+      // The backup is complete whatever happens here, and the next one tries again.
+      if (isResponsible())
+        await removeOldBackups(this.options, latest).then(
+          () => this.failed.clear(),
+          ({ message }: Error) => log.error('cannot delete old backups', { why: message }),
+        )
     } catch (cause) {
-      // The next leader takes a backup of its own, and deletes this one.
-      if (this.stop.signal.aborted || !this.options.isResponsible()) return null
+      this.failed.add(parent.pathOf(backupName(startedMs)))
+      // The next leader takes a backup of its own.
+      if (this.stop.signal.aborted || !isResponsible()) return null
       error = (cause as Error).message.slice(0, 300)
     } finally {
       meter.stop()
     }
+    const path = parent.pathOf(backupName(startedMs))
     const sum = (field: 'keys' | 'records') =>
       (manifest?.shards ?? []).reduce((all, each) => all + each[field], 0)
     const sums = { keys: sum('keys'), records: sum('records'), bytes: bytesOf(manifest?.shards ?? []) }
     if (error === '') log.info('backup completed', { path, ...sums })
     else log.error('backup failed', { path, why: error })
-    const times = { startedMs, finishedMs: Math.floor(clock.wall()) }
+    const times = { startedMs, finishedMs: Math.max(startedMs, Math.floor(clock.wall())) }
     return { directory: path, ...times, ...sums, error, ...(restoresEnded > 0 && { restoresEnded }) }
   }
 
@@ -212,36 +219,12 @@ export class BackupSchedule {
 
   /** Throws unless the reserve would remain free after a backup 25% larger than the previous one. */
   private async requireFreeSpace(before: Manifest | null): Promise<void> {
-    const { directory, reserveBytes } = this.options
-    // The second call blocks the main thread, so storage that hangs must do so in the first.
-    await statfs(directory)
-    const free = freeBytes(directory)
+    const { storage, reserveBytes } = this.options
+    const free = (await storage.store.freeBytes?.()) ?? Number.POSITIVE_INFINITY
     const expected = 1.25 * bytesOf(before?.shards ?? [])
     if (free < expected + reserveBytes)
       throw new Error(
-        `${directory} has ${free} bytes free, but ${Math.ceil(expected + reserveBytes)} are needed`,
+        `${storage.path} has ${free} bytes free, but ${Math.ceil(expected + reserveBytes)} are needed`,
       )
-  }
-
-  private async removeOld(latest: string, clusterId: string): Promise<void> {
-    const { directory, keep, intervalMs, archive, clock, onPruned, isOwn } = this.options
-    // A backup with a damaged manifest is left for the operator to inspect.
-    const all = await listBackups(directory, clusterId)
-    const complete = all.filter(({ manifest }) => isOwn?.(manifest) ?? true)
-    // The extra backups that close gaps must not shorten the time that can be restored, up to twice their number.
-    const horizonMs = clock.wall() - (keep - 1) * intervalMs
-    const reaching = complete.findLastIndex(({ manifest }) => Date.parse(manifest.started) <= horizonMs)
-    const extra = archive === undefined ? 0 : Math.min(keep, Math.max(0, complete.length - keep - reaching))
-    const old = new Set(complete.slice(0, -keep - extra).map(({ path }) => path))
-    const removed = new Set<string>()
-    for (const path of await backupPaths(directory, clusterId)) {
-      if (basename(path) >= basename(latest)) continue
-      // A stopped node can leave an unfinished backup. Another cluster may share the directory, so its backups are kept.
-      const unfinished = await readManifest(path, unfinishedName).catch(() => null)
-      if (!old.has(path) && unfinished?.cluster_id !== clusterId) continue
-      await rm(path, { recursive: true, force: true })
-      removed.add(path)
-    }
-    await onPruned?.(all.filter(({ path }) => !removed.has(path)))
   }
 }

@@ -1,80 +1,75 @@
-/** The end of an archive, where its writer appends. */
+/** The end of an archive, to which its writer adds one file per round. */
 import { isError } from '../errors.ts'
-import type { Clock } from '../lib/clock.ts'
+import { MissingObject, type Storage } from '../objects/storage.ts'
 import type { LogPosition } from '../shard/archive/slices.ts'
 import {
-  archiveFormat,
+  advance,
   type Block,
   encodeBlock,
   encodeHeader,
+  errorIn,
   type FileEnd,
-  fileName,
-  filesAmong,
   type Header,
-  type ListedFile,
   readBlocks,
   readHeader,
   startOf,
+  withHeader,
 } from './format.ts'
-import { ItemWriter } from './items.ts'
-import type { ArchiveStorage } from './ports.ts'
-
-export const fileLimits = {
-  bytesMax: 32 * 1024 * 1024,
-  /** A file that has entries is completed at this age, so that a copy of the complete files is never far behind. */
-  ageMsMax: 5 * 60_000,
-  idleAgeMsMax: 24 * 3_600_000,
-}
+import { itemWriter } from './items.ts'
+import { fileName, filesIn, type ListedFile } from './names.ts'
 
 export interface TailOptions {
-  readonly storage: ArchiveStorage
-  readonly clock: Pick<Clock, 'now'>
-  readonly clusterId: string
-  readonly archiveId: string
-  readonly limits?: typeof fileLimits | undefined
+  readonly storage: Storage
+  readonly compresses: boolean
+  /** The fields that all files of this writer share. */
+  readonly identity: Required<Pick<Header, 'cluster_id' | 'archive_id' | 'writer' | 'nonce'>>
+  readonly format: () => number
+  readonly onStored: (name: string, run: string, block: Block) => void
 }
 
-/** After any rejection, the files must be opened again. */
+/** Another process has added to the archive, or may have. */
+export class Overtaken extends Error {}
+
+/** After any rejection, it must be opened again. */
 export class Tail {
   /** The run that the archive ends in. Null if there is none to continue. */
   run: string | null = null
+  /** The number of the last round, or 0. */
+  sequence = 0
+  /** The writer of the last file, if that is known. */
+  lastWriter: Pick<Header, 'writer' | 'nonce'> = {}
   private readonly options: TailOptions
-  private end: FileEnd = { bytes: 0, throughMs: 0, positions: [] }
-  private sequence = 0
-  /** The files that the next one completes. */
-  private unfinished: readonly ListedFile[] = []
-  private file: { readonly items: ItemWriter; readonly startedMs: number; hasEntries: boolean } | null = null
+  private end: FileEnd = { throughMs: 0, positions: [] }
+  private lastBytes = 0
 
   private constructor(options: TailOptions) {
     this.options = options
   }
 
-  /** The caller must be the only writer by now. It never appends to an existing file, which its predecessor may still do once. */
   static async open(options: TailOptions): Promise<Tail> {
     const tail = new Tail(options)
-    const files = filesAmong(await options.storage.list())
-    while (files.length > 0 && !(await tail.resume(files.at(-1)!)))
-      await options.storage.remove(files.pop()!.name)
-    tail.unfinished = files.filter(({ isOpen }) => isOpen)
+    for (const file of filesIn(await options.storage.list()).reverse()) if (await tail.resume(file)) break
     return tail
   }
 
   /** Returns false if the file has no header yet. */
   private async resume(file: ListedFile): Promise<boolean> {
-    const { storage, clusterId } = this.options
+    const { storage, identity } = this.options
     try {
-      const header = await readHeader(storage, file, clusterId)
+      const header = await readHeader(storage, file, identity.cluster_id)
       if (header === null) return false
-      this.run = header.run
+      this.lastWriter = header
       this.end = startOf(header)
-      for await (const _ of readBlocks(storage, { name: file.name, header, bytes: null }, this.end));
+      const blocks = readBlocks(storage, withHeader(file, header))
+      let next = await blocks.next()
+      for (; next.done !== true; next = await blocks.next()) advance(this.end, next.value)
+      this.lastBytes = next.value
+      this.run = header.run
     } catch (error) {
-      // The run continues in front of the damage if the nodes still have those entries.
-      if (!isError(error, 'CORRUPT')) throw error
+      // Only damage ends the run. After a failure of the storage, or for want of a key, the file is read again.
+      if (error instanceof MissingObject || !isError(errorIn(storage, file, error), 'CORRUPT')) throw error
     }
-    // The nodes will free what was read here, which the previous writer may not have synced.
-    if (this.run !== null && file.isOpen) await storage.sync(file.name)
-    this.sequence = file.sequence
+    this.sequence = file.last
     return true
   }
 
@@ -87,53 +82,66 @@ export class Tail {
     return this.end.throughMs
   }
 
-  async startRun(run: string, positions: readonly LogPosition[]): Promise<void> {
-    this.run = run
-    this.end = { bytes: this.end.bytes, throughMs: 0, positions: [...positions] }
-    await this.startFile()
+  /** Whether the archive is empty, or this writer has stored its last file. */
+  get isOwn(): boolean {
+    const { writer, nonce } = this.options.identity
+    return this.sequence === 0 || (this.lastWriter.writer === writer && this.lastWriter.nonce === nonce)
   }
 
-  /** Resolves once the block is durable. */
-  async append(block: Block): Promise<void> {
-    const file = this.file ?? (await this.startFile())
-    await file.items.append(encodeBlock(block))
-    this.end.bytes = file.items.bytes
-    this.end.throughMs = block.throughMs
-    for (const { log, last } of block.slices) this.end.positions[log] = last
-    file.hasEntries ||= block.slices.length > 0
-    const { clock, limits = fileLimits } = this.options
-    const ageMsMax = file.hasEntries ? limits.ageMsMax : limits.idleAgeMsMax
-    if (file.items.bytes >= limits.bytesMax || clock.now() - file.startedMs >= ageMsMax)
-      await this.startFile()
+  async startRun(run: string, positions: readonly LogPosition[], forkMs: number | null): Promise<void> {
+    const start = { throughMs: 0, positions: [...positions] }
+    await this.store(run, start, { throughMs: 0, slices: [] }, forkMs === null ? {} : { fork_ms: forkMs })
   }
 
-  private async startFile(): Promise<NonNullable<Tail['file']>> {
-    const { storage, clock, clusterId, archiveId } = this.options
-    const sequence = ++this.sequence
-    const items = new ItemWriter(storage, fileName(sequence, true))
+  /** Resolves once the block is durable. Throws Overtaken. */
+  append(block: Block): Promise<void> {
+    return this.store(this.run!, this.end, block, {})
+  }
+
+  private async store(
+    run: string,
+    start: FileEnd,
+    block: Block,
+    fork: Pick<Header, 'fork_ms'>,
+  ): Promise<void> {
+    const { storage, compresses, identity, format, onStored } = this.options
+    const sequence = this.sequence + 1
     const header: Header = {
-      format: archiveFormat,
-      cluster_id: clusterId,
-      archive_id: archiveId,
-      run: this.run!,
+      format: format(),
+      ...identity,
+      run,
       sequence,
-      previous_bytes: this.end.bytes,
-      through_ms: this.end.throughMs,
-      positions: this.end.positions,
+      previous_bytes: this.lastBytes,
+      through_ms: start.throughMs,
+      positions: start.positions.map(({ index, term }) => ({ index, term })),
+      clocks: start.positions.map(({ clockMs = 0 }) => clockMs),
+      fingerprints: start.positions.map(({ fingerprint = 0 }) => fingerprint),
+      ...fork,
     }
-    await items.append(encodeHeader(header))
-    this.end.bytes = items.bytes
-    // A file is complete only once the next one exists, so a reader notices if the newest file is missing.
-    for (const each of this.unfinished) await storage.rename(each.name, fileName(each.sequence, false))
-    this.unfinished = [{ name: items.name, sequence, isOpen: true }]
-    this.file = { items, startedMs: clock.now(), hasEntries: false }
-    return this.file
+    let bytes = 0
+    // This is the fence: of all writers that have seen the same end, only one can add to it.
+    const isCreated = await storage.create(fileName(sequence), async write => {
+      const append = itemWriter(frame => {
+        bytes += frame.length
+        return write(frame)
+      }, compresses)
+      await append(encodeHeader(header))
+      await append(encodeBlock(block))
+    })
+    if (!isCreated) throw new Overtaken()
+    advance(start, block)
+    this.end = start
+    this.run = run
+    this.sequence = sequence
+    this.lastWriter = identity
+    this.lastBytes = bytes
+    onStored(fileName(sequence), run, block)
   }
 }
 
 /** The ID under which the archive in `storage` was last written, or null. */
-export async function archiveIdIn(storage: ArchiveStorage, clusterId: string): Promise<string | null> {
-  for (const file of filesAmong(await storage.list()).reverse()) {
+export async function archiveIdIn(storage: Storage, clusterId: string): Promise<string | null> {
+  for (const file of filesIn(await storage.list()).reverse()) {
     const header = await readHeader(storage, file, clusterId).catch(error => {
       if (isError(error, 'CORRUPT')) return null
       throw error

@@ -422,8 +422,13 @@ export const table = {
   ),
   backupDir: path(
     'backup_dir',
-    'Directory for scheduled backups. The leader of the meta shard writes them, so use storage that all nodes share. A relative path is resolved against the working directory.',
+    'Directory or s3://BUCKET/PREFIX for scheduled backups. The leader of the meta shard writes them, so use storage that all nodes share. A relative path is resolved against the working directory.',
     { fallbackText: 'no scheduled backups' },
+  ),
+  backupKeyFile: path(
+    'backup_key_file',
+    'File with the keys that encrypt everything in backup_dir, one per line. It is read at startup.',
+    { fallbackText: 'no encryption' },
   ),
   backupContinuous: setting(
     'backup_continuous',

@@ -2,6 +2,7 @@
  * `quarantine/` in the data directory: the data of replicas whose committed entries the cluster has lost, one file of backup
  * lines per replica. Only the operator deletes these files.
  */
+
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { dump, everything } from '../backup/dump/dump.ts'
@@ -11,6 +12,7 @@ import type { RowStore } from '../keyspace/rows/row-store.ts'
 import type { Disk } from '../log/ports.ts'
 import { metaGroup } from '../metadata/metadata.ts'
 import type { QuarantineStore } from '../node/cluster/ports.ts'
+import { directoryStorage } from '../objects/storage.ts'
 
 const directoryName = 'quarantine'
 const extension = '.jsonl.gz'
@@ -41,8 +43,10 @@ export class QuarantineDirectory implements QuarantineStore {
     const choice = { ...everything, onDamaged: () => {} }
     const lines = dump(rows, new StreamNames(streams), { keys: 0, places: 0, records: 0, groups: 0 }, choice)
     this.disk.makeDirectory(directoryName)
-    await writeLines(this.path, file, lines, this.closing.signal, this.pace)
-    this.disk.syncDirectory(directoryName)
+    const storage = directoryStorage(this.path)
+    // The node may have stopped between saving the replica and deleting it.
+    await storage.remove([file])
+    await writeLines(storage, file, lines, this.closing.signal, this.pace)
     this.disk.syncDirectory('')
     this.mayHaveFiles = true
     return join(this.path, file)

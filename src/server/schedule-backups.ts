@@ -16,12 +16,46 @@ import type { Logger } from '../lib/logger.ts'
 import { metaGroup } from '../metadata/metadata.ts'
 import type { Node } from '../node/node.ts'
 import { plainCall } from '../node/ports.ts'
+import { OwnThread } from '../objects/file-calls.ts'
+import { readKeys } from '../objects/keys.ts'
+import { openStorage, type Storage } from '../objects/storage.ts'
 
 /** The archive that the nodes write themselves. Whichever leads the meta shard continues it. */
 const archiveId = 'nodes'
 
-/** The node must be a member of its cluster. */
-export function scheduleBackups(settings: Settings, node: Node, log: Logger): BackupService {
+/** A node's disk counts as nearly full below two reserves. */
+const reservesMin = 3
+
+/** The node must be a member of its cluster. Returns a function that stops the backups. */
+export function scheduleBackups(settings: Settings, node: Node, log: Logger): () => Promise<void> {
+  const stopped = new AbortController()
+  const threads = [new OwnThread(), new OwnThread()] as const
+  const start = async () => {
+    const shared = { keys: readKeys(settings.backupKeyFile), signal: stopped.signal }
+    const backups = await openStorage(settings.backupDir, { ...shared, files: threads[0] })
+    const freeBytesMin = reservesMin * settings.diskReserveBytes
+    const rounds = await openStorage(settings.backupDir, { ...shared, files: threads[1], freeBytesMin })
+    const service = serviceOf(settings, node, log, backups, rounds)
+    service.start()
+    return service
+  }
+  const started = start().catch(({ message }: Error) =>
+    log.error('cannot start the backups', { why: message }),
+  )
+  return async () => {
+    await (await started)?.close()
+    stopped.abort(new Error('the node is stopping'))
+    for (const thread of threads) thread.close()
+  }
+}
+
+function serviceOf(
+  settings: Settings,
+  node: Node,
+  log: Logger,
+  storage: Storage,
+  rounds: Storage,
+): BackupService {
   const { controller, host } = node
   const isLeader = () => host.group(metaGroup)?.isLeader === true
   const mayArchive = () => {
@@ -34,7 +68,7 @@ export function scheduleBackups(settings: Settings, node: Node, log: Logger): Ba
   return new BackupService({
     hasArchives,
     isOwn: ({ archive }) => archive === undefined || settings.backupContinuous || !hasArchives(),
-    directory: settings.backupDir,
+    storage,
     clusterId: controller.metadata!.clusterId,
     intervalMs: settings.backupIntervalMs,
     keep: settings.backupKeep,
@@ -54,6 +88,12 @@ export function scheduleBackups(settings: Settings, node: Node, log: Logger): Ba
           location: settings.backupDir,
           source: archiveSourceOf(node),
           isResponsible: mayArchive,
+          storage: rounds,
+          // A node of release 0.7.0 cannot use a bucket or a key in any case.
+          mayMerge: () =>
+            controller.metadata!.level >= featureLevels.mergedArchives ||
+            storage.store.isRemote ||
+            storage.keys.current !== null,
         }
       : null,
   })

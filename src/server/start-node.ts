@@ -494,10 +494,7 @@ async function bind(
     scrubber.start()
     reclaimer.start()
     space.checkWith(node.intervals)
-    if (settings.backupDir === '') return
-    const backups = scheduleBackups(settings, node, log)
-    opened.push(async () => void (await backups.close()))
-    backups.start()
+    if (settings.backupDir !== '') opened.push(scheduleBackups(settings, node, log))
   })
 }
 

@@ -146,16 +146,17 @@ describe('continuous backup by the nodes', () => {
     )
 
     const files = (await readdir(join(copy, 'archive', id))).filter(name => /^\d{9}\./.test(name))
-    const newest = join(copy, 'archive', id, files.findLast(name => name.endsWith('.open'))!)
+    const newest = join(copy, 'archive', id, files.sort().at(-1)!)
     const bytes = await readFile(newest)
     bytes[bytes.length - 3]! ^= 1
     await writeFile(newest, bytes)
     const damaged = await exported('latest')
     assert.match(
       damaged.stderr,
-      /the latest state cannot be restored.*\.open.*checksum.*the nearest time that can be restored is/,
+      /the latest state cannot be restored.*\.entries.*checksum.*the nearest time that can be restored is/,
     )
-    await rm(newest)
+    await cp(newest.replace(copy, directory), newest)
+    await rm(join(copy, 'archive', id, files.at(-2)!))
     assert.match((await exported('latest')).stderr, /\.entries.* it is missing; the nearest time/)
     const check = await start(null, 'backup', 'verify', copy).ended
     assert.equal(check.status, 1)

@@ -1,18 +1,25 @@
 /** A cluster of two shards, reduced to the positions of its three logs. */
-import { archiveFormat, type Header } from '../../src/archive/format.ts'
+import type { Header } from '../../src/archive/format.ts'
 import type { ArchiveSource } from '../../src/archive/ports.ts'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { clockEnvelope } from '../../src/commands/machine/machine.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import type { Clock } from '../../src/lib/clock.ts'
-import { encodeSlices, packEntries, type ReadSlice, type Slice } from '../../src/shard/archive/slices.ts'
+import {
+  encodeSlices,
+  packEntries,
+  positionAfter,
+  type ReadSlice,
+  type Slice,
+} from '../../src/shard/archive/slices.ts'
 
 export const clusterId = 'c1'
 
 export const positionsAt = (...indexes: number[]) => indexes.map(index => ({ index, term: 1 }))
 
+/** As release 0.7.0 writes it. */
 export const headerOf = (sequence: number): Header => ({
-  format: archiveFormat,
+  format: 1,
   cluster_id: clusterId,
   archive_id: 'a',
   run: 'ab',
@@ -23,14 +30,14 @@ export const headerOf = (sequence: number): Header => ({
 })
 
 /** The entries [first, last] of a log. */
-export function sliceOf(log: number, first: number, last: number): Slice {
+export function sliceOf(log: number, first: number, last: number, stampOf = (_index: number) => 0): Slice {
   const entries = Array.from({ length: last + 1 - first }, (_, i) => ({
     index: first + i,
     term: 1,
     kind: 'normal' as const,
-    data: encodeEnvelope(clockEnvelope(1_790_000_000_000)),
+    data: encodeEnvelope(clockEnvelope(stampOf(first + i))),
   }))
-  return { log, last: { index: last, term: 1 }, clockMs: 0, entries: packEntries(entries) }
+  return { log, last: { index: last, term: 1 }, clockMs: stampOf(last), entries: packEntries(entries) }
 }
 
 export class FakeLogs implements ArchiveSource {
@@ -45,10 +52,25 @@ export class FakeLogs implements ArchiveSource {
   readonly gaps: (string | undefined)[] = []
   reported: Parameters<ArchiveSource['read']>[0] | null = null
   private readonly clock: Clock
+  /** The timestamp of each entry that `write` has added, by log and index. */
+  private stamps = new Map<string, number>()
   private writer = 0
 
   constructor(clock: Clock) {
     this.clock = clock
+  }
+
+  write(log: number): void {
+    this.stamps.set(`${log} ${++this.last[log]!}`, Math.floor(this.clock.wall()))
+  }
+
+  /** A cluster that starts from a copy of this one's volumes. */
+  clone(): FakeLogs {
+    const clone = new FakeLogs(this.clock)
+    clone.last.splice(0, 3, ...this.last)
+    clone.stamps = new Map(this.stamps)
+    clone.writer = this.writer
+    return clone
   }
 
   open = async () => ++this.writer
@@ -56,14 +78,24 @@ export class FakeLogs implements ArchiveSource {
   read: ArchiveSource['read'] = async request => {
     if (request.writer !== this.writer) throw new RoundhouseError('ARCHIVE_TAKEN', { id: request.id })
     this.reported = request
-    const slices = request.positions.flatMap(({ index }, log): ReadSlice[] => {
+    const slices = request.positions.flatMap(({ index, fingerprint }, log): ReadSlice[] => {
       if (this.leaderless.has(log)) return []
       const last = this.last[log]!
+      const stampOf = (at: number) => this.stamps.get(`${log} ${at}`) ?? 0
       const none = { ...sliceOf(log, index + 1, index), node: 'node1', throughMs: 0 }
       if (index === 0) return [{ ...none, last: { index: last, term: 1 }, state: 'current' }]
+      const own = positionAfter(sliceOf(log, index, index, stampOf)).fingerprint
+      if (index > last || (fingerprint && fingerprint !== own)) return [{ ...none, state: 'diverged' }]
       if (index < this.freed[log]!) return [{ ...none, state: 'lost' }]
       if (this.missing.has(log)) return [{ ...none, state: 'missing' }]
-      return [{ ...none, ...sliceOf(log, index + 1, last), state: 'current', throughMs: this.clock.wall() }]
+      return [
+        {
+          ...none,
+          ...sliceOf(log, index + 1, last, stampOf),
+          state: 'current',
+          throughMs: this.clock.wall(),
+        },
+      ]
     })
     return encodeSlices(slices)
   }

@@ -4,12 +4,15 @@ import type { BackupBase } from '../../src/archive/bases.ts'
 import type { ClusterArchive } from '../../src/archive/catalog.ts'
 import { chooseMoment, type MomentRequest, timeText } from '../../src/archive/moment.ts'
 import type { Manifest } from '../../src/backup/format/manifest.ts'
-import { MemoryStorage } from './memory-storage.ts'
+import { Storage } from '../../src/objects/storage.ts'
+import { MemoryStore } from '../objects/memory-store.ts'
+
+const storage = new Storage(new MemoryStore())
 
 function backupAt(ms: number, run: string | null, keys = 1): BackupBase {
   const shards = [{ time: timeText(ms), keys, places: 0 }]
   const manifest = { streams: [], shards, ...(run && { archive: { run } }) } as unknown as Manifest
-  return { path: `backups/${ms}`, manifest, run: run ?? '', positions: [], latestMs: ms }
+  return { name: '', storage, path: `backups/${ms}`, manifest, run: run ?? '', positions: [], latestMs: ms }
 }
 
 /** Each pair is the time of a backup and the end of its run. */
@@ -27,7 +30,8 @@ function archiveOf(
   const backups = ranges.map(({ base }) => base)
   return {
     clusterId,
-    storage: new MemoryStorage(),
+    storage,
+    forksMs: [],
     backups,
     ranges,
     spans: ranges,

@@ -10,6 +10,7 @@ import { type Client, connect } from '../../src/client/entry.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
+import { directoryStorage } from '../../src/objects/storage.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
 import { until } from '../wire/grpc/harness.ts'
@@ -47,7 +48,7 @@ describe('scheduled backups', () => {
     }
     const schedule = () =>
       new BackupSchedule({
-        directory: join(directory, 'backups'),
+        storage: directoryStorage(join(directory, 'backups')),
         intervalMs: 3_600_000,
         keep: 2,
         clock,
@@ -117,12 +118,16 @@ describe('scheduled backups', () => {
     const path = join(directory, 'continuous')
     const created: Parameters<ScheduleOptions['note']>[0][] = []
     const covered: string[] = []
-    const archive = { run: '', covered: async (run: string) => covered.push(run) > 0 }
+    const archive = {
+      run: '',
+      isRestorable: async (run: string) => covered.includes(run),
+      covered: async (run: string) => covered.push(run) > 0,
+    }
     let [aheadMs, isEmpty] = [0, true]
     let retained: string[] = []
     const scheduleOf = () =>
       new BackupSchedule({
-        directory: path,
+        storage: directoryStorage(path),
         intervalMs: 86_400_000,
         keep: 2,
         clock: { ...systemClock, now: () => aheadMs, wall: () => Date.now() + aheadMs },

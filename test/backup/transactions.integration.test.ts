@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
-import { readManifest, writeManifest } from '../../src/backup/format/manifest.ts'
 import { backupSubcommand } from '../../src/cli/backup/backup.ts'
 import { restoreSubcommand } from '../../src/cli/backup/restore.ts'
 import { verifySubcommand } from '../../src/cli/cluster/verify.ts'
@@ -16,6 +15,7 @@ import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
 import { linesIn } from './backup-lines.ts'
+import { manifestIn, replaceManifest } from './manifests.ts'
 
 const subcommands = [
   backupSubcommand(async directory => new LmdbStateStore({ directory, isTemporary: true })),
@@ -79,7 +79,7 @@ describe('a backup of a cluster with transactions across shards', () => {
   async function backUp(name: string, ...flags: string[]): Promise<boolean> {
     const [directory, min] = [join(baseDir, name), acknowledged]
     await run(cluster, ['backup', directory, '--full-speed', ...flags])
-    const manifest = (await readManifest(directory, 'manifest.json'))!
+    const manifest = await manifestIn(directory)
     const lines: { key?: string; offset?: number; value: string }[] = (await linesIn(directory)).map(line =>
       JSON.parse(line),
     )
@@ -102,9 +102,9 @@ describe('a backup of a cluster with transactions across shards', () => {
   it('does not resume across a transaction', async () => {
     const directory = join(baseDir, 'resumed')
     await backUp('resumed')
-    const manifest = (await readManifest(directory, 'manifest.json'))!
+    const manifest = await manifestIn(directory)
     const unfinished = { ...manifest, finished: null, shards: manifest.shards.slice(0, 4) }
-    await writeManifest(directory, 'unfinished.json', unfinished)
+    await replaceManifest(directory, 'unfinished.json', unfinished)
     await rm(join(directory, 'manifest.json'))
     await Promise.all(Array.from({ length: 10 }, transfer))
     await quiesce()

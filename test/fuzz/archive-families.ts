@@ -2,33 +2,43 @@
 
 import assert from 'node:assert/strict'
 import { encodeBlock, encodeHeader } from '../../src/archive/format.ts'
-import { ItemWriter } from '../../src/archive/items.ts'
-import { survey } from '../../src/archive/ranges.ts'
+import { survey } from '../../src/archive/survey.ts'
+import { isError } from '../../src/errors.ts'
 import { Malformed } from '../../src/lib/byte-reader.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
+import { noKeys, parseKeys } from '../../src/objects/keys.ts'
+import { Storage } from '../../src/objects/storage.ts'
 import { decodeSlices, encodeSlices, entriesOf } from '../../src/shard/archive/slices.ts'
 import { clusterId, headerOf, sliceOf } from '../archive/fake-logs.ts'
-import { MemoryStorage } from '../archive/memory-storage.ts'
+import { fileOf } from '../archive/writers.ts'
+import { MemoryStore } from '../objects/memory-store.ts'
 import type { Family, Outcome } from './family.ts'
 import { Mutator } from './mutate.ts'
 
-const name = '000000001.open'
-const header = encodeHeader(headerOf(1))
+const names = ['000000001.open', '000000001.entries', '000000001-000000002.entries']
+const header = encodeHeader({
+  ...headerOf(1),
+  writer: 1,
+  nonce: 2,
+  clocks: [1, 2, 3],
+  fingerprints: [4, 5, 6],
+})
 const blocks = [
   encodeBlock({ throughMs: 1_000, slices: [sliceOf(0, 2, 30), sliceOf(2, 2, 2)] }),
   encodeBlock({ throughMs: 2_000, slices: [] }),
 ]
 
-async function fileOf(items: readonly Bytes[], compresses = false): Promise<MemoryStorage> {
-  const storage = new MemoryStorage(compresses)
-  const writer = new ItemWriter(storage, name)
-  for (const item of items) await writer.append(item)
-  return storage
+function storageWith(name: string, bytes: Bytes, keys = noKeys): Storage {
+  const store = new MemoryStore()
+  store.objects.set(name, Buffer.from(bytes))
+  return new Storage(store, keys)
 }
 
-async function outcomeOf(storage: MemoryStorage): Promise<Outcome> {
+async function outcomeOf(name: string, bytes: Bytes): Promise<Outcome> {
   try {
-    return (await survey(storage, clusterId, true)).problems.length === 0 ? 'taken' : 'rejected'
+    return (await survey(storageWith(name, bytes), clusterId, { isThorough: true })).problems.length === 0
+      ? 'taken'
+      : 'rejected'
   } catch (error) {
     assert.equal((error as { code?: string }).code, 'BACKUP', (error as Error).stack)
     return 'rejected'
@@ -40,15 +50,10 @@ const files: Family = {
   rejects: 'a listed problem',
   share: 0.1,
   open: async () => {
-    const written = [await fileOf([header, ...blocks]), await fileOf([header, ...blocks], true)]
-    const mutator = new Mutator(written.map(storage => storage.files.get(name)!))
-    return {
-      run: random => {
-        const storage = new MemoryStorage()
-        storage.files.set(name, Buffer.from(mutator.next(random)))
-        return outcomeOf(storage)
-      },
-    }
+    const appended = await fileOf([encodeHeader(headerOf(1)), ...blocks])
+    const merged = await fileOf([header, ...blocks, new Uint8Array(0)], true)
+    const mutator = new Mutator([appended, await fileOf([header, ...blocks]), merged])
+    return { run: random => outcomeOf(names[random.below(3)]!, mutator.next(random)) }
   },
 }
 
@@ -62,6 +67,7 @@ const items: Family = {
     return {
       run: async random =>
         outcomeOf(
+          names[1]!,
           await fileOf(
             random.below(3) === 0 ? [headers.next(random), ...blocks] : [header, bodies.next(random)],
           ),
@@ -93,4 +99,50 @@ const slices: Family = {
   },
 }
 
-export const archiveFamilies: readonly Family[] = [files, items, slices]
+const keyFile = Buffer.from(
+  `# new\n${'1f'.repeat(32)}\n${Buffer.alloc(32, 7).toString('base64')}\nunencrypted\n`,
+)
+
+const keyFiles: Family = {
+  name: 'backup-key-file',
+  rejects: 'a message that names the line',
+  share: 0.2,
+  open: async () => {
+    const mutator = new Mutator([keyFile])
+    return {
+      run: random => {
+        try {
+          for (const { secret } of parseKeys(mutator.next(random)).all) assert.equal(secret.length, 32)
+          return 'taken'
+        } catch (error) {
+          assert.match((error as Error).message, /^(line \d+ is not|it has no key|it starts as UTF-16)/)
+          return 'rejected'
+        }
+      },
+    }
+  },
+}
+
+const encrypted: Family = {
+  name: 'encrypted-object',
+  rejects: 'CORRUPT, or BACKUP for another key or format',
+  share: 0.1,
+  open: async () => {
+    const [store, keys] = [new MemoryStore(), { ...parseKeys(keyFile), readsUnencrypted: false }]
+    await new Storage(store, keys).create('a', header)
+    const mutator = new Mutator([store.objects.get('a')!])
+    return {
+      run: async random => {
+        try {
+          assert.ok((await storageWith('a', mutator.next(random), keys).readWhole('a'))!.equals(header))
+          return 'taken'
+        } catch (error) {
+          if (isError(error, 'CORRUPT') || isError(error, 'BACKUP')) return 'rejected'
+          throw error
+        }
+      },
+    }
+  },
+}
+
+export const archiveFamilies: readonly Family[] = [files, items, slices, keyFiles, encrypted]

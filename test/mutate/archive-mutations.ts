@@ -94,8 +94,8 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'gap-not-recorded',
     reason: 'An archive starts a new run without telling the cluster about the gap.',
     file: 'src/archive/archiver.ts',
-    find: '    await this.noteGap(why)\n    const positions',
-    replace: '    const positions',
+    find: '    await this.noteGap(why)\n    if (tail.sequence',
+    replace: '    if (tail.sequence',
   },
   {
     name: 'gap-continues-run',
@@ -109,7 +109,7 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'gap-awaited-forever',
     reason: 'An archive keeps waiting for entries that no node has.',
     file: 'src/archive/archiver.ts',
-    find: 'return this.lossOf(log)',
+    find: 'return this.gapIn(slice)',
     replace: 'continue',
   },
   {
@@ -122,16 +122,23 @@ export const archiveMutations: readonly Mutation[] = [
   {
     name: 'needed-archive-file-pruned',
     reason: 'Pruning deletes the first file that the oldest backup needs.',
-    file: 'src/archive/ranges.ts',
-    find: '({ sequence }) => sequence < first)',
-    replace: '({ sequence }) => sequence <= first)',
+    file: 'src/archive/pruning.ts',
+    find: '(parseFileName(name)?.last ?? first) < first',
+    replace: '(parseFileName(name)?.sequence ?? first) <= first',
   },
   {
-    name: 'resumed-file-not-synced',
-    reason: 'A new writer reports entries as stored that its predecessor has not synced.',
+    name: 'archive-fence-ignored',
+    reason: 'A writer counts a round as stored although another file has its number.',
     file: 'src/archive/tail.ts',
-    find: 'if (this.run !== null && file.isOpen) await storage.sync(file.name)',
+    find: 'if (!isCreated) throw new Overtaken()',
     replace: '',
+  },
+  {
+    name: 'merge-drops-round',
+    reason: 'A merged file lacks a round with entries that follows an idle one.',
+    file: 'src/archive/merger.ts',
+    find: '[block] : [idle, block]',
+    replace: '[block] : [idle]',
   },
   {
     name: 'watermark-of-partial-slice',
@@ -164,8 +171,8 @@ export const archiveMutations: readonly Mutation[] = [
   {
     name: 'needed-archive-image-pruned',
     reason: 'Pruning deletes images that only the earlier of the remaining files need.',
-    file: 'src/archive/ranges.ts',
-    find: 'kept.find(({ header })',
-    replace: 'kept.findLast(({ header })',
+    file: 'src/archive/pruning.ts',
+    find: '.find(header => header?.run === image.run)',
+    replace: '.findLast(header => header?.run === image.run)',
   },
 ]

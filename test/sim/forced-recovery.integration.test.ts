@@ -2,12 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Archiver } from '../../src/archive/archiver.ts'
 import { readBlocks } from '../../src/archive/format.ts'
-import { survey } from '../../src/archive/ranges.ts'
+import { survey } from '../../src/archive/survey.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
+import { Storage } from '../../src/objects/storage.ts'
 import { archiveSourceOf } from '../../src/server/schedule-backups.ts'
-import { MemoryStorage } from '../archive/memory-storage.ts'
+import { MemoryStore } from '../objects/memory-store.ts'
 import { boot, call, deadMs, finish, force, move, rebuild, replicaOf, settleMs, wait } from './by-hand.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
@@ -71,11 +72,14 @@ describe('a node that stops while it creates a replica', () => {
 })
 
 /** Runs `backup --follow` against one node for a few seconds. */
-async function follow(cluster: SimCluster, { node, clock }: SimMachine, storage: MemoryStorage) {
+async function follow(cluster: SimCluster, { node, clock }: SimMachine, storage: Storage, ms = 5_000) {
   const archiver = new Archiver({
     id: 'followed',
     location: storage.path,
     storage,
+    compresses: false,
+    mayMerge: () => true,
+    onStored: () => {},
     source: archiveSourceOf(node!),
     clock,
     random: new Prng(Math.floor(cluster.world.nowMs)),
@@ -84,7 +88,7 @@ async function follow(cluster: SimCluster, { node, clock }: SimMachine, storage:
     onRun: () => {},
   })
   archiver.start()
-  await wait(cluster, 5_000)
+  await wait(cluster, ms)
   void archiver.stop()
   await wait(cluster, 1_000)
 }
@@ -92,7 +96,7 @@ async function follow(cluster: SimCluster, { node, clock }: SimMachine, storage:
 describe('an archive that was stopped during a forced recovery', () => {
   it('does not continue the lost history with the entries of the survivor', async () => {
     const cluster = await boot(3, 3, false)
-    const storage = new MemoryStorage()
+    const storage = new Storage(new MemoryStore())
     const survivor = cluster.machines.find(({ node }) => node!.host.group(0)!.isLeader)!
     const lost = cluster.machines.filter(each => each !== survivor)
     const { clusterId } = survivor.node!.controller.metadata!
@@ -104,9 +108,9 @@ describe('an archive that was stopped during a forced recovery', () => {
     await follow(cluster, lost[0]!, storage)
     await rebuild(cluster, survivor, lost)
     await call(cluster, survivor, 'SET', 'key', 'recovered')
-    await follow(cluster, survivor, storage)
+    await follow(cluster, survivor, storage, 20_000)
 
-    const { spans, problems } = await survey(storage, clusterId, true)
+    const { spans, problems } = await survey(storage, clusterId, { isThorough: true })
     const values: string[][] = []
     for (const { files } of spans) {
       let text = ''

@@ -27,8 +27,8 @@ export interface Mix {
   readonly locksRestoredKeys: boolean
   /** Whether some flushes of a database of their own are the last command of a script that writes. */
   readonly flushesInScripts: boolean
-  /** Whether the archive's storage reports that it is full only when a write is synced, as NFS does. */
-  readonly failsSyncs: boolean
+  /** Whether the archive's storage stores an object some time after it has reported a failure. */
+  readonly storesLate: boolean
   /** With `disturbsInstalls`: whether the leader also changes while a downloaded snapshot is synced. */
   readonly disturbsDownloads: boolean
   /** Late copies of administrative calls (late-copies.ts). Not with an archive, because they delete streams. */
@@ -49,7 +49,7 @@ export const noMix: Mix = {
   skewsClocks: false,
   locksRestoredKeys: false,
   flushesInScripts: false,
-  failsSyncs: false,
+  storesLate: false,
   disturbsDownloads: false,
   copiesCalls: false,
   abortsTransfers: false,
@@ -76,7 +76,7 @@ export function drawMix(seed: number): Mix {
     skewsClocks: chance(isTransactionSeed(seed) ? 0.7 : 0.3),
     locksRestoredKeys: chance(0.6),
     flushesInScripts: chance(0.5),
-    failsSyncs: chance(0.5),
+    storesLate: chance(0.5),
     disturbsDownloads: chance(0.5),
     copiesCalls: chance(0.5),
     abortsTransfers: chance(0.3),

@@ -1,31 +1,37 @@
-import { mkdir, readdir, rm } from 'node:fs/promises'
+import { StorageError } from '../../objects/ports.ts'
+import { createHash } from 'node:crypto'
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { hasCode, isError, RemoteError, RoundhouseError } from '../../errors.ts'
+import { hasCode, RemoteError, RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
 import { programVersion } from '../../lib/version.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
+import { finalNameOf } from '../../objects/directory.ts'
+import { isProbe, type Storage } from '../../objects/storage.ts'
 import type { StateStore } from '../../shard/ports.ts'
+import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
+import type { Part } from '../../transfer/parts.ts'
+import { checkShards, takeOver } from '../format/checks.ts'
 import {
   copiesOf,
   filesOf,
-  finishedManifest,
   isPhysical,
   type Manifest,
   manifestName,
   physicalFormat,
   type RangeEntry,
-  readManifest,
   requireKnownLevel,
   type ShardEntry,
   type StreamEntry,
   shardName,
-  unfinishedName,
   writeManifest,
 } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { writeRanges } from '../format/record-ranges.ts'
-import { checkFiles, takeOver, writeLines } from '../format/shard-file.ts'
+import { writeLines } from '../format/shard-file.ts'
+import { finishedManifest, readUnfinished, StepWriter, stepsAmong } from '../format/unfinished.ts'
 import type { Amounts } from '../progress.ts'
 import { densePartitions, dump, everything } from './dump.ts'
 import type { Pace } from './pace.ts'
@@ -59,7 +65,7 @@ interface ShardBarrier {
 }
 
 export interface BackupRun {
-  readonly directory: string
+  readonly storage: Storage
   /** Writes JSON lines, for which each shard is installed into such a store first. Null for a physical backup. */
   readonly openState: ((directory: string) => Promise<StateStore>) | null
   readonly signal: AbortSignal
@@ -71,10 +77,10 @@ export interface BackupRun {
   /** Accepts a part of a transaction across shards, for a caller that copies all later changes too. */
   readonly allowsSplit?: true
   /** An earlier complete backup, from which unchanged shards and record files are reused. */
-  readonly since: string | null
+  readonly since: Storage | null
   /** The run of an archive that will roll this physical backup forward. */
   readonly archiveRun?: string | undefined
-  /** The most shards that are copied at a time. Each has one file operation in progress. */
+  /** The most shards that are copied at a time. */
   readonly shardsAtOnce?: number | undefined
   readonly pace: Pace
   readonly onProgress: (amounts: Amounts) => void
@@ -83,13 +89,13 @@ export interface BackupRun {
 }
 
 interface Earlier {
-  readonly directory: string
+  readonly storage: Storage
   readonly streams: readonly StreamEntry[]
   readonly shards: ReadonlyMap<number, ShardEntry>
 }
 
 /** An interrupted backup can be resumed for this long, so that the shards of a backup are roughly the same age. */
-const resumeMsMax = 3_600_000
+export const resumeMsMax = 3_600_000
 /** While one shard is fetched, the others write their checkpoints. */
 const shardsAtOnce = 4
 const workName = 'work'
@@ -101,15 +107,15 @@ const passesMax = 3
 /** A shard's copy may have only part of a transaction across shards. */
 class SplitTransaction extends Error {}
 
-/** Writes a backup into a directory. */
 export async function backUp(source: BackupSource, run: BackupRun): Promise<Manifest> {
-  requireKnownLevel(run.directory, await source.featureLevel())
+  requireKnownLevel(run.storage.path, await source.featureLevel())
   try {
     return await writeConsistent(source, run)
   } catch (error) {
     if (!isOutOfSpace(error) || error instanceof RemoteError) throw error
-    const why = `there is no space for the backup (${(error as Error).message}); free some and run it again`
-    throw new RoundhouseError('BACKUP', { directory: run.directory, why })
+    const cause = error instanceof StorageError ? error.facts.why : (error as Error).message
+    const why = `there is no space for the backup (${cause}); free some and run it again`
+    throw new RoundhouseError('BACKUP', { directory: run.storage.path, why })
   }
 }
 
@@ -131,7 +137,7 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
       const why = isLost
         ? `nodes could not keep the shards as of a barrier until they were copied (${error.message}); retry when all nodes are running, no shard is moving and the write load is lower`
         : 'transactions across shards were still in progress at each barrier; retry when all nodes are reachable'
-      throw new RoundhouseError('BACKUP', { directory: run.directory, why })
+      throw new RoundhouseError('BACKUP', { directory: run.storage.path, why })
     }
 }
 
@@ -140,11 +146,13 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
  * every partition has its stream. The manifest is written last, so a directory that has one is complete.
  */
 async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Promise<Manifest> {
-  const { directory, signal } = run
+  const { storage } = run
   const earlier = run.since === null ? null : await earlierOf(source, run, run.since)
   const restored = (await source.streams()).filter(each => each.restored)
-  const { started, shards, start_revisions: resumed } = await start(source, run, restored)
-  // An equal revision does not mean an equal position in the log, which an archive needs.
+  const { objects, folders } = await storage.list()
+  const names = [...objects.map(({ name }) => name), ...folders]
+  const { started, shards, start_revisions: resumed } = await start(source, run, names, restored)
+  // Equal rows do not mean an equal position in the log, which an archive needs.
   const mayReuse =
     !run.hasBarrier && run.archiveRun === undefined && !restoredSince(earlier?.streams ?? [], restored)
   const barrier = run.hasBarrier ? await source.takeBarrier() : null
@@ -159,42 +167,37 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
     held_ms: barrier?.heldMs ?? null,
     ...(start_revisions === null ? {} : { start_revisions }),
   } as const
+  const steps = new StepWriter(storage, names, { ...facts, finished: null, streams: restored })
+  // Files are deleted only once any other writer is locked out.
+  await steps.save()
+  await storage.remove(unusedAmong(names, shards).filter(name => stepsAmong([name]).length === 0))
   const done = new Map(shards.map(each => [each.shard, each]))
-  const inOrder = () => [...done.values()].sort((one, other) => one.shard - other.shard)
-  const work = join(directory, workName)
-  await rm(work, { recursive: true, force: true })
-  if (run.openState !== null) await mkdir(work, { mode: 0o700 })
-  const puller = run.openState && new Puller(await run.openState(work), work)
+  const puller = run.openState && (await openPuller(storage, run.openState))
   const tally = new Tally(shard_count, run.onProgress)
   try {
     for (const entry of shards) tally.skip(entry)
     const waiting = Array.from({ length: shard_count }, (_, shard) => shard).filter(each => !done.has(each))
-    // Progress is written sequentially, so a later list always includes an earlier one.
-    let noting = Promise.resolve()
+    let passing = Promise.resolve()
     const failed = new AbortController()
-    const either = AbortSignal.any([signal, failed.signal])
-    const ofAll = { ...run, signal: either }
+    const signal = AbortSignal.any([run.signal, failed.signal])
     const take = async (shard: number) => {
-      either.throwIfAborted()
+      signal.throwIfAborted()
       const moment = {
         barrier: barrier?.shards[shard] ?? null,
         startRevision: start_revisions?.[shard] ?? null,
       }
-      const old = mayReuse ? await unchanged(source, earlier, shard, ofAll) : null
-      if (old !== null) tally.skip(old)
-      const entry = old ?? (await backUpShard(source, { ...ofAll, puller, earlier, tally }, shard, moment))
+      const entry = await backUpShard(
+        source,
+        { ...run, signal, puller, earlier, mayReuse, tally },
+        shard,
+        moment,
+      )
       done.set(shard, entry)
-      noting = noting.then(async () => {
-        const shards = inOrder()
-        await writeManifest(directory, unfinishedName, {
-          ...facts,
-          finished: null,
-          streams: restored,
-          shards,
-        })
+      steps.save(entry).catch((error: unknown) => failed.abort(error))
+      passing = passing.then(async () => {
         for (const { file } of filesOf(entry)) await run.onFile?.(file)
       })
-      await noting
+      await passing
     }
     await inParallel(waiting, run.shardsAtOnce ?? shardsAtOnce, shard =>
       take(shard).catch((error: unknown) => {
@@ -204,9 +207,10 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
       }),
     )
   } finally {
+    await steps.settled()
     await puller?.close()
   }
-  const ofMeta = { ...run, puller, earlier: null, tally: new Tally(1, () => {}) }
+  const ofMeta = { ...run, puller, earlier: null, mayReuse: false, tally: new Tally(1, () => {}) }
   const copyMeta = () => backUpShard(source, ofMeta, metaGroup, { barrier: null, startRevision: null })
   const archive = run.archiveRun === undefined ? null : { run: run.archiveRun, meta: await copyMeta() }
   const finished = new Date().toISOString()
@@ -217,28 +221,51 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
     ...level,
     finished,
     streams: await source.streams(),
-    shards: inOrder(),
+    shards: [...done.values()].sort((one, other) => one.shard - other.shard),
     ...(archive && { archive }),
   }
   const missed = restoredSince(restored, manifest.streams)
   if (missed !== undefined) {
     if (pass < passesMax) return await writeBackup(source, run, pass + 1)
     const why = `a restore published the stream ${missed.name} while the shards were copied; retry when it has ended`
-    throw new RoundhouseError('BACKUP', { directory, why })
+    throw new RoundhouseError('BACKUP', { directory: storage.path, why })
   }
-  // An interrupted run may have split a shard's records at different offsets.
-  const retained = new Set([
-    unfinishedName,
-    ...copiesOf(manifest)
-      .flatMap(filesOf)
-      .map(({ file }) => file),
-  ])
-  for (const name of await readdir(directory))
-    if (isOurs(name) && !retained.has(name)) await rm(join(directory, name))
-  await writeManifest(directory, manifestName, manifest)
+  // This fails if another writer has taken over, and may have replaced files.
+  await steps.save()
+  const written = await storage.names()
+  if (run.onFile === undefined) requireAll(storage, written, copiesOf(manifest))
+  await writeManifest(storage, manifestName, manifest)
   await run.onFile?.(manifestName)
-  await rm(join(directory, unfinishedName), { force: true })
+  // The backup is complete, also in a bucket that forbids deletions.
+  await storage.remove(unusedAmong(written, copiesOf(manifest))).catch(() => {})
   return manifest
+}
+
+const fileNamesOf = (shards: readonly ShardEntry[]) => shards.flatMap(filesOf).map(({ file }) => file)
+
+function unusedAmong(names: readonly string[], shards: readonly ShardEntry[]): string[] {
+  const used = new Set([manifestName, ...fileNamesOf(shards)])
+  return names.filter(name => isOurs(name) && !used.has(name))
+}
+
+function requireAll(storage: Storage, names: readonly string[], shards: readonly ShardEntry[]): void {
+  const present = new Set(names)
+  const lost = fileNamesOf(shards).find(name => !present.has(name))
+  if (lost === undefined) return
+  const why = `${lost} was deleted while the backup was being written; run it again`
+  throw new RoundhouseError('BACKUP', { directory: storage.path, why })
+}
+
+/** The shards are installed on the backup's own disk, unless that would leave them there unencrypted. */
+async function openPuller(
+  { store, keys, path }: Storage,
+  openState: (directory: string) => Promise<StateStore>,
+) {
+  const isBeside = !store.isRemote && keys.current === null
+  const work = isBeside ? join(path, workName) : await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+  await rm(work, { recursive: true, force: true })
+  await mkdir(work, { mode: 0o700 })
+  return new Puller(await openState(work), work)
 }
 
 /**
@@ -259,50 +286,49 @@ function revisionsOf(source: BackupSource): Promise<number[]> {
 const hasSameForm = ({ format }: Manifest, run: BackupRun) => isPhysical(format) === (run.openState === null)
 
 /** Returns null if only one of the two backups is physical. Throws BACKUP or CORRUPT. */
-async function earlierOf(source: BackupSource, run: BackupRun, directory: string): Promise<Earlier | null> {
-  const manifest = await finishedManifest(directory)
+async function earlierOf(source: BackupSource, run: BackupRun, storage: Storage): Promise<Earlier | null> {
+  const manifest = await finishedManifest(storage)
   if (manifest.cluster_id !== source.clusterId || manifest.shard_count !== source.shardCount)
-    throw new RoundhouseError('BACKUP', { directory, why: 'it contains a backup of another cluster' })
+    throw new RoundhouseError('BACKUP', {
+      directory: storage.path,
+      why: 'it contains a backup of another cluster',
+    })
   if (!hasSameForm(manifest, run)) return null
   return {
-    directory,
+    storage,
     streams: manifest.streams,
     shards: new Map(manifest.shards.map(each => [each.shard, each])),
   }
 }
 
-/** Reuses the shard's files from the earlier backup. Returns null if the shard has changed or a file is damaged. */
-async function unchanged(
-  source: BackupSource,
-  earlier: Earlier | null,
-  shard: number,
-  { directory, signal }: BackupRun,
-): Promise<ShardEntry | null> {
-  const old = earlier?.shards.get(shard)
-  if (old === undefined || (await source.revisionOf(shard)) !== old.revision) return null
+/** A node that has gone back to an old volume issues the same revisions again, so only the content identifies a shard's state. */
+function rowsDigestOf(parts: readonly Part[]): string {
+  const rows = parts.flatMap(({ name, bytes, crc }) => (isRowsPart(name) ? [bytes, crc] : []))
+  return createHash('sha256').update(rows.join()).digest('hex').slice(0, 16)
+}
+
+/** Reuses the shard's files from the earlier backup. Returns false if one of them is damaged. */
+async function reuse(from: Storage, old: ShardEntry, { storage, signal }: BackupRun): Promise<boolean> {
   for (const file of filesOf(old))
-    if (!(await takeOver(earlier!.directory, file, directory, signal))) return null
-  return old
+    if (!(await takeOver(from, file, storage, signal))) {
+      await storage.remove(fileNamesOf([old]))
+      return false
+    }
+  return true
 }
 
 /** Accepts a new directory, or one with an interrupted backup of this cluster, which is resumed if it is recent. */
 async function start(
   { clusterId, shardCount }: BackupSource,
   run: BackupRun,
+  names: readonly string[],
   restored: readonly StreamEntry[],
 ): Promise<Pick<Manifest, 'started' | 'shards' | 'start_revisions'>> {
-  const { directory, hasBarrier } = run
-  const reject = (why: string) => new RoundhouseError('BACKUP', { directory, why })
-  await mkdir(directory, { recursive: true, mode: 0o700 }).catch((error: Error) => {
-    throw reject(error.message)
-  })
-  const names = await readdir(directory)
+  const { storage, hasBarrier, signal } = run
+  const reject = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
   if (names.includes(manifestName))
     throw reject('it already contains a complete backup; choose a new directory')
-  const unfinished = await readManifest(directory, unfinishedName).catch((error: unknown) => {
-    if (isError(error, 'CORRUPT')) return null
-    throw error
-  })
+  const unfinished = await readUnfinished(storage, names)
   const fresh = { started: new Date().toISOString(), shards: [] }
   if (unfinished === null) {
     if (names.some(name => name !== workName && !isOurs(name)))
@@ -315,37 +341,37 @@ async function start(
   const { started, start_revisions } = unfinished
   if (isOld || hasBarrier || start_revisions === undefined || !hasSameForm(unfinished, run)) return fresh
   if (restoredSince(unfinished.streams, restored)) return fresh
-  const signal = new AbortController().signal
-  const retained: ShardEntry[] = []
-  for (const shard of unfinished.shards)
-    await checkFiles(directory, shard, signal).then(
-      () => retained.push(shard),
-      // A damaged shard is written again.
-      () => undefined,
-    )
-  return { started, shards: retained, start_revisions }
+  // A damaged shard is written again.
+  const damaged = await checkShards(storage, unfinished.shards, { signal })
+  return { started, shards: unfinished.shards.filter(({ shard }) => !damaged.has(shard)), start_revisions }
 }
 
 /** Whether a file with this name can be part of a backup. */
 export const isOurs = (name: string) =>
-  /^((shard-\d{4}|records(-\d+)+)\.(blocks|jsonl\.gz)|unfinished\.json|manifest\.json)(\.new)?$/.test(name)
+  isProbe(finalNameOf(name)) ||
+  /^((shard-\d{4}|records(-\d+)+)\.(blocks|jsonl\.gz)|(unfinished(-\d+)?|manifest)\.json)$/.test(
+    finalNameOf(name),
+  )
 
 interface ShardRun extends BackupRun {
   /** Null for a physical backup. */
   readonly puller: Puller | null
   readonly earlier: Earlier | null
+  /** Whether an unchanged shard is taken from the earlier backup. */
+  readonly mayReuse: boolean
   readonly tally: Tally
 }
 
 async function backUpShard(
   source: BackupSource,
-  { directory, signal, pace, puller, earlier, tally, allowsSplit }: ShardRun,
+  run: ShardRun,
   shard: number,
   {
     barrier,
     startRevision,
   }: { readonly barrier: ShardBarrier | null; readonly startRevision: number | null },
 ): Promise<ShardEntry> {
+  const { storage, signal, pace, puller, earlier, mayReuse, tally, allowsSplit } = run
   await pace(0)
   const copy = await source.copy(shard, barrier)
   let isDropped = false
@@ -365,18 +391,24 @@ async function backUpShard(
     return bytes
   }
   try {
+    const old = earlier?.shards.get(shard)
+    const rows_digest = rowsDigestOf(copy.parts)
+    const isUnchanged = rows_digest === (old?.snapshot ? rowsDigestOf(old.snapshot.parts) : old?.rows_digest)
+    if (mayReuse && isUnchanged && (await reuse(earlier!.storage, old!, run))) {
+      tally.skip(old!)
+      return old!
+    }
     tally.start(copy.parts)
     await pace(0)
     // The catalog is read after the copy, so it includes the stream of every partition in the copy.
     const streams = new Map((await source.streams()).map(({ id, name }) => [id, name]))
-    const old = earlier?.shards.get(shard)
     if (puller === null) {
       const { facts, ...written } = await writeSnapshot(shard, copy, {
-        directory,
+        storage,
         signal,
         pace,
         read,
-        earlier: earlier && { directory: earlier.directory, parts: old?.snapshot?.parts ?? [] },
+        earlier: earlier && { storage: earlier.storage, parts: old?.snapshot?.parts ?? [] },
         onReused: bytes => tally.advance(bytes),
         checkFacts,
       })
@@ -386,34 +418,17 @@ async function backUpShard(
       await drop()
       checkFacts(rows)
       await pace(0)
-      const before = earlier && { directory: earlier.directory, ranges: old?.ranges ?? [] }
+      const before = earlier && { storage: earlier.storage, ranges: old?.ranges ?? [] }
       const ranges: RangeEntry[] = []
       for (const partition of densePartitions(rows, streams))
-        ranges.push(...(await writeRanges(partition, { directory, signal, pace, earlier: before })))
+        ranges.push(...(await writeRanges(partition, { storage, signal, pace, earlier: before })))
       const counts = { keys: 0, places: 0, records: 0, groups: 0 }
       const file = `shard-${shardName(shard)}.jsonl.gz`
       const lines = dump(rows, streams, counts, everything, ranges)
-      const written = await writeLines(directory, file, lines, signal, pace)
-      return { ...entryOf(rows), ...counts, ...written, ranges }
+      const written = await writeLines(storage, file, lines, signal, pace)
+      return { ...entryOf(rows), ...counts, ...written, ranges, rows_digest }
     })
   } finally {
     await drop()
   }
-}
-
-/** Returns the error of each shard that has a damaged file. */
-export async function verifyBackup(
-  directory: string,
-  manifest: Manifest,
-  signal: AbortSignal,
-  onRead: (bytes: number) => void,
-): Promise<ReadonlyMap<number, string>> {
-  const damaged = new Map<number, string>()
-  for (const entry of manifest.shards) {
-    await checkFiles(directory, entry, signal, onRead).catch((error: Error) => {
-      signal.throwIfAborted()
-      damaged.set(entry.shard, error.message)
-    })
-  }
-  return damaged
 }

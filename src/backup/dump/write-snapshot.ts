@@ -2,19 +2,14 @@
 
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Storage } from '../../objects/storage.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import { damagedPart, downloadPart, noPrefix, type Prefix, type Source } from '../../transfer/download.ts'
 import type { Part } from '../../transfer/parts.ts'
+import { takeOver } from '../format/checks.ts'
 import { FrameEncoder, frameBytesMax } from '../format/frames.ts'
-import {
-  type FileEntry,
-  type PartEntry,
-  type PieceEntry,
-  type ShardEntry,
-  shardName,
-} from '../format/manifest.ts'
-import { type NewFile, writeNewFile } from '../format/new-file.ts'
-import { takeOver } from '../format/shard-file.ts'
+import { type PartEntry, type PieceEntry, type ShardEntry, shardName } from '../format/manifest.ts'
+import { type FileEntry, type NewFile, writeNewFile } from '../format/new-file.ts'
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, type ReadCopy, sourceOf } from './pull.ts'
 import { FactRows } from './shard-facts.ts'
@@ -23,12 +18,12 @@ import { FactRows } from './shard-facts.ts'
 const pieceBytesMin = 256 * 1024
 
 export interface SnapshotRun {
-  readonly directory: string
+  readonly storage: Storage
   readonly signal: AbortSignal
   readonly pace: Pace
   readonly read: ReadCopy
   /** The same shard in an earlier backup. */
-  readonly earlier: { readonly directory: string; readonly parts: readonly PartEntry[] } | null
+  readonly earlier: { readonly storage: Storage; readonly parts: readonly PartEntry[] } | null
   /** Called with the size of what was taken from the earlier backup instead of read. */
   readonly onReused: (bytes: number) => void
   /** Called with the rows that shard-facts.ts collects, before any record file is read. */
@@ -48,7 +43,7 @@ export async function writeSnapshot(
   const writer = new PartWriter(shard, copy, run)
   const entries = new Map<Part, PartEntry>()
   let facts!: RowStore
-  const file = await writeNewFile(run.directory, `shard-${shardName(shard)}.blocks`, async out => {
+  const file = await writeNewFile(run.storage, `shard-${shardName(shard)}.blocks`, async out => {
     const rows = new FactRows(`the copy of shard ${shard} on ${copy.node}`)
     for (const part of copy.parts.filter(({ name }) => isRowsPart(name)))
       entries.set(part, await writer.writeRows(part, out, rows))
@@ -88,21 +83,23 @@ class PartWriter {
   async writeRecords(part: Part, out: NewFile): Promise<PartEntry> {
     const linked = await this.linkPieces(part)
     const entry =
-      (await this.complete(part, linked, out)) ?? (linked.length > 0 ? await this.redo(part, out) : null)
+      (await this.complete(part, linked, out)) ??
+      (linked.length > 0 ? await this.redo(part, linked, out) : null)
     if (entry === null) throw damagedPart(this.source, part.name)
     return entry
   }
 
-  private redo(part: Part, out: NewFile): Promise<PartEntry | null> {
+  private async redo(part: Part, linked: readonly PieceEntry[], out: NewFile): Promise<PartEntry | null> {
     this.run.onReused(-part.bytes)
-    return this.complete(part, [], out)
+    await this.run.storage.remove(linked.map(({ file }) => file))
+    return await this.complete(part, [], out)
   }
 
   private async linkPieces({ name, bytes }: Part): Promise<PieceEntry[]> {
-    const { earlier, directory, signal, pace, onReused } = this.run
+    const { earlier, storage, signal, pace, onReused } = this.run
     const linked: PieceEntry[] = []
     for (const piece of this.earlierPieces.get(name) ?? []) {
-      if (piece.end > bytes || !(await takeOver(earlier!.directory, piece, directory, signal))) break
+      if (piece.end > bytes || !(await takeOver(earlier!.storage, piece, storage, signal))) break
       onReused(piece.end - (linked.at(-1)?.end ?? 0))
       linked.push(piece)
       await pace(0)
@@ -121,7 +118,7 @@ class PartWriter {
     }
     const numbers = [shardName(this.shard), ...(part.name.match(/\d+/g) ?? []), before.end]
     let isIntact = false
-    const file = await writeNewFile(this.run.directory, `records-${numbers.join('-')}.blocks`, async own => {
+    const file = await writeNewFile(this.run.storage, `records-${numbers.join('-')}.blocks`, async own => {
       isIntact = await this.writeRest(part, before, own)
     })
     return isIntact ? { ...part, at, pieces: [...pieces, { ...file, end: part.bytes, crc: part.crc }] } : null

@@ -1,20 +1,20 @@
 import { createHash } from 'node:crypto'
-import { open, readFile, rename } from 'node:fs/promises'
-import { join } from 'node:path'
 import { type Compression, compressionField } from '../../api/streams/compression.ts'
 import { type Partitioner, partitionerField } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels, supportedLevel } from '../../feature-levels.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import { compressionOf, type TopicConfigs } from '../../metadata/topic-configs.ts'
+import type { Storage } from '../../objects/storage.ts'
 import type { Part } from '../../transfer/parts.ts'
+import { type FileEntry, writeNewFile } from './new-file.ts'
 
 /**
  * The manifest lists the files of a backup directory and their checksums.
  *
  * ```
  *  manifest.json     written last; a backup without it is incomplete
- *  unfinished.json   the same format, for the finished shards; an interrupted backup resumes from it
+ *  unfinished.json   the same format, for the finished shards (unfinished.ts)
  *
  *  shard-0017.blocks, records-0017-….blocks   a physical backup: the shard's snapshot (snapshot-file.ts); formats 6 and 7
  *
@@ -92,12 +92,6 @@ export function streamEntryOf(stream: StreamRecord): StreamEntry {
   }
 }
 
-export interface FileEntry {
-  readonly file: string
-  readonly bytes: number
-  readonly sha256: string
-}
-
 export interface RangeEntry extends FileEntry {
   readonly stream_id: number
   readonly partition: number
@@ -134,6 +128,8 @@ export interface ShardEntry extends FileEntry {
   readonly places: number
   readonly records: number
   readonly groups: number
+  /** Identifies the rows of the copy from which JSON lines were written. Absent in earlier releases. */
+  readonly rows_digest?: string
   /** Present if the shard has lines that a reader of format 2 does not know. */
   readonly format?: 3 | 4
   /** The databases other than 0 that have keys in the file. Absent if there are none. */
@@ -163,22 +159,12 @@ export const bytesOf = (shards: readonly ShardEntry[]) =>
   shards.flatMap(filesOf).reduce((sum, { bytes }) => sum + bytes, 0)
 
 export const manifestName = 'manifest.json'
-export const unfinishedName = 'unfinished.json'
 
-/** The final manifest is durable and atomic. An unfinished one may be lost in a crash, and the backup then starts over. */
-export async function writeManifest(directory: string, name: string, given: Manifest): Promise<void> {
+/** Resolves once the manifest is durable. Throws BACKUP if it exists. */
+export async function writeManifest(storage: Storage, name: string, given: Manifest): Promise<void> {
   const manifest = { ...given, format: formatOf(given) }
-  const path = join(directory, name)
-  const file = await open(`${path}.new`, 'w', 0o600)
-  try {
-    const sha256 = sumOf(JSON.stringify(manifest))
-    await file.writeFile(`${JSON.stringify({ sha256, backup: manifest }, null, 1)}\n`)
-    if (manifest.finished !== null) await file.sync()
-  } finally {
-    await file.close()
-  }
-  await rename(`${path}.new`, path)
-  if (manifest.finished !== null) await syncPath(directory)
+  const text = JSON.stringify({ sha256: sumOf(JSON.stringify(manifest)), backup: manifest }, null, 1)
+  await writeNewFile(storage, name, out => out.write(Buffer.from(`${text}\n`)))
 }
 
 function formatOf({ format, streams, shards, feature_level = 0 }: Manifest): number {
@@ -188,20 +174,11 @@ function formatOf({ format, streams, shards, feature_level = 0 }: Manifest): num
   return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)
 }
 
-/** Syncs a file or a directory. */
-export async function syncPath(path: string): Promise<void> {
-  const handle = await open(path, 'r')
-  await handle.sync().finally(() => handle.close())
-}
-
-/** Returns null if the file does not exist. Throws CORRUPT. */
-export async function readManifest(directory: string, name: string): Promise<Manifest | null> {
-  const path = join(directory, name)
-  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return null
-    throw new RoundhouseError('BACKUP', { directory, why: error.message })
-  })
-  if (text === null) return null
+/** Returns null if the file does not exist. Throws CORRUPT, StorageError, and BACKUP for a later format or for want of a key. */
+export async function readManifest(storage: Storage, name = manifestName): Promise<Manifest | null> {
+  const [directory, path] = [storage.path, storage.pathOf(name)]
+  const text = (await storage.readWhole(name))?.toString()
+  if (text === undefined) return null
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: path, what })
   let given: { readonly sha256?: unknown; readonly backup?: Manifest } | null
   try {
@@ -228,20 +205,6 @@ export function requireKnownLevel(directory: string, level: number): void {
       directory,
       why: `the data has feature level ${level}, but this release supports only up to ${supportedLevel}; use a newer release`,
     })
-}
-
-/** The manifest of a complete backup. Throws BACKUP if the directory has no backup or an unfinished one. */
-export async function finishedManifest(directory: string): Promise<Manifest> {
-  const manifest = await readManifest(directory, manifestName)
-  if (manifest !== null) return manifest
-  const unfinished = await readManifest(directory, unfinishedName)
-  throw new RoundhouseError('BACKUP', {
-    directory,
-    why:
-      unfinished === null
-        ? `it has no ${manifestName}`
-        : `it was interrupted with ${unfinished.shards.length} of ${unfinished.shard_count} shards done; run "roundhouse backup" with the same directory to resume`,
-  })
 }
 
 function sumOf(text: string): string {

@@ -1,8 +1,15 @@
 import { createHash } from 'node:crypto'
-import { type FileHandle, open, rename, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { FileEntry } from './manifest.ts'
+import { StorageError } from '../../objects/ports.ts'
+import type { Storage } from '../../objects/storage.ts'
+
+/** The length and the checksum are those of the content, before any encryption. */
+export interface FileEntry {
+  readonly file: string
+  readonly bytes: number
+  readonly sha256: string
+}
 
 /** A file of a backup that is being written. */
 export interface NewFile {
@@ -12,47 +19,40 @@ export interface NewFile {
   write(...chunks: readonly Bytes[]): Promise<void>
 }
 
-/**
- * Resolves once the file is durable. It has a temporary name until then, so an existing file, which may be a hard link into
- * another backup, is replaced and never modified. A failure leaves nothing behind.
- */
+export const takenOver = ({ path }: Storage) =>
+  new RoundhouseError('BACKUP', {
+    directory: path,
+    why: 'another backup is writing to it; choose a new directory',
+  })
+
+/** Resolves once the file is durable. A failure of `fill` leaves nothing behind. Throws BACKUP if the file exists. */
 export async function writeNewFile(
-  directory: string,
+  storage: Storage,
   file: string,
   fill: (out: NewFile) => Promise<void>,
 ): Promise<FileEntry> {
-  const path = join(directory, file)
-  const handle = await open(`${path}.new`, 'w', 0o600)
   const sum = createHash('sha256')
-  const out = {
-    bytes: 0,
-    async write(...chunks: readonly Bytes[]) {
-      for (const chunk of chunks) {
-        sum.update(chunk)
-        out.bytes += chunk.length
-        await writeAll(handle, chunk)
-      }
-    },
-  }
-  try {
-    await fill(out)
-    await handle.sync()
-  } catch (error) {
-    await rm(`${path}.new`, { force: true })
-    throw error
-  } finally {
-    await handle.close()
-  }
-  await rename(`${path}.new`, path)
-  return { file, bytes: out.bytes, sha256: sum.digest('hex') }
-}
-
-async function writeAll(handle: FileHandle, bytes: Bytes): Promise<void> {
-  for (let at = 0; at < bytes.length; ) at += (await handle.write(bytes, at)).bytesWritten
+  let bytes = 0
+  const isCreated = await storage.create(file, write =>
+    fill({
+      get bytes() {
+        return bytes
+      },
+      async write(...chunks) {
+        for (const chunk of chunks) {
+          sum.update(chunk)
+          bytes += chunk.length
+          await write(chunk)
+        }
+      },
+    }),
+  )
+  if (!isCreated) throw takenOver(storage)
+  return { file, bytes, sha256: sum.digest('hex') }
 }
 
 /** Whether a write or a sync failed because of a full disk, a quota or the file size limit. A state store wraps such errors. */
 export function isOutOfSpace(error: unknown): boolean {
-  const { code } = error as { readonly code?: string }
+  const code = error instanceof StorageError ? error.reason : (error as { readonly code?: string }).code
   return ['ENOSPC', 'EDQUOT', 'EFBIG', 'NO_SPACE', 'STORAGE_FAILED'].includes(code ?? '')
 }

@@ -2,21 +2,24 @@
  * Stores a partition's records in separate files, by offset range. Records never change, so the next backup reuses these
  * files and writes only the records appended since. A short remainder stays in the shard's file until it has grown.
  */
+
 import { createHash } from 'node:crypto'
+import type { Storage } from '../../objects/storage.ts'
 import type { DumpedPartition } from '../dump/dump.ts'
 import type { Pace } from '../dump/pace.ts'
+import { takeOver } from './checks.ts'
 import type { RangeEntry } from './manifest.ts'
-import { takeOver, writeLines } from './shard-file.ts'
+import { writeLines } from './shard-file.ts'
 
 /** The size of the lines in one file. If retention has deleted part of a range, the rest is written again. */
 export const rangeChars = { min: 256 * 1024, max: 16 * 1024 * 1024 }
 
 export interface RangeRun {
-  readonly directory: string
+  readonly storage: Storage
   readonly signal: AbortSignal
   readonly pace: Pace
   /** The ranges of the same shard in an earlier backup. */
-  readonly earlier: { readonly directory: string; readonly ranges: readonly RangeEntry[] } | null
+  readonly earlier: { readonly storage: Storage; readonly ranges: readonly RangeEntry[] } | null
 }
 
 /** Returns the ranges in offset order. Records between them belong in the shard's file. */
@@ -30,7 +33,7 @@ export async function writeRanges(partition: DumpedPartition, run: RangeRun): Pr
     }
   }
   for (const old of run.earlier?.ranges ?? []) {
-    if (!isOf(old, partition) || !(await takeOver(run.earlier!.directory, old, run.directory, run.signal)))
+    if (!isOf(old, partition) || !(await takeOver(run.earlier!.storage, old, run.storage, run.signal)))
       continue
     await writeUpTo(old.from)
     ranges.push(old)
@@ -62,7 +65,7 @@ async function writeRange(
   { streamId, partition, lines }: DumpedPartition,
   from: number,
   end: number,
-  { directory, signal, pace }: RangeRun,
+  { storage, signal, pace }: RangeRun,
 ): Promise<RangeEntry> {
   let [to, chars, last] = [from, 0, '']
   function* some(): Generator<string> {
@@ -74,7 +77,7 @@ async function writeRange(
     }
   }
   const file = `records-${streamId}-${partition}-${from}.jsonl.gz`
-  const written = await writeLines(directory, file, some(), signal, pace)
+  const written = await writeLines(storage, file, some(), signal, pace)
   return { ...written, stream_id: streamId, partition, from, to, last: digestOf(last) }
 }
 

@@ -1,4 +1,5 @@
 /** Builds a physical backup in a temporary directory, so that any other source can be restored like one. */
+
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,6 +8,7 @@ import { commands } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
+import { directoryStorage } from '../../objects/storage.ts'
 import type { ReplicaState, StateStore } from '../../shard/ports.ts'
 import { fullSpeed } from '../dump/pace.ts'
 import { countsOf, positionOf } from '../dump/shard-facts.ts'
@@ -107,7 +109,7 @@ async function buildIn(
     const snapshot = await store.open(shard + 1).takeSnapshot()
     const copy = { ...snapshot.manifest, node: 'this machine' }
     const { facts, ...file } = await writeSnapshot(shard, copy, {
-      directory,
+      storage: directoryStorage(directory),
       signal,
       pace: fullSpeed,
       read: async (_copy, part, position, length) => snapshot.read(part, position, length),

@@ -3,11 +3,14 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { backUp, verifyBackup } from '../../backup/dump/backup.ts'
+import { backUp } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
-import { bytesOf, finishedManifest, type Manifest } from '../../backup/format/manifest.ts'
+import { checkShards } from '../../backup/format/checks.ts'
+import { bytesOf, type Manifest } from '../../backup/format/manifest.ts'
 import { type ArchiveWriter, openArchive } from '../../backup/format/tar.ts'
+import { finishedManifest } from '../../backup/format/unfinished.ts'
 import { bytesText } from '../../lib/units.ts'
+import { directoryStorage, type Storage } from '../../objects/storage.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
@@ -26,6 +29,7 @@ import { ByteBar } from './byte-bar.ts'
 import { follow, followOptions, unfollow } from './follow.ts'
 import { recordBackup } from './record-backup.ts'
 import { hasArchive, withBackup } from './source.ts'
+import { keyFileOption, storageOf } from './storage.ts'
 import { verifyArchives } from './verify-archives.ts'
 
 /** Opens a temporary state store in the given directory. */
@@ -42,7 +46,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
       name: 'directory',
       kind: 'required',
       describe:
-        'A new directory, the directory of an interrupted backup, - for standard output, or the word verify or unfollow',
+        'A new directory or s3://BUCKET/PREFIX, that of an interrupted backup, - for standard output, or the word verify or unfollow',
     },
     {
       name: 'verified',
@@ -76,6 +80,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
         'Do not pause while this machine or the cluster is busy; finishes sooner but slows down clients',
     },
     ...followOptions,
+    ...keyFileOption,
     ...outputOption,
     ...connectionOptions,
     ...timeoutOption('step', stepMs),
@@ -83,6 +88,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   examples: [
     ['backup /mnt/backups/monday', 'run it again to resume after an interruption'],
     ['backup /mnt/backups/tuesday --since /mnt/backups/monday', 'each backup is still self-contained'],
+    ['backup s3://acme/monday --backup-key-file backup.key', 'encrypts it, and takes credentials from AWS_*'],
     ['backup - | ssh vault "cat > monday.tar"', 'writes a tar archive to the pipe'],
     ['backup /mnt/backups --follow', 'takes daily backups and archives every write, for restore --at'],
     ['backup verify /mnt/backups/monday', 'checks every byte; needs no cluster'],
@@ -96,9 +102,13 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     if (verified !== undefined && directory === 'unfollow') return await unfollow(verified, input, shell)
     if (verified !== undefined && directory !== 'verify')
       throw new UsageError([`expected one directory, but also got ${JSON.stringify(verified)}`])
-    if (verified !== undefined) return await withBackup(verified, shell, found => verify(found, input, shell))
+    if (verified !== undefined)
+      return await withBackup(verified, input, shell, found => verify(found, input, shell))
     if (Object.keys(followOptions).some(name => input.options[name]))
       return await follow(directory, input, shell, stepMs)
+    const named = await storageOf(directory, input, shell)
+    const since =
+      input.options.since === undefined ? null : await storageOf(String(input.options.since), input, shell)
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
     const progress = new ByteBar(shell.stderr, 'backup', nodes)
@@ -108,17 +118,19 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     const path = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
     try {
       const isFullSpeed = input.options['full-speed'] === true
+      const storage = isPiped ? directoryStorage(path, named.keys) : named
+      if (storage.store.isRemote) await storage.probe()
       const source = await sourceOf(nodes, isFullSpeed)
       const archive = isPiped ? await archiveOn(shell.stdout) : null
       const hasBarrier = input.options.barrier === true
       const manifest = await backUp(source, {
-        directory: path,
+        storage,
         openState: input.options.format === 'jsonl' ? openState : null,
         signal: shell.signal,
         hasBarrier,
         // Nodes buffer new writes in memory until a barrier's shards are copied, so such a backup must not pause.
         pace: hasBarrier || isFullSpeed ? fullSpeed : sharingMachine(),
-        since: input.options.since === undefined ? null : String(input.options.since),
+        since,
         ...(archive === null ? {} : { onFile: name => moveInto(archive, path, name) }),
         onProgress: progress.set,
       }).finally(source.close)
@@ -153,24 +165,20 @@ async function moveInto(archive: ArchiveWriter, directory: string, name: string)
 }
 
 /** Lists damaged files and exits with status 1 if there are any. */
-async function verify(directory: string, input: Input, shell: Shell): Promise<number> {
-  if (await hasArchive(directory)) return await verifyArchives(directory, input, shell)
-  const manifest = await finishedManifest(directory)
+async function verify(storage: Storage, input: Input, shell: Shell): Promise<number> {
+  if (await hasArchive(storage)) return await verifyArchives(storage, input, shell)
+  const manifest = await finishedManifest(storage)
   const progress = new ByteBar(shell.stderr, 'verify')
   const total = manifest.shards.length
   try {
-    const damaged = await verifyBackup(
-      directory,
-      manifest,
-      shell.signal,
-      progress.toward(bytesOf(manifest.shards)),
-    )
+    const onRead = progress.toward(bytesOf(manifest.shards))
+    const damaged = await checkShards(storage, manifest.shards, { signal: shell.signal, onRead })
     progress.stop()
     if (damaged.size === 0) {
       report(shell.stdout, input.options.output === 'json', manifest, 'verified')
       return exitCodes.done
     }
-    const problems = [...damaged.values()].map(text => text.replaceAll(directory, input.positionals[1]!))
+    const problems = [...damaged.values()].map(text => text.replaceAll(storage.path, input.positionals[1]!))
     if (input.options.output === 'json') printJson(shell.stdout, { damaged: problems })
     else shell.stdout.write(`${problems.join('\n')}\n${damaged.size} of ${total} files are damaged\n`)
     return exitCodes.failed

@@ -10,14 +10,14 @@ import { Puller } from '../../backup/dump/pull.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
 import { isPhysical, kafkaConfigsField, type StreamEntry } from '../../backup/format/manifest.ts'
 import { BackupReader } from '../../backup/restore/backup-reader.ts'
-import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
 import { exitCodes, type Input, type Output, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import type { OpenCopies } from './backup.ts'
 import { sourceOf } from './backup-source.ts'
 import { ExportFile } from './export-file.ts'
-import { atOf, atOptions, withSource } from './source.ts'
+import { atOf, atOptions, type Source, withSource } from './source.ts'
+import { keyFileOption } from './storage.ts'
 
 const blockChars = 256 * 1024
 
@@ -43,6 +43,7 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
       elsewhere: ['backup'],
     },
     ...atOptions,
+    ...keyFileOption,
     ...connectionOptions,
   },
   examples: [
@@ -58,11 +59,13 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
     const at = atOf(input)
     if (from === undefined && at !== null)
       throw new UsageError(['--at requires --from with the directory of continuous backups'])
+    if (from === undefined && input.options['backup-key-file'] !== undefined)
+      throw new UsageError(['--backup-key-file requires --from; an export is never encrypted'])
     if (from === undefined)
       return await withNodes(input, shell, async nodes =>
         exportFrom(await clusterSource(nodes, openState), input, shell),
       )
-    return await withSource(String(from), at, shell, source =>
+    return await withSource(String(from), at, input, shell, source =>
       exportFrom(backupSource(source, shell.signal), input, shell),
     )
   },
@@ -104,7 +107,8 @@ async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<Expor
   }
 }
 
-function backupSource({ directory, manifest }: StreamsSource, signal: AbortSignal): ExportSource {
+function backupSource({ directory, manifest, damaged }: Source, signal: AbortSignal): ExportSource {
+  if (damaged?.size) throw new RoundhouseError('BACKUP', { directory, why: [...damaged.values()].join('; ') })
   const { format, cluster_id, started, streams, shards } = manifest
   if (!isPhysical(format))
     throw new RoundhouseError('BACKUP', {

@@ -1,28 +1,26 @@
 /** `backup DIR --follow` does from any machine what `backup_continuous` does on the nodes. `backup unfollow` ends that for good. */
 import { randomBytes, randomUUID } from 'node:crypto'
-import { mkdir } from 'node:fs/promises'
-import { hostname } from 'node:os'
-import { resolve } from 'node:path'
-import { listBackups } from '../../archive/backup-list.ts'
+import { archiveIn, listBackups } from '../../archive/backup-list.ts'
 import { BackupService } from '../../archive/backup-service.ts'
 import { basesAmong } from '../../archive/bases.ts'
-import { ArchiveDirectory } from '../../archive/directory.ts'
 import type { ArchiveSource } from '../../archive/ports.ts'
 import type { ScheduleOptions } from '../../archive/schedule.ts'
 import { archiveIdIn } from '../../archive/tail.ts'
 import type { BackupSource } from '../../backup/dump/backup.ts'
-import { manifestName, readManifest } from '../../backup/format/manifest.ts'
+import { readManifest } from '../../backup/format/manifest.ts'
 import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { deferred } from '../../lib/deferred.ts'
 import type { LogFields, Logger } from '../../lib/logger.ts'
 import { parseAge } from '../../lib/units.ts'
+import type { Storage } from '../../objects/storage.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { type Nodes, withNodes } from '../core/connection.ts'
 import { exitCodes, type Input, type OptionSpec, type Output, type Shell, UsageError } from '../core/shell.ts'
 import { sourceOf } from './backup-source.ts'
 import { reportJob } from './byte-bar.ts'
+import { locationText, storageOf } from './storage.ts'
 
 export const followOptions: Readonly<Record<string, OptionSpec>> = {
   follow: {
@@ -64,8 +62,9 @@ export async function follow(directory: string, input: Input, shell: Shell, step
   // The clock's timers do not keep the process alive.
   const alive = setInterval(() => {}, 60_000)
   const work = async (nodes: Nodes) => {
+    const storage = await storageOf(directory, input, shell, calls.signal)
     const source = await sourceOf(nodes)
-    const { service, id } = await serviceOf(directory, schedule, nodes, source, shell.stderr, ended.resolve)
+    const { service, id } = await serviceOf(storage, schedule, nodes, source, shell.stderr, ended.resolve)
     isFollowing = true
     service.start()
     shell.stderr.write(`following cluster ${source.clusterId} as the archive ${id} in ${directory}\n`)
@@ -85,7 +84,7 @@ export async function follow(directory: string, input: Input, shell: Shell, step
 }
 
 async function serviceOf(
-  directory: string,
+  storage: Storage,
   schedule: Pick<ScheduleOptions, 'intervalMs' | 'keep'>,
   nodes: Nodes,
   source: BackupSource,
@@ -93,26 +92,24 @@ async function serviceOf(
   onTaken: (error: Error) => void,
 ): Promise<{ service: BackupService; id: string }> {
   const { clusterId } = source
+  const directory = storage.path
   const reject = (why: string) => new RoundhouseError('BACKUP', { directory, why })
   const level = await source.featureLevel()
   if (level < featureLevels.archives)
     throw reject(
       `--follow needs feature level ${featureLevels.archives}, and the cluster has ${level}; finish its upgrade`,
     )
-  await mkdir(directory, { recursive: true, mode: 0o700 }).catch(({ message }: Error) => {
-    throw reject(message)
-  })
-  if ((await readManifest(directory, manifestName)) !== null)
+  // The cluster learns of the archive only after these checks. It would retain entries for one that never starts.
+  if ((await readManifest(storage)) !== null)
     throw reject('it contains a single backup; --follow needs a directory for many')
-  const id =
-    (await archiveIdIn(new ArchiveDirectory(directory, clusterId), clusterId)) ??
-    randomBytes(4).toString('hex')
-  const locationOf = (path: string) => `${hostname()}:${resolve(path)}`
-  const latest = basesAmong(await listBackups(directory, clusterId)).slice(-1)
+  const archive = archiveIn(storage, clusterId)
+  await archive.probe()
+  const id = (await archiveIdIn(archive, clusterId)) ?? randomBytes(4).toString('hex')
+  const latest = basesAmong((await listBackups(storage, clusterId)).backups).slice(-1)
   let backups = latest.map(({ manifest }) => ({ startedMs: Date.parse(manifest.started), error: '' }))
   const service: BackupService = new BackupService({
     ...schedule,
-    directory,
+    storage,
     clusterId,
     reserveBytes: 0,
     clock: systemClock,
@@ -131,17 +128,19 @@ async function serviceOf(
       const counts = { keys: BigInt(keys), records: BigInt(records), bytes: BigInt(bytes) }
       await nodes.admin('recordBackup', {
         backupId: randomUUID(),
-        directory: locationOf(path),
+        directory: locationText(path),
         ...counts,
         error,
       })
     },
     continuous: {
       id,
-      location: locationOf(directory),
+      location: locationText(directory),
       source: archiveSourceOf(nodes, source),
       isResponsible: () => true,
       onTaken,
+      storage,
+      mayMerge: () => true,
     },
   })
   return { service, id }
@@ -162,6 +161,8 @@ function archiveSourceOf(nodes: Nodes, { clusterId, shardCount }: BackupSource):
         throughMs: BigInt(throughMs),
         indexes: positions.map(({ index }) => BigInt(index)),
         terms: positions.map(({ term }) => BigInt(term)),
+        clocksMs: positions.map(({ clockMs = 0 }) => BigInt(clockMs)),
+        fingerprints: positions.map(({ fingerprint = 0 }) => fingerprint),
       })
       return slices
     },

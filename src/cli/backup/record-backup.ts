@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto'
 import { hostname } from 'node:os'
-import { resolve } from 'node:path'
 import { bytesOf, type Manifest } from '../../backup/format/manifest.ts'
 import type { RecordBackupRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { Nodes } from '../core/connection.ts'
 import type { Input, Shell } from '../core/shell.ts'
+import { locationText } from './storage.ts'
 
 const timeout = '3s'
 
@@ -18,7 +18,7 @@ export async function recordBackup(input: Input, shell: Shell, outcome: Manifest
   const sum = (field: 'keys' | 'records') => BigInt(shards.reduce((all, each) => all + each[field], 0))
   const request: RecordBackupRequest = {
     backupId: randomUUID(),
-    directory: path === '-' ? `a pipe on ${hostname()}` : `${hostname()}:${resolve(path)}`,
+    directory: path === '-' ? `a pipe on ${hostname()}` : locationText(path),
     keys: sum('keys'),
     records: sum('records'),
     bytes: BigInt(bytesOf(shards)),

@@ -1,12 +1,13 @@
 /** `restore`: writes a backup into a cluster of any size. */
 
-import { verifyBackup } from '../../backup/dump/backup.ts'
+import { checkShards } from '../../backup/format/checks.ts'
 import { bytesOf, sizeOf } from '../../backup/format/manifest.ts'
 import { type Choice, Filter } from '../../backup/restore/filter.ts'
 import { restore } from '../../backup/restore/restore.ts'
-import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { AdminClient, RestoreRequest } from '../../gen/roundhouse/v1/admin.ts'
+import { bucketAt } from '../../objects/location.ts'
+import { directoryStorage } from '../../objects/storage.ts'
 import { fetchStatus } from '../core/calls.ts'
 import {
   connectionOptions,
@@ -23,7 +24,8 @@ import { ByteBar } from './byte-bar.ts'
 import { reportJson, reportText } from './restore-report.ts'
 import { restoreTargetOf } from './restore-target.ts'
 import { choiceOf, selectionOptions } from './selection.ts'
-import { atOf, atOptions, withSource } from './source.ts'
+import { atOf, atOptions, type Source, withSource } from './source.ts'
+import { keyFileOption } from './storage.ts'
 
 const stepMs = 60_000
 
@@ -36,7 +38,7 @@ export const restoreSubcommand: Subcommand = {
       name: 'directory',
       kind: 'optional',
       describe:
-        'A backup, - for standard input, or with --at the directory of continuous backups; --give-up needs none',
+        'A backup in a directory or at s3://BUCKET/PREFIX, - for standard input, or with --at the directory of continuous backups; --give-up needs none',
     },
   ],
   options: {
@@ -74,6 +76,7 @@ export const restoreSubcommand: Subcommand = {
       describe: 'Abandon an unfinished or awaited restore, and serve the partial data to clients',
       elsewhere: ['cancel', 'abort'],
     },
+    ...keyFileOption,
     ...outputOption,
     ...connectionOptions,
     ...timeoutOption('step', stepMs),
@@ -117,9 +120,10 @@ export const restoreSubcommand: Subcommand = {
       throw new UsageError(['--at and --skip-damaged exclude each other'])
     const nodes = Nodes.from(input, shell, stepMs)
     try {
-      // An unreachable cluster is reported before the work of rolling forward.
-      const destinationId = at === null ? undefined : (await fetchStatus(nodes)).clusterId
-      return await withSource(path, at && { ...at, destinationId }, shell, source =>
+      // An unreachable cluster is reported before the work of downloading or rolling forward.
+      const isSlow = at !== null || bucketAt(path) !== null
+      const destinationId = isSlow ? (await fetchStatus(nodes)).clusterId : undefined
+      return await withSource(path, at && { ...at, destinationId }, input, shell, source =>
         restoreFrom(source, choice, nodes, input, shell),
       )
     } catch (error) {
@@ -131,7 +135,7 @@ export const restoreSubcommand: Subcommand = {
 }
 
 async function restoreFrom(
-  { directory, manifest }: StreamsSource,
+  { directory, manifest, damaged: known }: Source,
   choice: Choice,
   nodes: Nodes,
   input: Input,
@@ -142,12 +146,12 @@ async function restoreFrom(
   try {
     const client = await nodes.connected()
     // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.
-    const damaged = await verifyBackup(
-      directory,
-      manifest,
-      shell.signal,
-      checking.toward(bytesOf(manifest.shards)),
-    )
+    const check = () =>
+      checkShards(directoryStorage(directory), manifest.shards, {
+        signal: shell.signal,
+        onRead: checking.toward(bytesOf(manifest.shards)),
+      })
+    const damaged = known ?? (await check())
     checking.stop()
     if (damaged.size > 0) {
       const reason = [...damaged.values()].join('; ')

@@ -1,21 +1,26 @@
-/** What `restore`, `export --from` and `backup verify` read: a directory, a pipe, or a moment of an archive. */
+/** What `restore`, `export --from` and `backup verify` read: a directory, a bucket, a pipe, or a moment of an archive. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseStartPosition } from '../../api/streams/start-position.ts'
-import { archivedClusters } from '../../archive/catalog.ts'
+import { archivedClusters } from '../../archive/backup-list.ts'
 import { type Moment, timeText } from '../../archive/moment.ts'
 import { type RolledRequest, withRolledBackup } from '../../archive/rolled-backup.ts'
 import { isOurs } from '../../backup/dump/backup.ts'
-import { finishedManifest } from '../../backup/format/manifest.ts'
+import { bytesOf } from '../../backup/format/manifest.ts'
 import { isOutOfSpace } from '../../backup/format/new-file.ts'
 import { unpack } from '../../backup/format/tar.ts'
+import { finishedManifest } from '../../backup/format/unfinished.ts'
+import { named, withLocalCopy } from '../../backup/restore/local-copy.ts'
 import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
-import { isError, RoundhouseError } from '../../errors.ts'
+import { RoundhouseError } from '../../errors.ts'
 import { secondsText } from '../../lib/units.ts'
+import { directoryStorage, type Storage } from '../../objects/storage.ts'
 import { ProgressBar } from '../core/progress.ts'
 import { type Input, type OptionSpec, type Shell, UsageError } from '../core/shell.ts'
+import { ByteBar } from './byte-bar.ts'
 import { keepHeapSmall } from './small-heap.ts'
+import { keysOf, storageOf } from './storage.ts'
 
 export const atOptions: Readonly<Record<string, OptionSpec>> = {
   at: {
@@ -69,28 +74,29 @@ function isUniqueLocally(text: string, timeMs: number): boolean {
   return [...offsets].filter(offset => offsetMs(wallMs + offset) === offset).length === 1
 }
 
+export interface Source extends StreamsSource {
+  /** The error of each shard that is missing from the directory. Absent if its files have not been checked. */
+  readonly damaged?: ReadonlyMap<number, string>
+}
+
 export async function withSource<Result>(
   path: string,
   at: At | null,
+  input: Input,
   shell: Shell,
-  use: (source: StreamsSource) => Promise<Result>,
+  use: (source: Source) => Promise<Result>,
 ): Promise<Result> {
-  if (at === null)
-    return await withBackup(path, shell, async directory => {
-      if (await hasArchive(directory))
-        throw new RoundhouseError('BACKUP', {
-          directory,
-          why: 'it has continuous backups; add --at with a time or latest, or name one of its backups',
-        })
-      return await use({ directory, manifest: await finishedManifest(directory) })
-    })
+  if (at === null) return await withBackup(path, input, shell, storage => withFiles(storage, shell, use))
   if (path === '-') throw new UsageError(['--at needs a directory, not standard input'])
+  const storage = await storageOf(path, input, shell)
   const bar = new ProgressBar(shell.stderr, 'roll forward', null)
   keepHeapSmall()
   const limiting = setInterval(keepHeapSmall, 100)
   const request: RolledRequest = {
     ...at,
-    directory: path,
+    storage,
+    onWait: msMax =>
+      shell.stderr.write(`waiting up to ${secondsText(msMax / 1_000)} for the archive to reach that time\n`),
     signal: shell.signal,
     onMoment: moment => shell.stderr.write(momentText(moment)),
     onProgress: share =>
@@ -105,21 +111,58 @@ export async function withSource<Result>(
   })
 }
 
-export const hasArchive = async (directory: string) => (await archivedClusters(directory)).length > 0
+async function withFiles<Result>(
+  storage: Storage,
+  shell: Shell,
+  use: (source: Source) => Promise<Result>,
+): Promise<Result> {
+  if (await hasArchive(storage))
+    throw new RoundhouseError('BACKUP', {
+      directory: storage.path,
+      why: 'it has continuous backups; add --at with a time or latest, or name one of its backups',
+    })
+  const manifest = await finishedManifest(storage)
+  let bar: ByteBar | undefined
+  let count: (bytes: number) => void
+  const onRead = (bytes: number) => {
+    bar ??= new ByteBar(shell.stderr, 'verify')
+    count ??= bar.toward(bytesOf(manifest.shards))
+    count(bytes)
+  }
+  return await withLocalCopy(
+    storage,
+    manifest.shards,
+    { signal: shell.signal, onRead },
+    (directory, damaged) => {
+      bar?.stop()
+      return use({ directory, manifest, ...(damaged && { damaged }) })
+    },
+  ).finally(() => bar?.stop())
+}
+
+export const hasArchive = async (storage: Storage) => (await archivedClusters(storage)).length > 0
 
 function momentText({ atMs, archive, range }: Moment): string {
   const age = secondsText(Math.max(0, Date.now() - atMs) / 1_000)
-  const problems = archive.problems.map(each => `warning: ${each}\n`).join('')
+  const forks = archive.forksMs
+    .filter(forkMs => forkMs < atMs)
+    .map(
+      forkMs =>
+        `after ${timeText(forkMs)}, the archive has another history of the cluster: a node went back to an old volume, or a clone wrote to it; pass that time for the end of the earlier history`,
+    )
+  const problems = [...archive.problems, ...forks].map(each => `warning: ${each}\n`).join('')
   return `${problems}as of ${timeText(atMs)} (${age} ago): cluster ${archive.clusterId}, rolled forward from ${range.base.path}\n`
 }
 
 /** For `-`, unpacks standard input into a temporary directory for the duration of `use`. */
 export async function withBackup<Result>(
-  directory: string,
-  { stdin }: Shell,
-  use: (directory: string) => Promise<Result>,
+  location: string,
+  input: Input,
+  shell: Shell,
+  use: (storage: Storage) => Promise<Result>,
 ): Promise<Result> {
-  if (directory !== '-') return await use(directory)
+  if (location !== '-') return await use(await storageOf(location, input, shell))
+  const [{ stdin }, keys] = [shell, keysOf(input, shell)]
   if (stdin.isTerminal || stdin.stream === null)
     throw new UsageError(['-: a backup is expected on standard input'])
   const path = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
@@ -129,20 +172,10 @@ export async function withBackup<Result>(
       const why = `there is no space to unpack the archive (${error.message}); set TMPDIR to a larger disk`
       throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
     })
-    return await use(path)
+    return await use(directoryStorage(path, keys))
   } catch (error) {
     throw named(error, path, '-')
   } finally {
     await rm(path, { recursive: true, force: true })
   }
-}
-
-/** Replaces the temporary directory in an error with the name that the user gave. */
-function named(error: unknown, directory: string, name: string): unknown {
-  if (!isError(error)) return error
-  const facts = Object.entries(error.facts).map(([key, fact]) => [
-    key,
-    typeof fact === 'string' ? fact.replaceAll(directory, name) : fact,
-  ])
-  return new RoundhouseError(error.code, Object.fromEntries(facts))
 }

@@ -1,15 +1,19 @@
 /** `backup verify` for a directory of continuous backups. */
-import { archivedClusters, type ClusterArchive, readArchive } from '../../archive/catalog.ts'
+import { archivedClusters } from '../../archive/backup-list.ts'
+import { type ClusterArchive, readArchive } from '../../archive/catalog.ts'
 import { timeText } from '../../archive/moment.ts'
 import { periodsOf } from '../../archive/ranges.ts'
+import type { Storage } from '../../objects/storage.ts'
 import { countText, printResult } from '../core/print.ts'
 import { exitCodes, type Input, type Shell } from '../core/shell.ts'
 
 /** Exits with status 1 if a file is damaged or missing, or if no time can be restored. A gap alone is not damage. */
-export async function verifyArchives(directory: string, input: Input, shell: Shell): Promise<number> {
+export async function verifyArchives(storage: Storage, input: Input, shell: Shell): Promise<number> {
   const archives: ReturnType<typeof summaryOf>[] = []
-  for (const clusterId of await archivedClusters(directory))
-    archives.push(summaryOf(await readArchive(directory, clusterId, true, shell.signal)))
+  for (const clusterId of await archivedClusters(storage))
+    archives.push(
+      summaryOf(await readArchive(storage, clusterId, { isThorough: true, signal: shell.signal })),
+    )
   const lines = archives.flatMap(({ cluster_id, backups, files, ranges, damaged }) => [
     `cluster ${cluster_id}: ${countText(backups, 'intact backup')}, ${countText(files, 'archive file')}`,
     ...damaged.map(problem => `  ${problem}`),

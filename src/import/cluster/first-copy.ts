@@ -2,6 +2,7 @@
  * The first copy is a backup into a temporary directory, and a restore from there. Both resume after an interruption. The
  * ledger has the name of the directory, and the position of the source before any of it was read.
  */
+
 import { randomBytes } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -9,7 +10,7 @@ import { join } from 'node:path'
 import { cursorText, parseCursor, type WatchCursor } from '../../api/watch-cursor.ts'
 import { type BackupSource, backUp } from '../../backup/dump/backup.ts'
 import { sharingMachine } from '../../backup/dump/pace.ts'
-import { type Manifest, manifestName, readManifest, sizeOf } from '../../backup/format/manifest.ts'
+import { type Manifest, readManifest, sizeOf } from '../../backup/format/manifest.ts'
 import { RowCursor } from '../../backup/format/row-cursor.ts'
 import { readRowBlocks } from '../../backup/format/snapshot-file.ts'
 import type { Amounts } from '../../backup/progress.ts'
@@ -22,6 +23,7 @@ import { expiryOfHeader, prefixes, revisionOfHeader, systemRows } from '../../ke
 import { pause } from '../../lib/clock.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
 import { bytesText } from '../../lib/units.ts'
+import { directoryStorage } from '../../objects/storage.ts'
 import { isReserved } from '../follow/ledger.ts'
 import { type Context, namesIn } from './context.ts'
 import { barrierOf } from './feed.ts'
@@ -77,7 +79,7 @@ export async function copyFirst(
   const { target, ledger, isCopied, signal } = context
   ports.log(`first copy: reading the source into ${directory}`)
   const manifest =
-    (await readManifest(directory, manifestName)) ?? (await backUpInto(directory, ports, signal))
+    (await readManifest(directoryStorage(directory))) ?? (await backUpInto(directory, ports, signal))
   if ((await fencesIn({ directory, manifest }, signal)).length > 0) onFences()
   ports.log('first copy: writing the destination')
   const streams = manifest.streams.filter(({ name }) => isCopied(name))
@@ -139,7 +141,13 @@ async function backUpInto(directory: string, ports: FirstCopyPorts, signal: Abor
   const form = { openState: null, hasBarrier: false, allowsSplit: true, since: null } as const
   const show = progressOf(ports, 'read')
   const onProgress = ({ doneBytes, totalBytes }: Amounts) => show(Number(doneBytes), Number(totalBytes))
-  const options = { ...form, directory, signal, pace: sharingMachine(), onProgress }
+  const options = {
+    ...form,
+    storage: directoryStorage(directory),
+    signal,
+    pace: sharingMachine(),
+    onProgress,
+  }
   for (let attempt = 1; ; attempt++)
     try {
       const source = await ports.backupSource()

@@ -218,5 +218,6 @@ export class Archives {
 
 /** Any replica that has the next entries is better than one that lacks them. A contradiction overrules both. */
 function rankOf({ state, throughMs }: ReadSlice): number {
-  return state === 'lost' ? Number.POSITIVE_INFINITY : state === 'missing' ? -1 : throughMs
+  if (state === 'lost' || state === 'diverged') return Number.POSITIVE_INFINITY
+  return state === 'missing' ? -1 : throughMs
 }

@@ -1,7 +1,9 @@
 /** Reads committed entries for an archive from this node's journal. */
+
 import { isError } from '../../errors.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
+import { fingerprintOf } from '../../raft/fingerprint.ts'
 import type { Entry } from '../../raft/types.ts'
 import {
   imageOf,
@@ -20,6 +22,9 @@ export const confirmMsMax = 1_000
 /** Each entry may take a read of the journal on the main thread. */
 const entriesMax = 4_096
 
+/** How many entries without a timestamp may hide the last one that has one. */
+const unstampedMax = 16
+
 /** What is left of one response. */
 interface Budget {
   bytes: number
@@ -37,6 +42,11 @@ interface Source {
 export class LocalLogs {
   private readonly context: NodeContext
   private readonly journal: Journal
+  /** The last position that each replica was compared with. */
+  private readonly compared = new WeakMap<
+    Replica,
+    { readonly position: LogPosition; readonly differs: boolean }
+  >()
   private turn = 0
 
   constructor(context: NodeContext, journal: Journal) {
@@ -56,7 +66,11 @@ export class LocalLogs {
     const { host } = this.context
     const finding = positions.flatMap((position, log) => {
       const replica = host.group(log === positions.length - 1 ? metaGroup : log)
-      if (replica === undefined || !(wanted?.includes(log) ?? replica.isLeader)) return []
+      if (replica === undefined) return []
+      // A replica compares its first position at once, because the entries through it may now be freed.
+      if (!this.compared.has(replica) && position.index <= replica.appliedIndex)
+        this.differs(replica, position)
+      if (!(wanted?.includes(log) ?? replica.isLeader)) return []
       return this.confirm(replica).then(confirmedMs => ({ log, replica, position, confirmedMs }))
     })
     const sources = (await Promise.all(finding)).filter(
@@ -93,11 +107,13 @@ export class LocalLogs {
       ({ log, last, clockMs: logClockMs, entries, node: this.context.nodeId, state, throughMs }) as const
     if (position.index === 0)
       return confirmedMs === 0 ? null : sliceOf('current', { index: appliedIndex, term: appliedTerm })
-    // Only `recover --unsafe` can take committed entries away, or put others in their place.
-    if (position.index > appliedIndex) return confirmedMs === 0 ? null : sliceOf('lost')
+    // `recover --unsafe` and an old volume take committed entries away, or put others in their place.
+    const diverged = position.clockMs === undefined ? 'lost' : 'diverged'
+    if (position.index > appliedIndex) return confirmedMs === 0 ? null : sliceOf(diverged)
+    if (this.differs(replica, position)) return sliceOf(diverged)
     const term = this.journal.term(replica.id, position.index)
     if (term === undefined) return replica.isInstalling ? null : sliceOf('missing')
-    if (term !== position.term) return sliceOf('lost')
+    if (term !== position.term) return sliceOf(diverged)
     // A follower that has nothing further must not hide that the leader lacks the next entry.
     if (position.index === appliedIndex)
       return confirmedMs === 0 ? null : sliceOf('current', position, confirmedMs)
@@ -113,6 +129,48 @@ export class LocalLogs {
     const throughMs =
       state === 'current' && confirmedMs > 0 ? confirmedMs : Math.max(0, timestampOf(last) - 1)
     return sliceOf(state, { index: last.index, term: last.term }, throughMs, packEntries(entries))
+  }
+
+  /** Whether the replica has applied another entry at the position. False if it has freed that entry since an earlier call. */
+  private differs(replica: Replica, position: LogPosition): boolean {
+    const { index, fingerprint = 0, clockMs = 0 } = position
+    if (index === 0 || (fingerprint === 0 && clockMs === 0)) return false
+    const known = this.compared.get(replica)
+    if (
+      known?.position.index === index &&
+      known.position.fingerprint === fingerprint &&
+      known.position.clockMs === clockMs
+    )
+      return known.differs
+    let differs = false
+    if (fingerprint !== 0) {
+      const entry = this.entryAt(replica, index)
+      differs = entry !== null && fingerprintOf(entry.data) !== fingerprint
+    } else {
+      // The position is the start of a run, or an entry without content. The writes of a later history have later timestamps.
+      let stampMs = 0
+      for (let at = index; stampMs === 0 && at > index - unstampedMax; at--) {
+        const entry = this.entryAt(replica, at)
+        if (entry === null) break
+        stampMs = timestampOf(entry)
+      }
+      differs = stampMs > clockMs
+    }
+    this.compared.set(replica, { position, differs })
+    return differs
+  }
+
+  /** Returns null if the entry was freed or is damaged. */
+  private entryAt({ id, raft, isInstalling, halted }: Replica, index: number): Entry | null {
+    if (isInstalling || halted !== null || index < raft.firstIndex) return null
+    if (this.journal.term(id, index - 1) === undefined || this.journal.term(id, index) === undefined)
+      return null
+    try {
+      return this.journal.entries(id, index, index + 1, 0)[0]!
+    } catch (error) {
+      if (isError(error, 'CORRUPT')) return null
+      throw error
+    }
   }
 
   /** The entry of an image comes alone. Returns null if the journal is damaged. */

@@ -16,12 +16,19 @@ import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { extended } from '../../lib/extended.ts'
+import { fingerprintOf } from '../../raft/fingerprint.ts'
 import type { Entry } from '../../raft/types.ts'
 
 /** The last entry of a log that an archive has. The index is 0 while the archive has no place in the log yet. */
 export interface LogPosition {
   readonly index: number
   readonly term: number
+  /**
+   * A node that goes back to an old volume writes other entries at the same indexes and terms, so a writer also gives the entry's
+   * fingerprint and the `clockMs` of its slice. Either is 0 if it is not known, and both are absent for a writer of release 0.7.0.
+   */
+  readonly fingerprint?: number
+  readonly clockMs?: number
 }
 
 /** Consecutive entries of one log. */
@@ -35,9 +42,10 @@ export interface Slice {
 
 /**
  * `current`: the slice ends with the last applied entry. `more`: others follow. `image`: its only entry needs an image, which the
- * node has. `missing`: no node that has responded has the next entry. `lost`: no node has it, or the log has another history.
+ * node has. `missing`: no node that has responded has the next entry. `lost`: no node has it. `diverged`: the log has another
+ * history, which is `lost` for a writer of release 0.7.0.
  */
-const states = ['current', 'more', 'image', 'missing', 'lost'] as const
+const states = ['current', 'more', 'image', 'missing', 'lost', 'diverged'] as const
 
 /** A node's response for one log. */
 export interface ReadSlice extends Slice {
@@ -72,6 +80,18 @@ export function entriesOf({ entries: bytes, last }: Slice): Entry[] {
   }
   if (entries.at(-1)?.index !== last.index) throw new Malformed(`a slice does not end at entry ${last.index}`)
   return entries
+}
+
+/** The position of an archive that has stored the slice. Throws Malformed. */
+export function positionAfter(slice: Slice): LogPosition {
+  const { last, clockMs } = slice
+  const data = entriesOf(slice).at(-1)?.data ?? emptyBytes
+  return {
+    index: last.index,
+    term: last.term,
+    clockMs,
+    fingerprint: data.length === 0 ? 0 : fingerprintOf(data),
+  }
 }
 
 export function writeSlice(writer: ByteWriter, { log, last, clockMs, entries }: Slice): void {

@@ -34,13 +34,22 @@ export const archiveCalls = {
     need: 'admin',
     authorize: readsLogs,
     audit: null,
-    async run({ clusterId, archiveId, writer, indexes, terms, throughMs, error }, { archives }) {
+    async run(request, { archives }) {
+      const { clusterId, archiveId, writer, indexes, terms, clocksMs, fingerprints, throughMs, error } =
+        request
       archives.requireCluster(clusterId)
       if (terms.length !== indexes.length) throw invalid('terms', 'one for each index')
       const slices = await archives.read({
         id: checkedId(archiveId),
         writer: Number(writer),
-        positions: indexes.map((index, log) => ({ index: Number(index), term: Number(terms[log]) })),
+        positions: indexes.map((index, log) => ({
+          index: Number(index),
+          term: Number(terms[log]),
+          ...(log < clocksMs.length && {
+            clockMs: Number(clocksMs[log]),
+            fingerprint: fingerprints[log] ?? 0,
+          }),
+        })),
         throughMs: Number(throughMs),
         error: error.slice(0, errorMax),
       })

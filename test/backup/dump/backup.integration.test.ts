@@ -1,15 +1,14 @@
+import { sharedThreads } from '../../../src/objects/file-calls.ts'
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, readdir, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { after, before, describe, it } from 'node:test'
-import { readManifest, writeManifest } from '../../../src/backup/format/manifest.ts'
 import { openArchive, unpack } from '../../../src/backup/format/tar.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
@@ -19,6 +18,7 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { compiledMain } from '../../lib/program.ts'
 import { linesIn } from '../backup-lines.ts'
+import { manifestIn, replaceManifest } from '../manifests.ts'
 
 const subcommands = [
   backupSubcommand(async directory => new LmdbStateStore({ directory, isTemporary: true })),
@@ -136,7 +136,7 @@ describe('a backup', () => {
     assert.equal((await run('backup', old)).exit, 0)
     await client.set('changed', '1')
     assert.equal((await run('backup', directory, '--since', old)).exit, 0)
-    const of = async (name: string) => (await readManifest(name, 'manifest.json'))!.shards
+    const of = async (name: string) => (await manifestIn(name)).shards
     const [before, after] = [await of(old), await of(directory)]
     const changed = after.filter(({ index }, i) => index !== before[i]!.index)
     assert.equal(changed.length, 1)
@@ -196,8 +196,8 @@ describe('a backup', () => {
   it('is invalid when interrupted, and resumes with the missing shards', async () => {
     const directory = join(baseDir, 'interrupted')
     assert.equal((await run('backup', directory)).exit, 0)
-    const manifest = (await readManifest(directory, 'manifest.json'))!
-    await writeManifest(directory, 'unfinished.json', {
+    const manifest = await manifestIn(directory)
+    await replaceManifest(directory, 'unfinished.json', {
       ...manifest,
       finished: null,
       streams: [],
@@ -210,7 +210,7 @@ describe('a backup', () => {
       Promise.all(manifest.shards.slice(0, 3).map(each => stat(join(directory, each.file))))
     const before = await written()
     assert.equal((await run('backup', directory)).exit, 0)
-    const resumed = (await readManifest(directory, 'manifest.json'))!
+    const resumed = await manifestIn(directory)
     assert.deepEqual(resumed.shards.slice(0, 2), manifest.shards.slice(0, 2))
     const isSame = (await written()).map(({ ino }, i) => ino === before[i]!.ino)
     assert.deepEqual(isSame, [true, true, false])
@@ -240,10 +240,10 @@ describe('a backup', () => {
     assert.equal((await run('backup', directory)).exit, 0)
     const whole = await linesOf(directory)
     for (let done = 0; done <= 4; done++) {
-      const manifest = (await readManifest(directory, 'manifest.json'))!
+      const manifest = await manifestIn(directory)
       await rename(join(directory, 'manifest.json'), join(directory, 'manifest.json.new'))
       if (done > 0)
-        await writeManifest(directory, 'unfinished.json', {
+        await replaceManifest(directory, 'unfinished.json', {
           ...manifest,
           finished: null,
           shards: manifest.shards.slice(0, done),
@@ -276,9 +276,7 @@ describe('a backup', () => {
         offsets,
         Array.from({ length: end - start }, (_, i) => start + i),
       )
-      const ranges = (await readManifest(directory, 'manifest.json'))!.shards.flatMap(
-        each => each.ranges ?? [],
-      )
+      const ranges = (await manifestIn(directory)).shards.flatMap(each => each.ranges ?? [])
       const links = await Promise.all(ranges.map(({ file }) => stat(join(directory, file))))
       return ranges.map(({ from, to }, i) => `${from}-${to} ${links[i]!.nlink > 1 ? 'shared' : 'new'}`)
     }
@@ -306,7 +304,7 @@ describe('a backup', () => {
     let week = 0
     const weekOf = (number: number) => join(baseDir, `week-${number}`)
     const piecesOf = async (directory: string) => {
-      const manifest = (await readManifest(directory, 'manifest.json'))!
+      const manifest = await manifestIn(directory)
       const { id } = manifest.streams.find(({ name }) => name === 'grown')!
       const parts = manifest.shards.flatMap(({ snapshot }) => snapshot!.parts)
       return { manifest, pieces: parts.find(({ name }) => name.startsWith(`log.${id}.`))!.pieces! }
@@ -336,18 +334,22 @@ describe('a backup', () => {
     // The file of another replica has the same name and other bytes.
     const { manifest, pieces } = await piecesOf(weekOf(week))
     Object.assign(pieces[1]!, { crc: (pieces[1]!.crc ^ 1) >>> 0 })
-    await writeManifest(weekOf(week), 'manifest.json', manifest)
+    await replaceManifest(weekOf(week), 'manifest.json', manifest)
     await produce(1)
     assert.deepEqual(await next(), ['new'])
     assert.equal((await run('backup', 'verify', weekOf(week - 1))).exit, 0)
     await client.streams.delete('grown')
   })
 
-  it('reports a full disk, and resumes once there is space', { skip: !existsSync('/dev/full') }, async () => {
+  it('reports a full disk, and resumes once there is space', async t => {
     const directory = join(baseDir, 'full-disk')
-    await mkdir(directory)
-    await symlink('/dev/full', join(directory, 'shard-0003.blocks.new'))
+    const { call } = sharedThreads
+    const full = Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' })
+    const { mock } = t.mock.method(sharedThreads, 'call', (...args: Parameters<typeof call>) =>
+      String(args[1]).includes('shard-0003') ? Promise.reject(full) : call(...args),
+    )
     const { exit, err } = await run('backup', directory)
+    mock.restore()
     assert.equal(exit, 1)
     assert.match(err, /full-disk: there is no space for the backup \(ENOSPC.*free some and run it again/)
     assert.equal((await run('backup', 'verify', directory)).exit, 1)
@@ -358,8 +360,8 @@ describe('a backup', () => {
   it('is rejected if it has the rows of a later release', async () => {
     const directory = join(baseDir, 'later')
     assert.equal((await run('backup', directory)).exit, 0)
-    const manifest = (await readManifest(directory, 'manifest.json'))!
-    await writeManifest(directory, 'manifest.json', {
+    const manifest = await manifestIn(directory)
+    await replaceManifest(directory, 'manifest.json', {
       ...manifest,
       feature_level: manifest.feature_level! + 1,
     })

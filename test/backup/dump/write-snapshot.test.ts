@@ -12,6 +12,7 @@ import { readPart } from '../../../src/backup/format/snapshot-file.ts'
 import type { Bytes } from '../../../src/lib/bytes.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import { Prng } from '../../../src/lib/prng.ts'
+import { directoryStorage } from '../../../src/objects/storage.ts'
 import { rowsPartOf } from '../rows-part.ts'
 
 describe('the facts of a shard', () => {
@@ -50,11 +51,13 @@ describe('a snapshot in a backup', () => {
       crc: crc32(bytes),
     }))
     const read: ReadCopy = async (_, name, at, length) => damage(contents[name]!.subarray(at, at + length))
+    const storage = directoryStorage(directory)
+    await storage.remove(await storage.names())
     const { facts: _, ...entry } = await writeSnapshot(
       0,
       { node: 'a', id: '', index: 1, term: 1, parts },
       {
-        directory,
+        storage,
         signal: new AbortController().signal,
         pace: async () => {},
         read,

@@ -3,7 +3,6 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, beforeEach, describe, it } from 'node:test'
-import { finishedManifest } from '../../../src/backup/format/manifest.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/cli/backup/export.ts'
 import { importSubcommand } from '../../../src/cli/backup/import.ts'
@@ -14,6 +13,7 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { manifestIn } from '../manifests.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
 const subcommands = [
@@ -79,7 +79,7 @@ describe('a backup of databases', () => {
     await run(from, 'backup', path('lines-1'), '--since', path('full'), ...inLines)
     await run(from, 'backup', path('lines-2'), '--since', path('lines-1'), ...inLines)
     const formats = await Promise.all(
-      ['plain', 'lines-1', 'lines-2', 'full'].map(async name => (await finishedManifest(path(name))).format),
+      ['plain', 'lines-1', 'lines-2', 'full'].map(async name => (await manifestIn(path(name))).format),
     )
     assert.deepEqual(formats, [2, 3, 3, 7])
   })

@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
-import { finishedManifest } from '../../../src/backup/format/manifest.ts'
 import { readRowBlocks } from '../../../src/backup/format/snapshot-file.ts'
 import type { Rule } from '../../../src/backup/restore/note.ts'
 import type { Report } from '../../../src/backup/restore/report.ts'
@@ -30,6 +29,7 @@ import { unpackRows } from '../../../src/storage/state/row-codec.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { CertificateDirectory } from '../../tls/certificates.ts'
+import { manifestIn } from '../manifests.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
 const subcommands = [
@@ -73,7 +73,7 @@ describe('a restore into as many shards', () => {
     for (const key of ['brief:hash', 'brief:list', 'brief:text'])
       await source.run('PEXPIREAT', key, expiredAtMs)
     await run(from, 'backup', directory, '--full-speed')
-    oldRevision = Math.max(...(await finishedManifest(directory)).shards.map(({ revision }) => revision))
+    oldRevision = Math.max(...(await manifestIn(directory)).shards.map(({ revision }) => revision))
     await pause(expiredAtMs + 100 - Date.now())
     await source.run('DEL', 'brief:hash', 'brief:list', 'brief:text')
     expected = await contentOf(from)
@@ -119,7 +119,7 @@ describe('a restore into as many shards', () => {
       const choice = { prefixes: [], streams: [], as: null }
       const backup = path ?? directory
       const options = { ...choice, rule, extendsTtl, isDryRun: false, signal, onProgress: () => {} }
-      return await restore(backup, await finishedManifest(backup), changed, options)
+      return await restore(backup, await manifestIn(backup), changed, options)
     }
     try {
       await test(to, client, restoreWith)
@@ -186,7 +186,7 @@ describe('a restore into as many shards', () => {
       const resumedMs = Date.now()
       await assert.rejects(restoreWith(), /another backup or selection/)
       await run(to, 'restore', directory, '--extend-ttl')
-      const { started, shards } = await finishedManifest(directory)
+      const { started, shards } = await manifestIn(directory)
       const { time } = shards[shardOfSlot(slotOf(Buffer.from('large')), shardCount)]!
       const [saved, restored] = await Promise.all(
         [source, client].map(each => each.run('PEXPIRETIME', 'large')),
@@ -311,7 +311,7 @@ describe('a restore into as many shards', () => {
   it('gives a cluster that is held at feature level 7 no packed collection', () =>
     withCluster({ nodes: 1, settings: { feature_level_max: '7' } }, async (to, client, restoreWith) => {
       const packedIn = async (path: string) => {
-        const { format, shards } = await finishedManifest(path)
+        const { format, shards } = await manifestIn(path)
         let packed = 0
         for (const shard of shards)
           for await (const block of readRowBlocks(path, shard))

@@ -7,7 +7,6 @@ import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { credentials } from '@grpc/grpc-js'
-import { readManifest } from '../../../src/backup/format/manifest.ts'
 import { type RestoreOptions, type RestoreTarget, restore } from '../../../src/backup/restore/restore.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/cli/backup/export.ts'
@@ -24,6 +23,7 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { linesIn } from '../backup-lines.ts'
+import { manifestIn } from '../manifests.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
 const subcommands = [
@@ -84,7 +84,7 @@ describe('a restore', () => {
     assert.equal(await target.run('DBSIZE'), 0)
     const rest = await attempt(to, 'restore', directory, '--skip-damaged', '--prefix', 'key:')
     assert.match(rest.err, /^skipped: .*shard-0002\.blocks/)
-    const lost = (await readManifest(directory, 'manifest.json'))!.shards[2]!
+    const lost = (await manifestIn(directory)).shards[2]!
     const count = Number(await target.run('DBSIZE'))
     assert.ok(count < 50 && count >= 50 - lost.keys, `${count} keys`)
     await target.run('FLUSHALL')
@@ -167,7 +167,7 @@ describe('a restore', () => {
   })
 
   it('never reuses a revision or a stream ID', async () => {
-    const { shards, streams } = (await readManifest(directory, 'manifest.json'))!
+    const { shards, streams } = await manifestIn(directory)
     // Adds a margin for what the old cluster may have written after the backup.
     const before = Math.max(...shards.map(({ revision }) => revision)) + 2 ** 32
     for (const key of ['key:1', 'key:2', 'hash'])
@@ -198,7 +198,7 @@ describe('a restore', () => {
     options: Partial<RestoreOptions>,
     changed: Partial<RestoreTarget> = {},
   ) => {
-    const manifest = (await readManifest(directory, 'manifest.json'))!
+    const manifest = await manifestIn(directory)
     const given = { prefixes: [], streams: ['orders'], as: null, isDryRun: false, signal, onProgress() {} }
     return await restore(
       directory,
@@ -413,7 +413,7 @@ describe('a restore', () => {
 
   it('resumes after an interruption and reaches the same result', async () => {
     await clear(target)
-    const manifest = (await readManifest(directory, 'manifest.json'))!
+    const manifest = await manifestIn(directory)
     // Simulates a process of release 0.6 that died in the middle of a list and of a partition.
     await target.run('RPUSH', 'list', '0', '1', '2')
     await target.streams.create('orders', { partitions: 2 })

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { finishedManifest, type Manifest } from '../../../src/backup/format/manifest.ts'
+import type { Manifest } from '../../../src/backup/format/manifest.ts'
 import type { StreamsOptions, StreamsTarget } from '../../../src/backup/restore/streams/ports.ts'
 import { restoreStreams } from '../../../src/backup/restore/streams/restore-streams.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
@@ -19,6 +19,7 @@ import { AdminClient, RestoreRequest } from '../../../src/gen/roundhouse/v1/admi
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
+import { manifestIn } from '../manifests.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
 const subcommands = [
@@ -101,7 +102,7 @@ describe('a restore of streams', () => {
     await source.streams.change('orders', { retentionBytes: 2 ** 30 })
     await source.run('GROUP.RESET', 'ahead', (await source.streams.describe('gaps')).id, 0, 50)
     await run(from, 'backup', directory, '--full-speed')
-    manifest = await finishedManifest(directory)
+    manifest = await manifestIn(directory)
     saved = linesOf((await run(from, 'export', '--from', directory)).replace('"offset":50', '"offset":11'))
     client = await connect(to.addresses)
     nodes = new Nodes(to.addresses, 20_000, signal)

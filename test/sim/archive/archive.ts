@@ -1,20 +1,25 @@
 /**
- * Continuous backup beside a seed's load and faults. Every process runs the archiver, and the responsible one also takes and
- * prunes backups. After healing:
+ * Continuous backup beside a seed's load and faults. Every process runs the archiver, and the responsible one also merges files,
+ * and takes and prunes backups. After healing:
  *
- * - The archive has caught up, and no file is missing or damaged, also after a power loss during the faults.
+ * - The archive has caught up, and no file is missing or damaged, also at the end of the faults.
  * - Each gap was recorded, and has a cause: a journal overflowed, its retention was limited, or a disk lost data.
  * - Random moments can be restored (roll-checks.ts), and pruning leaves all that the remaining backups need.
  *
  * claims.ts checks each round meanwhile.
  */
 import { Archiver } from '../../../src/archive/archiver.ts'
-import type { ArchiveSource, ArchiveStorage } from '../../../src/archive/ports.ts'
-import { prune, rangesOf, survey } from '../../../src/archive/ranges.ts'
+import { Merger, mergeLimits } from '../../../src/archive/merger.ts'
+import { filesIn } from '../../../src/archive/names.ts'
+import type { ArchiveSource } from '../../../src/archive/ports.ts'
+import { prune } from '../../../src/archive/pruning.ts'
+import { rangesOf } from '../../../src/archive/ranges.ts'
+import { survey } from '../../../src/archive/survey.ts'
 import { featureLevels } from '../../../src/feature-levels.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { metaGroup } from '../../../src/metadata/metadata.ts'
 import type { Node } from '../../../src/node/node.ts'
+import { Storage } from '../../../src/objects/storage.ts'
 import { archiveSourceOf } from '../../../src/server/schedule-backups.ts'
 import type { HostLimits, HostOptions } from '../../../src/shard/loop/host-options.ts'
 import { copyShard, withinTime } from '../backups.ts'
@@ -34,6 +39,7 @@ const firstBackupMsMax = 10_000
 const backupIntervalMs = 4_000
 /** A new run always gets a backup. */
 const backupsMax = 3
+const mergeIntervalMs = 2_500
 const moments = 6
 /** The archiver waits for a minute if a node may still have missing entries. */
 const catchUpMsMax = 90_000
@@ -57,15 +63,15 @@ export class SimArchive {
   /** The reasons that the cluster has acknowledged. The first run has one too. */
   private readonly gaps: string[] = []
   private mayHaveGap: boolean
-  /** The archive as a power loss at the end of the faults would have left it. */
-  private interrupted: ArchiveStorage | null = null
+  /** The archive at the end of the faults, and the backups that it had. */
+  private interrupted: { readonly storage: Storage; readonly bases: readonly Backup[] } | null = null
   private isChecked = false
 
-  constructor(cluster: SimCluster, random: Prng, { failsSyncs }: Mix) {
+  constructor(cluster: SimCluster, random: Prng, { storesLate }: Mix) {
     const { world, machines, settings } = cluster
     this.cluster = cluster
     this.random = random
-    this.volume = new Volume(world, random.fork(), failsSyncs)
+    this.volume = new Volume(world, random.fork(), storesLate)
     this.timeline = new Timeline(cluster, [...Array(settings.shardCount).keys(), metaGroup])
     this.claims = new Claims(cluster, this.timeline)
     this.clusterId = machines.find(({ node }) => node?.controller.metadata)!.node!.controller
@@ -116,7 +122,7 @@ export class SimArchive {
   }
 
   endFaults(): void {
-    this.interrupted = this.volume.copy()
+    this.interrupted = { storage: this.volume.copy(), bases: [...this.backups] }
     this.volume.heal()
     for (const { node } of this.cluster.machines) if (node !== null) liftRetentionLimit(node)
   }
@@ -127,12 +133,6 @@ export class SimArchive {
     const own = archiveSourceOf(node)
     const source: ArchiveSource = {
       ...own,
-      read: request => {
-        // A writer that reports an error may have failed to start a run, which has no backup to lose.
-        if (request.error === '')
-          void this.claims.checkDurable(this.volume, this.clusterId, request.positions)
-        return own.read(request)
-      },
       noteGap: async request => {
         await own.noteGap(request)
         if (request.why !== undefined) this.gaps.push(request.why)
@@ -142,7 +142,9 @@ export class SimArchive {
       this.isFollowed
         ? machine === cluster.machines.find(({ ended }) => ended !== 'left')
         : node.host.group(metaGroup)?.isLeader === true
-    const storage = this.volume.mount(clock)
+    const storage = new Storage(this.volume.mount(clock))
+    const limits = { ...mergeLimits, countMax: oneOf(random, [2, 5, 300]) }
+    const merger = new Merger({ storage, clusterId: this.clusterId, compresses: false, limits })
     const archiver: Archiver = new Archiver({
       id: 'simulated',
       location: storage.path,
@@ -151,7 +153,9 @@ export class SimArchive {
       clock,
       random: random.fork(),
       log: cluster.logOf(machine.nodeId),
-      limits: { bytesMax: oneOf(random, [1, 5_000, 1e6]), ageMsMax: 3_000, idleAgeMsMax: 6_000 },
+      compresses: false,
+      mayMerge: () => true,
+      onStored: (...stored) => merger.noteStored(...stored),
       isResponsible: () =>
         isChosen() && node.isHealthy() && node.controller.metadata!.level >= featureLevels.archives,
       onRun: () => {
@@ -167,9 +171,19 @@ export class SimArchive {
         if (!this.isChecked) void this.backUp(node, archiver, storage).then(poll, poll)
       })
     poll()
+    const merge = async () => {
+      if (archiver.run === null) return
+      const listing = await storage.list()
+      archiver.noteLastFile(filesIn(listing).at(-1)?.last ?? 0)
+      await merger.merge(listing, () => true)
+      for (const why of merger.damaged.values())
+        cluster.violations.push(`the merging has found damage: ${why}`)
+    }
+    const mergeLater = () => clock.soon(mergeIntervalMs, () => void merge().then(mergeLater, mergeLater))
+    mergeLater()
   }
 
-  private async backUp(node: Node, archiver: Archiver, storage: ArchiveStorage): Promise<void> {
+  private async backUp(node: Node, archiver: Archiver, storage: Storage): Promise<void> {
     const { cluster, backups } = this
     const { run } = archiver
     const isDue = this.backupCount < backupsMax && cluster.world.nowMs > this.backedUpAtMs + backupIntervalMs
@@ -182,7 +196,7 @@ export class SimArchive {
     backups.push({ run, positions, copies, latestMs: Math.max(...states.map(logClockOf)) })
     this.backupCount++
     this.backedUpAtMs = cluster.world.nowMs
-    await archiver.covered(run)
+    await archiver.noteCoverage(run)
     if (backups.length < backupsMax || this.random.next() < 0.5 || archiver.run === null || this.isChecked)
       return
     backups.shift()
@@ -201,7 +215,7 @@ export class SimArchive {
     for (const untilMs = world.nowMs + (hasClockSteps ? steppedCatchUpMs : catchUpMsMax); ; ) {
       await world.run(world.nowMs + 2 * pollMs)
       if (world.isOver?.() === true) return null
-      const { spans } = await survey(this.volume.copy(), clusterId, false)
+      const { spans } = await survey(this.volume.copy(), clusterId)
       if (rangesOf(spans, backups).some(({ throughMs }) => throughMs >= endMs)) break
       if (world.nowMs > loadedUntilMs) stopLoad()
       if (world.nowMs < untilMs) continue
@@ -210,11 +224,11 @@ export class SimArchive {
     }
     this.isChecked = true
     const storage = this.volume.copy()
-    for (const each of [this.interrupted!, storage]) {
-      const { problems } = await survey(each, clusterId, true)
+    for (const each of [this.interrupted!, { storage, bases: backups }]) {
+      const { problems } = await survey(each.storage, clusterId, { isThorough: true, bases: each.bases })
       if (problems.length > 0) return `the archive is damaged: ${problems.join('; ')}`
     }
-    const { spans } = await survey(storage, clusterId, false)
+    const { spans } = await survey(storage, clusterId)
     const last = spans.at(-1)?.files[0]?.header.run
     if (backups.some(({ run }) => run !== last)) {
       coverage.see('archiveGap')
@@ -222,7 +236,9 @@ export class SimArchive {
       if (!this.mayHaveGap && !hasLostData)
         return `the archive has a gap without a cause: ${this.gaps.at(-1)}`
     }
-    if ([...storage.files.keys()].some(name => name.includes('image'))) coverage.see('imageArchived')
+    const names = await storage.names()
+    if (names.some(name => name.includes('image'))) coverage.see('imageArchived')
+    if (names.some(name => /^\d+-\d+\./.test(name))) coverage.see('archiveMerged')
     const ranges = rangesOf(spans, backups)
     const isCovered = (backup: Backup) =>
       backup.latestMs > spans.at(-1)!.throughMs ||
@@ -237,8 +253,8 @@ export class SimArchive {
 
   /** Call it when the run is over, so that the archive also has the removal of the last outcomes. Returns what is wrong, or null. */
   async checkCuts(seed: number): Promise<string | null> {
-    const storage = this.volume.durablePart()
-    const range = rangesOf((await survey(storage, this.clusterId, false)).spans, this.backups).at(-1)
+    const storage = this.volume.copy()
+    const range = rangesOf((await survey(storage, this.clusterId)).spans, this.backups).at(-1)
     if (range === undefined) return null
     for (const cut of await cutsOf(storage, range, new Prng(seed))) {
       const limits = { memtablesBytesMax: 1e9, waitingBytesMax: 1e9 }
@@ -253,7 +269,7 @@ export class SimArchive {
 
   /** The first moment is the end of the oldest range. Half of the others are the ends of blocks, which leave no slack. */
   private async checkMoments(
-    storage: ArchiveStorage,
+    storage: Storage,
     ranges: ReturnType<typeof rangesOf<Backup>>,
   ): Promise<string | null> {
     const { random } = this

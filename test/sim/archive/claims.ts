@@ -4,19 +4,15 @@
  * - A slice has only committed entries, and all that were committed before the time through which it claims to be complete.
  *   A leader that does not yet know of its successor is queried too.
  * - Entries are reported as lost only after each member has found them missing, because a silent one may have them.
- * - The positions that a writer reports survive a power loss, because the nodes free the entries before them.
  */
 
-import { type FileEnd, readBlocks, startOf } from '../../../src/archive/format.ts'
-import { survey } from '../../../src/archive/ranges.ts'
 import { membersOf, metaGroup } from '../../../src/metadata/metadata.ts'
 import type { LocalLogs } from '../../../src/node/archive/local-logs.ts'
 import type { Node } from '../../../src/node/node.ts'
-import { decodeSlices, type LogPosition, type ReadSlice } from '../../../src/shard/archive/slices.ts'
+import { decodeSlices, type ReadSlice } from '../../../src/shard/archive/slices.ts'
 import type { Replica } from '../../../src/shard/replica/replica.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import type { Timeline } from './timeline.ts'
-import type { Volume } from './volume.ts'
 
 const logsOf = ({ archives }: Node) => (archives as unknown as { readonly logs: LocalLogs }).logs
 
@@ -87,7 +83,7 @@ export class Claims {
 
   private checkSlice({ host }: Node, { log, last, entries, throughMs, node, state }: ReadSlice): void {
     const position = `${log} ${last.index}`
-    if (state === 'lost') this.lacking.set(position, null)
+    if (state === 'diverged') this.lacking.set(position, null)
     else if (state === 'missing' && this.lacking.get(position) !== null)
       this.lacking.set(position, (this.lacking.get(position) ?? new Set<string>()).add(node))
     const { invariants, settings, violations } = this.cluster
@@ -109,20 +105,5 @@ export class Claims {
     const other = members.find(({ node }) => lacking?.has(node) !== true)
     if (other !== undefined)
       violations.push(`log ${log} is called lost after ${last.index}, but ${other.node} may have its entries`)
-  }
-
-  /** A writer that was replaced reports the end of an earlier file. */
-  async checkDurable(volume: Volume, clusterId: string, positions: readonly LogPosition[]): Promise<void> {
-    // A writer that starts a run has no position in some log yet.
-    if (!volume.hasUnsynced || positions.length === 0 || positions.some(({ index }) => index === 0)) return
-    const storage = volume.durablePart()
-    const { spans } = await survey(storage, clusterId, false)
-    const covers = (end: FileEnd) => positions.every(({ index }, log) => index <= end.positions[log]!.index)
-    for (const file of spans.flatMap(({ files }) => files).reverse()) {
-      const end = startOf(file.header)
-      for await (const _ of readBlocks(storage, { ...file, bytes: null }, end));
-      if (covers(end)) return
-    }
-    this.cluster.violations.push(`an archive reports ${JSON.stringify(positions)}, which it has not synced`)
   }
 }

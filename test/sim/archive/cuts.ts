@@ -1,11 +1,11 @@
 /** Chooses where one log of an archive ends early (roll-checks.ts). Skewed clocks alone move an end by a few entries only. */
 import { readBlocks } from '../../../src/archive/format.ts'
-import type { ArchiveStorage } from '../../../src/archive/ports.ts'
 import type { Range } from '../../../src/archive/ranges.ts'
 import { decodeEntry, isEffectsEntry, isImageEntry } from '../../../src/commands/machine/envelope.ts'
 import { finish } from '../../../src/commands/transactions/commands.ts'
 import { decodeFinish } from '../../../src/commands/transactions/messages.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
+import type { Storage } from '../../../src/objects/storage.ts'
 import type { Entry } from '../../../src/raft/types.ts'
 import { entriesOf } from '../../../src/shard/archive/slices.ts'
 import type { Backup, Cut } from './roll-checks.ts'
@@ -14,11 +14,7 @@ import type { Backup, Cut } from './roll-checks.ts'
  * Returns a cut in front of a random entry that finishes a committed transaction, and one in front of a log's last. No later
  * COMMIT waits for the second, so the primary shard gets as far as the removal of the outcome.
  */
-export async function cutsOf(
-  storage: ArchiveStorage,
-  { files, base }: Range<Backup>,
-  random: Prng,
-): Promise<Cut[]> {
+export async function cutsOf(storage: Storage, { files, base }: Range<Backup>, random: Prng): Promise<Cut[]> {
   const cuts: Cut[] = []
   for (const file of files)
     for await (const { slices } of readBlocks(storage, file))

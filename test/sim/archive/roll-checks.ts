@@ -7,7 +7,7 @@
  *
  * All but the second also hold if one log ends early, as it does when its leader's clock jumps ahead.
  */
-import type { ArchiveStorage } from '../../../src/archive/ports.ts'
+
 import type { Base, Range } from '../../../src/archive/ranges.ts'
 import { RollForward } from '../../../src/archive/roll-forward.ts'
 import type { RowStore } from '../../../src/keyspace/rows/row-store.ts'
@@ -19,6 +19,7 @@ import {
   preparedIn,
 } from '../../../src/keyspace/transactions/rows.ts'
 import { metaGroup } from '../../../src/metadata/metadata.ts'
+import type { Storage } from '../../../src/objects/storage.ts'
 import { entriesOf, packEntries, type Slice } from '../../../src/shard/archive/slices.ts'
 import type { ReplicaState, Snapshot } from '../../../src/shard/ports.ts'
 import { installCopy, scratchStore } from '../backups.ts'
@@ -43,7 +44,7 @@ export interface Cut {
 export interface Moment {
   readonly atMs: number
   readonly range: Range<Backup>
-  readonly storage: ArchiveStorage
+  readonly storage: Storage
   /** A small limit makes the roll-forward write checkpoints. */
   readonly memtablesBytesMax: number
   /** A small limit makes it read files twice. */

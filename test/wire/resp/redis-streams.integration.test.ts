@@ -4,13 +4,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
-import { finishedManifest } from '../../../src/backup/format/manifest.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { manifestIn } from '../../backup/manifests.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
@@ -182,7 +182,7 @@ describe('stream keys on three nodes', () => {
       )
       const saved = await write('XINFO STREAM f FULL COUNT 0')
       await cli('backup', join(directory, 'b'), '--format', 'jsonl', '--full-speed')
-      assert.equal((await finishedManifest(join(directory, 'b'))).format, 3)
+      assert.equal((await manifestIn(join(directory, 'b'))).format, 3)
       await write('DEL f')
       await cli('restore', join(directory, 'b'), '--prefix', 'f')
       assert.deepEqual(await write('XINFO STREAM f FULL COUNT 0'), saved)

@@ -629,6 +629,9 @@ export interface ReadLogsRequest {
   /** Why the writer cannot store entries. If it is set, none are returned. */
   error: string;
   clusterId: string;
+  /** For each of the indexes: a time that no entry through it is stamped after, and a hash of that entry; 0 if it is not known. */
+  clocksMs: bigint[];
+  fingerprints: number[];
 }
 
 export interface ReadLogsResponse {
@@ -6540,7 +6543,17 @@ export const OpenArchiveResponse: MessageFns<OpenArchiveResponse> = {
 };
 
 function createBaseReadLogsRequest(): ReadLogsRequest {
-  return { archiveId: "", writer: 0n, indexes: [], terms: [], throughMs: 0n, error: "", clusterId: "" };
+  return {
+    archiveId: "",
+    writer: 0n,
+    indexes: [],
+    terms: [],
+    throughMs: 0n,
+    error: "",
+    clusterId: "",
+    clocksMs: [],
+    fingerprints: [],
+  };
 }
 
 export const ReadLogsRequest: MessageFns<ReadLogsRequest> = {
@@ -6585,6 +6598,23 @@ export const ReadLogsRequest: MessageFns<ReadLogsRequest> = {
     }
     if (message.clusterId !== "") {
       writer.uint32(58).string(message.clusterId);
+    }
+    if (message.clocksMs.length !== 0) {
+      writer.uint32(66).fork();
+      for (const v of message.clocksMs) {
+        if (BigInt.asUintN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field clocksMs of type uint64 is too large");
+        }
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.fingerprints.length !== 0) {
+      writer.uint32(74).fork();
+      for (const v of message.fingerprints) {
+        writer.uint32(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -6678,6 +6708,42 @@ export const ReadLogsRequest: MessageFns<ReadLogsRequest> = {
             message.clusterId = reader.string();
             continue;
           }
+          case 8: {
+            if (tag === 64) {
+              message.clocksMs.push(reader.uint64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 66) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.clocksMs.push(reader.uint64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 9: {
+            if (tag === 72) {
+              message.fingerprints.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 74) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.fingerprints.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6702,6 +6768,8 @@ export const ReadLogsRequest: MessageFns<ReadLogsRequest> = {
     message.throughMs = (object.throughMs !== undefined && object.throughMs !== null) ? BigInt(object.throughMs) : 0n;
     message.error = object.error ?? "";
     message.clusterId = object.clusterId ?? "";
+    message.clocksMs = object.clocksMs?.map((e) => BigInt(e)) || [];
+    message.fingerprints = object.fingerprints?.map((e) => e) || [];
     return message;
   },
 };

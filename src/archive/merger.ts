@@ -1,0 +1,167 @@
+/**
+ * Merges the files of single rounds, so that an archive of a week has thousands of files instead of 600,000.
+ *
+ * The merged file is created first, and hides the others (names.ts). A later pass reads it back and only then deletes them, so a
+ * listing always has one or the other. The newest file is never merged, because its successor's name is the fence.
+ */
+import { isError } from '../errors.ts'
+import { emptyBytes } from '../lib/bytes.ts'
+import { inParallel } from '../lib/in-parallel.ts'
+import type { Listing } from '../objects/ports.ts'
+import { MissingObject, type Storage } from '../objects/storage.ts'
+import {
+  type ArchiveFile,
+  archiveFormat,
+  type Block,
+  encodeBlock,
+  encodeHeader,
+  isAppended,
+  readBlocks,
+  readHeader,
+  withHeader,
+} from './format.ts'
+import { corruptFile, itemWriter } from './items.ts'
+import { allFilesIn, fileName, filesIn, isOpen, type ListedFile } from './names.ts'
+import { readingAhead } from './read-files.ts'
+
+export const mergeLimits = {
+  countMax: 300,
+  bytesMax: 64 * 1024 * 1024,
+  /** A larger file stays as it is, so that a cluster under heavy load does not upload everything twice. */
+  fileBytesMax: 4 * 1024 * 1024,
+}
+const headersAtOnce = 16
+
+export interface MergerOptions {
+  readonly storage: Storage
+  readonly clusterId: string
+  readonly compresses: boolean
+  readonly limits?: typeof mergeLimits
+}
+
+interface Known {
+  /** Null if the file cannot be merged. */
+  readonly run: string | null
+  /** The block of a round without entries, which need not be read again. */
+  readonly idle?: Block
+}
+
+export class Merger {
+  /** The error of each file that was found damaged, by name. */
+  readonly damaged = new Map<string, string>()
+  private readonly options: MergerOptions
+  private readonly known = new Map<string, Known>()
+
+  constructor(options: MergerOptions) {
+    this.options = options
+  }
+
+  /** Call it for each file that this process stores while merging is allowed. An idle cluster then reads almost nothing. */
+  noteStored(name: string, run: string, block: Block): void {
+    this.known.set(name, block.slices.length === 0 ? { run, idle: block } : { run })
+  }
+
+  /** One pass over a new listing. Calls must not overlap. It stops early unless `isWanted`, and throws if the storage fails. */
+  async merge(listing: Listing, isWanted: () => boolean): Promise<void> {
+    const files = filesIn(listing)
+    const names = new Set(files.map(({ name }) => name))
+    for (const name of this.known.keys())
+      if (!names.has(name) && name < (files.at(-1)?.name ?? '')) this.known.delete(name)
+    const hidden = allFilesIn(listing).filter(({ name }) => !names.has(name))
+    for (const file of hidden.length === 0 ? [] : files) {
+      const replaced = hidden.filter(({ sequence, last }) => sequence >= file.sequence && last <= file.last)
+      if (replaced.length > 0 && file.last > file.sequence && isWanted() && (await this.isIntact(file)))
+        await this.options.storage.remove(replaced.map(({ name }) => name))
+    }
+    for (const group of await this.groupsOf(files)) if (isWanted()) await this.mergeGroup(group)
+  }
+
+  private async isIntact(file: ListedFile): Promise<boolean> {
+    if (!this.damaged.has(file.name))
+      await this.reading(file, async () => {
+        for await (const _ of readBlocks(this.options.storage, await this.opened(file)));
+      })
+    return !this.damaged.has(file.name)
+  }
+
+  /** The sequences of small files of one run that are complete: they are at a limit, or something else follows them. */
+  private async groupsOf(files: readonly ListedFile[]): Promise<ListedFile[][]> {
+    const { countMax, bytesMax, fileBytesMax } = this.options.limits ?? mergeLimits
+    const isSmall = (file: ListedFile) =>
+      file.last === file.sequence &&
+      file.storedBytes < fileBytesMax &&
+      !isOpen(file) &&
+      !this.damaged.has(file.name)
+    const unknown = files.filter(file => isSmall(file) && !this.known.has(file.name))
+    await inParallel(unknown, headersAtOnce, file =>
+      this.reading(file, async () => {
+        const { header } = await this.opened(file)
+        this.known.set(file.name, { run: isAppended(header) ? null : header.run })
+      }),
+    )
+    const runOf = (file: ListedFile) => (isSmall(file) ? (this.known.get(file.name)?.run ?? null) : null)
+    const groups: ListedFile[][] = []
+    let [group, bytes] = [[] as ListedFile[], 0]
+    for (const file of files) {
+      const last = group.at(-1)
+      const isFull = group.length >= countMax || bytes >= bytesMax
+      if (last !== undefined && (isFull || runOf(file) !== runOf(last) || file.sequence !== last.last + 1)) {
+        if (group.length > 1) groups.push(group)
+        ;[group, bytes] = [[], 0]
+      }
+      if (runOf(file) === null) continue
+      group.push(file)
+      bytes += file.storedBytes
+    }
+    return groups
+  }
+
+  private async mergeGroup(group: readonly ListedFile[]): Promise<void> {
+    const { storage, compresses } = this.options
+    const idleOf = ({ name }: ListedFile) => this.known.get(name)?.idle
+    const unread = group.filter(file => idleOf(file) === undefined)
+    const read = readingAhead(storage, unread)
+    let current = group[0]!
+    const creating = async () => {
+      const { header } = await this.opened(current)
+      await storage.create(fileName(current.sequence, group.at(-1)!.last), async write => {
+        const append = itemWriter(write, compresses)
+        await append(encodeHeader({ ...header, format: archiveFormat }))
+        // Of consecutive blocks without entries, the last remains. A roll-forward therefore stops in front of the same entries.
+        let idle: Block | null = null
+        for (current of group) {
+          const known = idleOf(current)
+          const blocks = known
+            ? [known]
+            : readBlocks(storage, withHeader(current, header), read(unread.indexOf(current)))
+          for await (const block of blocks) {
+            const isIdle: boolean = block.slices.length === 0
+            if (!isIdle)
+              for (const each of idle === null ? [block] : [idle, block]) await append(encodeBlock(each))
+            idle = isIdle ? block : null
+          }
+        }
+        if (idle !== null) await append(encodeBlock(idle))
+        await append(emptyBytes)
+      })
+    }
+    await creating().catch(error => this.noteDamage(current, error))
+  }
+
+  private async opened(file: ListedFile): Promise<ArchiveFile> {
+    const { storage, clusterId } = this.options
+    const header = await readHeader(storage, file, clusterId)
+    if (header === null) throw corruptFile(storage.pathOf(file.name), 'its header is truncated')
+    return withHeader(file, header)
+  }
+
+  private reading(file: ListedFile, work: () => Promise<void>): Promise<void> {
+    return work().catch(error => this.noteDamage(file, error))
+  }
+
+  /** Throws any other error. A file that has disappeared was pruned or merged by another process. */
+  private noteDamage({ name }: ListedFile, error: unknown): void {
+    if (error instanceof MissingObject || !isError(error, 'CORRUPT')) throw error
+    this.damaged.set(name, error.message)
+  }
+}

@@ -1,0 +1,82 @@
+/** Deletes old scheduled backups. Everything is read before anything is deleted, so a failure of the storage deletes nothing. */
+import { isOurs, resumeMsMax } from '../backup/dump/backup.ts'
+import { type Manifest, manifestName } from '../backup/format/manifest.ts'
+import { readUnfinished, stepsAmong } from '../backup/format/unfinished.ts'
+import { isError } from '../errors.ts'
+import type { Clock } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
+import { StorageError } from '../objects/ports.ts'
+import type { Storage } from '../objects/storage.ts'
+import { type BackupFolder, type ListedBackup, listBackups } from './backup-list.ts'
+
+export interface RetentionOptions {
+  readonly storage: Storage
+  readonly intervalMs: number
+  /** The number of complete backups to keep. */
+  readonly keep: number
+  readonly clock: Clock
+  readonly log: Logger
+  /** Whether this schedule counts and deletes a backup. A node and `backup --follow` may share the directory. */
+  readonly isOwn?: (manifest: Manifest) => boolean
+  /** Called with the backups that remain, if it is certain that there are no others. */
+  readonly onPruned?: (backups: readonly ListedBackup[]) => Promise<void>
+}
+
+export interface NewBackup {
+  readonly name: string
+  readonly clusterId: string
+  readonly isContinuous: boolean
+  /** The paths of the backups that this process has started and given up. */
+  readonly failed: ReadonlySet<string>
+}
+
+export async function removeOldBackups(options: RetentionOptions, latest: NewBackup): Promise<void> {
+  const { storage, keep, intervalMs, clock, log, onPruned, isOwn } = options
+  const { backups, unfinished, unreadable } = await listBackups(storage, latest.clusterId)
+  if (!backups.some(({ name }) => name === latest.name))
+    throw new Error(`the new backup ${latest.name} is not listed`)
+  const own = backups.filter(({ manifest }) => isOwn?.(manifest) ?? true)
+  // The extra backups that close gaps must not shorten the time that can be restored, up to twice their number.
+  const horizonMs = clock.wall() - (keep - 1) * intervalMs
+  const reaching = own.findLastIndex(({ manifest }) => Date.parse(manifest.started) <= horizonMs)
+  const extra = latest.isContinuous ? Math.min(keep, Math.max(0, own.length - keep - reaching)) : 0
+  const isEarlier = ({ name }: BackupFolder) => name < latest.name
+  const old: BackupFolder[] = own.slice(0, -keep - extra).filter(isEarlier)
+  for (const folder of unfinished.filter(isEarlier))
+    if (await isAbandoned(folder, latest, clock)) old.push(folder)
+  for (const folder of old) await removeBackup(folder.storage)
+  const remaining = backups.filter(backup => !old.includes(backup))
+  // An unreadable backup is left for the operator. If it is the oldest, it needs earlier files of the archive than the others,
+  // for as long as it would have been kept.
+  const isRetained = ({ name }: BackupFolder) =>
+    name < remaining[0]!.name && own.length < (reaching === -1 ? 2 * keep : keep)
+  const doubtful = unreadable.find(isRetained)
+  if (doubtful === undefined) await onPruned?.(remaining)
+  else if (onPruned !== undefined)
+    log.warn('the archive is not pruned while a backup is unreadable', { why: doubtful.why })
+}
+
+/** A node that has stopped leaves an unfinished backup. Another process may still be writing one, and so may another cluster. */
+async function isAbandoned(
+  { storage, path }: BackupFolder,
+  latest: NewBackup,
+  clock: Clock,
+): Promise<boolean> {
+  const { objects } = await storage.list()
+  const isRecent = objects.some(({ createdMs }) => createdMs > clock.wall() - resumeMsMax)
+  if (isRecent && !latest.failed.has(path)) return false
+  const names = objects.map(({ name }) => name)
+  const unfinished = await readUnfinished(storage, names).catch((error: unknown) => {
+    if (error instanceof StorageError || !isError(error)) throw error
+    return null
+  })
+  return unfinished?.cluster_id === latest.clusterId && !names.includes(manifestName)
+}
+
+/** The files that name the cluster go last, so that the next attempt completes an interrupted deletion. */
+async function removeBackup(storage: Storage): Promise<void> {
+  const names = (await storage.names()).filter(isOurs)
+  const isManifest = (name: string) => name === manifestName || stepsAmong([name]).length > 0
+  await storage.remove(names.filter(name => !isManifest(name)))
+  await storage.remove(names.filter(isManifest))
+}

@@ -1,0 +1,86 @@
+/** Compares the files of a backup with its manifest, and copies those that are intact. */
+import { createHash } from 'node:crypto'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
+import { StorageError, type Write } from '../../objects/ports.ts'
+import type { Storage } from '../../objects/storage.ts'
+import { filesOf, type ShardEntry } from './manifest.ts'
+import { type FileEntry, takenOver } from './new-file.ts'
+
+export interface CheckOptions {
+  readonly signal: AbortSignal
+  readonly onRead?: ((bytes: number) => void) | undefined
+  /** Receives a copy of each intact file. */
+  readonly copyTo?: Storage | undefined
+}
+
+const filesAtOnce = { local: 2, remote: 8 }
+
+/** Returns an error message for each shard that has a missing or damaged file. Throws if the storage fails or a key is missing. */
+export async function checkShards(
+  storage: Storage,
+  shards: readonly ShardEntry[],
+  options: CheckOptions,
+): Promise<ReadonlyMap<number, string>> {
+  const files = shards.flatMap(entry => filesOf(entry).map(file => ({ shard: entry.shard, file })))
+  const found = await inParallel(
+    files,
+    filesAtOnce[storage.store.isRemote ? 'remote' : 'local'],
+    ({ shard, file }) =>
+      checkFile(storage, file, options).then(
+        () => [],
+        (error: Error) => {
+          // A disk that cannot read one file has lost it. A bucket that fails may still have it.
+          const isUnreadable =
+            error instanceof StorageError && error.facts.directory === storage.pathOf(file.file)
+          if (options.signal.aborted || !(isError(error, 'CORRUPT') || isUnreadable)) throw error
+          return [[shard, error.message] as const]
+        },
+      ),
+  )
+  return new Map(found.flat())
+}
+
+/** Throws CORRUPT, with the file name, if the file differs from what was written. It is then not copied. */
+async function checkFile(storage: Storage, entry: FileEntry, { signal, onRead, copyTo }: CheckOptions) {
+  const corrupt = (what: string) =>
+    new RoundhouseError('CORRUPT', { where: storage.pathOf(entry.file), what })
+  const check = async (write?: Write) => {
+    const sum = createHash('sha256')
+    let bytes = 0
+    for await (const chunk of storage.read(entry.file)) {
+      signal.throwIfAborted()
+      sum.update(chunk)
+      bytes += chunk.length
+      onRead?.(chunk.length)
+      await write?.(chunk)
+      dispose(disposable(chunk))
+    }
+    if (bytes !== entry.bytes) throw corrupt(`it has ${bytes} bytes, but ${entry.bytes} were written`)
+    if (sum.digest('hex') !== entry.sha256) throw corrupt('checksum mismatch')
+  }
+  if (copyTo === undefined) await check()
+  else if (!(await copyTo.create(entry.file, check))) throw takenOver(copyTo)
+}
+
+/**
+ * Puts a file of an earlier backup into a new one, as a hard link where possible. Either backup can then be deleted. Returns false
+ * if the file cannot be read.
+ */
+export async function takeOver(
+  from: Storage,
+  entry: FileEntry,
+  to: Storage,
+  signal: AbortSignal,
+): Promise<boolean> {
+  try {
+    const isLinked = await to.link(entry.file, from)
+    await checkFile(from, entry, { signal, copyTo: isLinked ? undefined : to })
+    return true
+  } catch {
+    signal.throwIfAborted()
+    await to.remove([entry.file])
+    return false
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * The progress of a backup, from which an interrupted one resumes. Each step is a manifest with the shards that were finished since
+ * the last: `unfinished.json`, `unfinished-1.json`, and so on.
+ *
+ * The numbers are also a fence. A process that resumes a backup takes the next one, so the process that it replaces cannot.
+ */
+import { isError, RoundhouseError } from '../../errors.ts'
+import { inParallel } from '../../lib/in-parallel.ts'
+import type { Storage } from '../../objects/storage.ts'
+import { type Manifest, manifestName, readManifest, type ShardEntry, writeManifest } from './manifest.ts'
+
+const readsAtOnce = 16
+
+const stepName = (step: number) => (step === 0 ? 'unfinished.json' : `unfinished-${step}.json`)
+
+/** The numbers of the steps, in ascending order. */
+export const stepsAmong = (names: readonly string[]) =>
+  names
+    .flatMap(name => (/^unfinished(-[1-9]\d*)?\.json$/.test(name) ? [Number(/\d+/.exec(name) ?? 0)] : []))
+    .sort((a, b) => a - b)
+
+/** The latest attempt with all shards that it has finished, or null. A damaged step only loses its shards. */
+export async function readUnfinished(storage: Storage, names: readonly string[]): Promise<Manifest | null> {
+  const read = await inParallel(stepsAmong(names), readsAtOnce, step =>
+    readManifest(storage, stepName(step)).catch((error: unknown) => {
+      if (isError(error, 'CORRUPT')) return null
+      throw error
+    }),
+  )
+  const steps = read.filter(step => step !== null)
+  const last = steps.at(-1)
+  if (last === undefined) return null
+  const shards = steps.flatMap(({ started, shards }) => (started === last.started ? shards : []))
+  return { ...last, shards: [...new Map(shards.map(each => [each.shard, each])).values()] }
+}
+
+/** The manifest of a complete backup. Throws BACKUP if the directory has no backup or an unfinished one. */
+export async function finishedManifest(storage: Storage): Promise<Manifest> {
+  const manifest = await readManifest(storage)
+  if (manifest !== null) return manifest
+  const unfinished = await readUnfinished(storage, await storage.names())
+  throw new RoundhouseError('BACKUP', {
+    directory: storage.path,
+    why:
+      unfinished === null
+        ? `it has no ${manifestName}`
+        : `it was interrupted with ${unfinished.shards.length} of ${unfinished.shard_count} shards done; run "roundhouse backup" with the same directory to resume`,
+  })
+}
+
+/** Writes the steps of one attempt, one at a time. */
+export class StepWriter {
+  private readonly storage: Storage
+  private readonly facts: Omit<Manifest, 'shards'>
+  private next: number
+  private waiting: ShardEntry[] | null = null
+  private last = Promise.resolve()
+
+  /** `names` are the files that the directory had before. */
+  constructor(storage: Storage, names: readonly string[], facts: Omit<Manifest, 'shards'>) {
+    this.storage = storage
+    this.facts = facts
+    this.next = (stepsAmong(names).at(-1) ?? -1) + 1
+  }
+
+  /** Calls share a step while an earlier one is being written. Rejects with BACKUP once another process has taken over. */
+  save(...shards: readonly ShardEntry[]): Promise<void> {
+    if (this.waiting === null) {
+      const batch: ShardEntry[] = []
+      this.waiting = batch
+      this.last = this.last.then(() => {
+        this.waiting = null
+        return writeManifest(this.storage, stepName(this.next++), { ...this.facts, shards: batch })
+      })
+    }
+    this.waiting.push(...shards)
+    return this.last
+  }
+
+  /** Resolves when no step is being written. */
+  async settled(): Promise<void> {
+    await this.last.catch(() => {})
+  }
+}

@@ -1,0 +1,218 @@
+import assert from 'node:assert/strict'
+import { Readable } from 'node:stream'
+import { describe, it } from 'node:test'
+import type { ArchiveFile } from '../../src/archive/format.ts'
+import { fileName, imageName } from '../../src/archive/names.ts'
+import { prune } from '../../src/archive/pruning.ts'
+import { periodsOf, rangesOf } from '../../src/archive/ranges.ts'
+import { readFiles } from '../../src/archive/read-files.ts'
+import { survey } from '../../src/archive/survey.ts'
+import type { Storage } from '../../src/objects/storage.ts'
+import { injected } from '../objects/memory-store.ts'
+import { clusterId, headerOf, positionsAt, sliceOf } from './fake-logs.ts'
+import { fileWith, folder, setUp } from './writers.ts'
+
+const merged = [fileName(1, 10), fileName(11, 20), fileName(21, 30)] as const
+
+/** 35 rounds, with a backup in the first ten and one in the third ten. */
+async function rounds(isMerged = true) {
+  const world = await setUp()
+  const first = world.backUp()
+  await world.write(24)
+  const second = world.backUp()
+  while (world.archiver.sequence < 35) await world.write(1)
+  await world.archiver.stop()
+  if (isMerged) for (const _ of ['creates', 'deletes']) await world.merge()
+  const periods = async (isThorough: boolean) =>
+    periodsOf(rangesOf((await world.found(isThorough)).spans, [first, second]))
+  return { ...world, first, second, periods }
+}
+
+async function lastIndexesIn(storage: Storage, files: readonly ArchiveFile[]): Promise<number[]> {
+  const read = await Readable.from(readFiles(storage, files, 0)).toArray()
+  return [
+    ...new Set(
+      read.flatMap(({ block }) => block.slices.map(({ last }: { last: { index: number } }) => last.index)),
+    ),
+  ]
+}
+
+describe('the files of an archive', () => {
+  it('restore nothing from a missing, truncated, damaged or foreign file up to the next backup', async () => {
+    const { store, storage, found, periods, first, second } = await rounds()
+    const name = folder + merged[1]
+    const bytes = store.objects.get(name)!
+    const [whole] = await periods(true)
+    const flipped = Buffer.from(bytes)
+    flipped[bytes.length - 40]! ^= 1
+    for (const [changed, message, isSeenAtOnce] of [
+      [null, /000000011\.entries.*missing/, true],
+      [bytes.subarray(0, bytes.length - 30), /truncated/, false],
+      [bytes.subarray(0, -16), /truncated/, false],
+      [store.objects.get(folder + merged[0])!, /a copy of file 1/, true],
+      [flipped, /000000011-000000020\.entries/, false],
+    ] as const) {
+      if (changed === null) store.objects.delete(name)
+      else store.objects.set(name, changed)
+      assert.match((await found(true, [first, second])).problems.join(), message)
+      const [before, after] = await periods(!isSeenAtOnce)
+      assert.deepEqual(
+        [before!.fromMs, after],
+        [first.latestMs, { fromMs: second.latestMs, throughMs: whole!.throughMs }],
+      )
+      assert.ok(before!.throughMs < second.latestMs)
+    }
+    assert.match((await survey(storage, 'other')).problems[0]!, /belongs to another cluster, c1/)
+  })
+
+  it('have no end if the newest one is damaged', async () => {
+    const { store, found } = await rounds()
+    const name = folder + fileName(35)
+    store.objects.set(name, store.objects.get(name)!.subarray(0, -1))
+    assert.equal((await found(false)).hasEnd, false)
+  })
+
+  it('are intact if a replaced writer creates one that has been merged or pruned', async () => {
+    const { store, storage, found, second, merge, names } = await rounds()
+    await prune(storage, clusterId, [second], second.run)
+    const intact = rangesOf((await found()).spans, [second])
+    for (const sequence of [5, 22])
+      store.objects.set(
+        folder + fileName(sequence),
+        await fileWith({ ...headerOf(sequence), writer: 1 }, { throughMs: 1, slices: [] }),
+      )
+    const { spans, problems } = await found(true, [second])
+    assert.deepEqual([rangesOf(spans, [second]), problems], [intact, []])
+    await merge()
+    await prune(storage, clusterId, [second], second.run)
+    assert.deepEqual(names().slice(0, 2), [merged[2], fileName(31)])
+  })
+
+  it('are deleted with the last backup that needs them', async () => {
+    const { store, storage, first, second, periods, names } = await rounds()
+    const images = [imageName(first.run, 0, 3), imageName(first.run, 0, 30), imageName('0f', 0, 99)]
+    const unfinished = [`${fileName(7)}.0a.new`, `${images[0]}.0a.part`]
+    for (const name of [...images, ...unfinished]) store.objects.set(folder + name, Buffer.alloc(0))
+    const [{ throughMs }] = (await periods(false)) as [{ fromMs: number; throughMs: number }]
+    await prune(storage, clusterId, [first, second], first.run)
+    assert.equal(names().length, 12)
+    await prune(storage, clusterId, [second], first.run)
+    assert.deepEqual(
+      names(),
+      [merged[2], ...[31, 32, 33, 34, 35].map(each => fileName(each)), images[1]].sort(),
+    )
+    assert.deepEqual(await periods(true), [{ fromMs: second.latestMs, throughMs }])
+    await prune(storage, clusterId, [], null)
+    assert.deepEqual(names(), [])
+  })
+
+  it('are all kept if a header cannot be read, and from a damaged one on', async () => {
+    const { store, storage, first, second, names } = await rounds()
+    const before = names()
+    store.before = (operation, name) => {
+      if (operation === 'read' && name.endsWith(merged[0])) throw injected('EIO')
+    }
+    await assert.rejects(prune(storage, clusterId, [first, second], first.run), { reason: 'EIO' })
+    store.before = () => {}
+    store.objects.set(folder + merged[0], Buffer.from('damaged'))
+    await prune(storage, clusterId, [first, second], first.run)
+    assert.deepEqual(names(), before)
+  })
+})
+
+describe('merging', () => {
+  it('keeps every entry, and deletes the single files in a later pass', async () => {
+    const { storage, found, merge, names, periods } = await rounds(false)
+    const state = async () => [
+      await lastIndexesIn(storage, (await found()).spans[0]!.files),
+      await periods(true),
+    ]
+    const before = await state()
+    await merge()
+    assert.deepEqual([names().length, await state()], [38, before])
+    await merge()
+    assert.deepEqual([names().slice(0, 4), await state()], [[...merged, fileName(31)], before])
+  })
+
+  it('does not disturb a reader that has listed the single files', async () => {
+    const { store, storage, found, merge } = await rounds(false)
+    const { spans } = await found()
+    const [expected, singles] = [await lastIndexesIn(storage, spans[0]!.files), store.copy()]
+    for (const _ of ['creates', 'deletes']) await merge()
+    assert.deepEqual(await lastIndexesIn(storage, spans[0]!.files), expected)
+    const later = store.copy()
+    const become = ({ objects }: typeof store) => {
+      store.objects.clear()
+      for (const [name, bytes] of objects) store.objects.set(name, bytes)
+    }
+    for (const readsBefore of [3, 40]) {
+      become(singles)
+      let reads = 0
+      store.before = operation => void (operation === 'read' && ++reads === readsBefore && become(later))
+      const again = await found()
+      assert.deepEqual(
+        [again.problems, again.spans.map(({ throughMs }) => throughMs)],
+        [[], [spans[0]!.throughMs]],
+      )
+    }
+  })
+
+  it('deletes nothing for a merged file that is damaged, and merges around a damaged single one', async () => {
+    const { store, merge, merger, names } = await rounds(false)
+    const cut = (name: string) =>
+      store.objects.set(folder + name, store.objects.get(folder + name)!.subarray(0, -1))
+    cut(fileName(25))
+    await merge()
+    cut(merged[0])
+    for (const _ of ['creates', 'deletes']) await merge()
+    assert.deepEqual([...merger.damaged.keys()], [fileName(25), merged[0]])
+    const left = names()
+    assert.ok(
+      [fileName(2), fileName(21, 24), fileName(25)].every(name => left.includes(name)),
+      left.join(),
+    )
+    assert.ok(!left.includes(fileName(12)))
+  })
+})
+
+describe('an archive of release 0.7.0', () => {
+  const blocks = [2, 3].map(index => ({ throughMs: 400 + index, slices: [sliceOf(0, index, index)] }))
+
+  it('is continued without a gap, in front of an interrupted write, and its files are not merged', async () => {
+    const { archiver, logs, write, found, merge, names } = await setUp({
+      async prepare({ objects }, logs) {
+        logs.last[0] = 3
+        objects.set(`${folder}000000001.open`, (await fileWith(headerOf(1), ...blocks)).subarray(0, -3))
+        objects.set(`${folder}000000002.open`, Buffer.alloc(5))
+      },
+    })
+    await write(12)
+    for (const _ of ['creates', 'deletes']) await merge()
+    assert.deepEqual(
+      [archiver.run, logs.gaps, names().slice(0, 2)],
+      ['ab', [], ['000000001.open', fileName(2, 11)]],
+    )
+    const { spans, problems } = await found()
+    assert.deepEqual([spans.length, problems], [1, []])
+  })
+
+  it('has no end if its open file is missing, and ignores an earlier copy of a complete one', async () => {
+    const { store, archiver, found } = await setUp()
+    await archiver.stop()
+    const first = await fileWith(headerOf(1), ...blocks)
+    const next = {
+      ...headerOf(2),
+      previous_bytes: first.length,
+      through_ms: 403,
+      positions: positionsAt(3, 1, 1),
+    }
+    store.objects.clear()
+    store.objects.set(`${folder}000000001.open`, first.subarray(0, 300))
+    store.objects.set(folder + fileName(1), first)
+    store.objects.set(`${folder}000000002.open`, await fileWith(next))
+    const { problems, hasEnd, spans } = await found()
+    assert.deepEqual([problems, hasEnd, spans.map(({ throughMs }) => throughMs)], [[], true, [403]])
+    store.objects.delete(`${folder}000000002.open`)
+    assert.equal((await found(false)).hasEnd, false)
+  })
+})
