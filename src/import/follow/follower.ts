@@ -187,16 +187,19 @@ export class Follower {
   }
 
   private changesUntil(signal: AbortSignal): Omit<Changes, 'fail'> {
-    const everything: Changes['everything'] = (databases, reason) => {
-      this.vanished.suspect(databases)
+    const addScans: Changes['everything'] = (databases, reason) => {
       const added = databases.filter(database => this.backlog.addScan(database))
       if (added.length > 0 && reason !== null) this.options.log?.(`copying again: ${reason}`)
     }
     return {
-      everything,
+      everything: (databases, reason) => {
+        this.vanished.suspect(databases)
+        addScans(databases, reason)
+      },
       key: (database, name) => {
-        if (!isReserved(database, name) && !this.backlog.addChanged(idOf(database, name)))
-          everything([database], `database ${database} changes faster than it can be copied`)
+        if (isReserved(database, name) || this.backlog.addChanged(idOf(database, name))) return
+        this.vanished.onDropped(database)
+        addScans([database], `database ${database} changes faster than it can be copied`)
       },
       keys: async (database, names, position) => {
         await this.addScanned(database, names, null, signal)
@@ -254,6 +257,7 @@ export class Follower {
         continue
       }
       const { database, round } = scan
+      this.vanished.onScan(database)
       try {
         const leftOut = [...this.leftOut.keys()].filter(id => databaseOf(id) === database).map(nameOf)
         await this.addScanned(database, leftOut, round, signal)

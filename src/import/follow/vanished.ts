@@ -41,6 +41,8 @@ export class VanishedKeys {
   /** The databases of that count, which the next subscription repeats if it was interrupted. */
   private uncounted: readonly number[] = []
   private restUntilMs = 0
+  /** The databases with changes that the backlog has dropped: those that wait for their scan, and those that need a count. */
+  private readonly dropped = { unscanned: new Set<number>(), uncounted: new Set<number>() }
 
   constructor(destination: Destination, rule: VanishedRule) {
     this.destination = destination
@@ -50,6 +52,19 @@ export class VanishedKeys {
   /** Any key of these databases may be gone. */
   suspect(databases: readonly number[]): void {
     for (const database of databases) this.suspects.add(database)
+  }
+
+  /**
+   * The backlog has dropped a change, which may be a deletion. Unlike `suspect`, this prompts a count only before many deletions,
+   * and only twice per scan: changes are dropped throughout a count, so the import would otherwise never write again.
+   */
+  onDropped(database: number): void {
+    if (!this.dropped.unscanned.has(database)) this.dropped.uncounted.add(database)
+    this.dropped.unscanned.add(database)
+  }
+
+  onScan(database: number): void {
+    if (this.dropped.unscanned.delete(database)) this.dropped.uncounted.add(database)
   }
 
   /** Runs at the start of each subscription. */
@@ -93,11 +108,13 @@ export class VanishedKeys {
       this.uncounted = []
     }
     const startedMs = performance.now()
-    if (deletions === undefined || deletions.count < thresholds.deleted.keys || startedMs < this.restUntilMs)
-      return
-    // Every key that is gone has been reported, so it is in the backlog.
+    if (deletions === undefined || deletions.count < thresholds.deleted.keys) return
     const { database, waiting } = deletions
-    if (waiting <= thresholds.deleted.share * (await retry(() => ledger.sizeOf(database)))) return
+    // Unless changes were dropped, every key that is gone is in the backlog.
+    if (!this.dropped.uncounted.delete(database)) {
+      if (startedMs < this.restUntilMs) return
+      if (waiting <= thresholds.deleted.share * (await retry(() => ledger.sizeOf(database)))) return
+    }
     await this.count(from, retry, [database], 'deleted')
     this.restUntilMs = performance.now() + restFactor * (performance.now() - startedMs)
   }

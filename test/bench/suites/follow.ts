@@ -146,7 +146,7 @@ async function firstCopy(
   pair: Pair,
   type: string,
   keys: number,
-  onFilled = () => {},
+  onFilled: () => unknown = () => {},
 ) {
   const [command, ...args] = creators[type]!
   const script = `for i = ARGV[1], ARGV[2] do redis.call('${command}', '${type}:' .. i, unpack(ARGV, 3)) end`
@@ -220,10 +220,18 @@ async function underLoad(context: Context, pair: Pair, keys: number): Promise<Ce
   }
   try {
     for (let left = options.followJobs; left > 0; left -= 1_000) await add(Math.min(left, 1_000))
-    const { importer, perSecond } = await firstCopy(context, pair, 'string', keys, () => {
+    const startLoad = () => {
       loading = load()
       loading.catch(() => {})
-    })
+    }
+    const { importer, perSecond } = await firstCopy(
+      context,
+      pair,
+      'string',
+      keys,
+      () => options.isFirstCopyLoaded && startLoad(),
+    )
+    if (!options.isFirstCopyLoaded) startLoad()
     await importer.prints(/^following/m, catchUpMs).catch(() => print('the import does not catch up'))
     const cpuS = () => [importer.cpuS() ?? 0, pair.nodesCpuS()] as const
     const [before, startedMs] = [cpuS(), performance.now()]

@@ -126,7 +126,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --follow-keys 1000000,10000000
                                 keys under load in the follow suite, with --follow-jobs 50000 for --follow-duration 30s;
                                 --follow-type-keys 100000 in the first copy of each type, or 0 to skip these; --follow-nodes 3;
-                                --follow-sources redis,roundhouse
+                                --follow-sources redis,roundhouse; --follow-load-from start, or copied to spare the first copy
   --kafka-parts compressed,records,partitions
                                 parts of the kafka-cost suite
   --cpu-parts ${cpuParts.join(',')}
@@ -182,6 +182,7 @@ const { values: flags, positionals } = parseArgs({
     'follow-keys': { type: 'string', default: '1000000,10000000' },
     'follow-nodes': { type: 'string', default: '3' },
     'follow-sources': { type: 'string', default: 'redis,roundhouse' },
+    'follow-load-from': { type: 'string', default: 'start' },
     'follow-jobs': { type: 'string', default: '50000' },
     'follow-duration': { type: 'string', default: '30s' },
     'follow-type-keys': { type: 'string', default: '100000' },
@@ -301,6 +302,7 @@ function optionsOf(): SuiteOptions {
     followKeys: list('follow-keys'),
     followNodes: one('follow-nodes'),
     followSources: flags['follow-sources'].split(','),
+    isFirstCopyLoaded: flags['follow-load-from'] === 'start',
     followJobs: one('follow-jobs'),
     followMs: one('follow-duration', parseDuration),
     followTypeKeys: one('follow-type-keys', integer, 0),
@@ -330,6 +332,8 @@ async function main(): Promise<number> {
     violations.push(`--large-rows: expected ${largeRows.join(', ')}, got ${JSON.stringify(row)}`)
   for (const path of options.largeFrom.filter(path => !existsSync(join(path, 'node.json'))))
     violations.push(`--large-from: ${path} is not a data directory`)
+  if (!['start', 'copied'].includes(flags['follow-load-from']))
+    violations.push('--follow-load-from: expected start or copied')
   for (const kind of options.followSources.filter(kind => !['redis', 'roundhouse'].includes(kind)))
     violations.push(`--follow-sources: expected redis, roundhouse, got ${JSON.stringify(kind)}`)
   for (const part of options.archiveParts.filter(part => !archiveParts.includes(part)))

@@ -97,6 +97,7 @@ export interface SuiteOptions {
   readonly followKeys: readonly number[]
   readonly followNodes: number
   readonly followSources: readonly string[]
+  readonly isFirstCopyLoaded: boolean
   readonly followJobs: number
   readonly followMs: number
   /** Number of keys in its first copy of each type. */

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { CallError } from '../../../src/client/core/call-error.ts'
 import { Backlog } from '../../../src/import/follow/backlog.ts'
 import type { Destination } from '../../../src/import/follow/copy-keys.ts'
@@ -26,6 +27,7 @@ class World {
   subscriptions = 0
   beforeLoad: (key: string) => unknown = () => {}
   beforeRead: (key: string) => void = () => {}
+  beforeMissing: () => void = () => {}
   changes: Changes | null = null
 
   constructor(backlog?: Backlog, retryMs = 60_000) {
@@ -71,7 +73,11 @@ class World {
         async *scan() {
           yield [...source.keys()].map(key => Buffer.from(key))
         },
-        missing: async (_, names) => names.filter(name => !source.has(String(name))),
+        missing: async (_, names) => {
+          await nextTurn()
+          this.beforeMissing()
+          return names.filter(name => !source.has(String(name)))
+        },
         read: async (_, names, sink) => {
           for (const key of names) {
             this.beforeRead(String(key))
@@ -188,6 +194,30 @@ describe('an import that follows its source', () => {
     await drain()
     assert.deepEqual(world.destination, new Map([...world.source, ['foreign', '1']]))
     assert.deepEqual(world.lines, ['copying again: database 0 changes faster than it can be copied'])
+  })
+
+  it('keeps writing while it drops changes', async () => {
+    const world = new World(new Backlog(500))
+    world.set('old', '1')
+    const drain = await world.start()
+    world.beforeMissing = () => {
+      for (let i = 0; i < 50; i++) world.set(`key${i}`, `${world.version}`)
+    }
+    world.beforeMissing()
+    await eventually('the last key', 30_000, () => world.destination.has('key49')).finally(() => {
+      world.beforeMissing = () => {}
+    })
+    await drain()
+    assert.deepEqual(world.destination, world.source)
+  })
+
+  it('stops if most keys are deleted, although it has dropped most of those changes', async () => {
+    const world = new World(new Backlog(20_000))
+    for (let i = 0; i < 1_000; i++) world.set(`key${i}`, '1')
+    const drain = await world.start()
+    for (let i = 0; i < 900; i++) world.set(`key${i}`, null)
+    await assert.rejects(drain(), /lacks 900 of the 1,000 keys/)
+    assert.equal(world.destination.size, 1_000)
   })
 
   it('repeats a write that has failed temporarily', async () => {
