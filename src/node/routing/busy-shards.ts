@@ -17,6 +17,7 @@ export class BusyShards {
   private readonly busyUntilMs = new Map<number, number>()
   /** Until when a leader's report that it is busy holds. */
   private readonly reportedUntilMs = new Map<number, number>()
+  private readonly respondedMs = new Map<number, number>()
   /** Infinity while a query is in flight. */
   private readonly nextQueryMs = new Map<number, number>()
 
@@ -34,6 +35,11 @@ export class BusyShards {
     this.busyUntilMs.set(shard, this.options.clock.now() + busyMs)
   }
 
+  /** Whether the shard's last query got a response, at or after this time. */
+  hasResponded(shard: number, sinceMs: number): boolean {
+    return (this.respondedMs.get(shard) ?? -1) >= sinceMs
+  }
+
   /** Queries the node that a slow call was forwarded to. */
   query(shard: number, node: string): void {
     const { peers, clock, addressOf, timeoutMsMax } = this.options
@@ -43,14 +49,16 @@ export class BusyShards {
     // A busy node can be slow to respond, so its last report holds until the next one.
     if (clock.now() < (this.reportedUntilMs.get(shard) ?? 0))
       this.reportedUntilMs.set(shard, Number.POSITIVE_INFINITY)
-    const received = ({ isBusy }: { readonly isBusy: boolean }) => {
+    const received = (report: { readonly isBusy: boolean } | null) => {
+      const isBusy = report?.isBusy === true
+      this.respondedMs.set(shard, report === null ? -1 : clock.now())
       this.reportedUntilMs.set(shard, isBusy ? clock.now() + busyMs : 0)
       if (isBusy) this.note(shard)
       this.nextQueryMs.set(shard, clock.now() + queryIntervalMs)
     }
     // A node that cannot be reached, or runs an earlier release, counts as not busy.
     callPeer(peers, address, 'busy', { shard }, Math.max(busyMs, timeoutMsMax)).then(received, () =>
-      received({ isBusy: false }),
+      received(null),
     )
   }
 }

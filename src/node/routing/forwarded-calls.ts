@@ -2,12 +2,13 @@ import { type Outcome, reportIn } from '../../commands/machine/call-codec.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { Backlog } from '../../shard/loop/backlog.ts'
+import { Backlog, backlogMsMin } from '../../shard/loop/backlog.ts'
 import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult } from '../ports.ts'
 import { spansOfReport } from '../slow-log/timeline.ts'
 import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
+import { bytesOf } from './write-batch.ts'
 
 export interface ForwardedCallsOptions {
   readonly clock: Clock
@@ -22,6 +23,8 @@ export interface ForwardedCallsOptions {
   readonly isLate: (located: LocatedCall) => boolean
   /** Called repeatedly while a response is slow to arrive. */
   readonly onSlow: (shard: number, node: string) => void
+  /** Whether the shard's leader has responded to `onSlow` since this time. */
+  readonly hasResponded: (shard: number, sinceMs: number) => boolean
   /** Called when a call's deadline passes while it waits behind other calls to its node. */
   readonly onBacklog: (shard: number) => void
 }
@@ -45,6 +48,8 @@ interface ForwardedCall {
 const responseMsMax = 300
 /** The longest wait beyond a call's timeout, for a shard that stays busy. */
 export const forwardedGraceMs = 300_000
+/** A connection moves one flow-control window per round trip, and a round trip between overloaded nodes can take seconds. */
+const bytesPerMsMin = 256
 
 /**
  * Ends the wait for responses that can no longer be expected. A call times out here instead of in the transport, because
@@ -58,6 +63,8 @@ export class ForwardedCalls {
   private readonly byShard = new Map<number, ChurnMap<number, ForwardedCall>>()
   /** By node. The leader knows nothing of a call that is still on its way, or whose response is. */
   private readonly backlogs = new Map<string, Backlog>()
+  /** The results of `bytesTo` in the current review. */
+  private readonly reviewedBytes = new Map<string, number>()
   private lastId = 0
 
   constructor(options: ForwardedCallsOptions) {
@@ -142,9 +149,25 @@ export class ForwardedCalls {
   }
 
   private isLate({ located, node, sentMs }: ForwardedCall, nowMs: number): boolean {
-    const delayMs = nowMs < located.deadline ? 0 : this.backlogOf(node).delayMs
-    if (delayMs > 0 && nowMs < sentMs + delayMs + located.timeoutMs) this.options.onBacklog(located.shard)
+    if (nowMs < located.deadline) return false
+    const { shard, timeoutMs } = located
+    // Large calls are sent interleaved, so none may have completed yet.
+    const sendingMs = this.options.hasResponded(shard, sentMs) ? this.bytesTo(node) / bytesPerMsMin : 0
+    const delayMs = Math.max(this.backlogOf(node).delayMs, sendingMs)
+    if (delayMs >= backlogMsMin && nowMs < sentMs + delayMs + timeoutMs) this.options.onBacklog(shard)
     return this.options.isLate(located)
+  }
+
+  /** The size of the calls that wait for the node. */
+  private bytesTo(node: string): number {
+    const known = this.reviewedBytes.get(node)
+    if (known !== undefined) return known
+    let bytes = 0
+    for (const waiting of this.byShard.values())
+      for (const call of waiting.values())
+        if (call.node === node) for (const each of call.batch) bytes += bytesOf(each)
+    this.reviewedBytes.set(node, bytes)
+    return bytes
   }
 
   private addShard(shard: number): ChurnMap<number, ForwardedCall> {
@@ -157,6 +180,7 @@ export class ForwardedCalls {
   review(): void {
     const nowMs = this.options.clock.now()
     const beforeMs = nowMs - responseMsMax
+    if (this.reviewedBytes.size > 0) this.reviewedBytes.clear()
     for (const [shard, waiting] of this.byShard) {
       if (waiting.size === 0) continue
       const leader = this.options.leaderOf(shard)

@@ -105,6 +105,7 @@ export class ShardCalls {
     this.forwarded = new ForwardedCalls({
       isLate: located => this.isLate(located),
       onSlow: (shard, node) => this.busy.query(shard, node),
+      hasResponded: (shard, sinceMs) => this.busy.hasResponded(shard, sinceMs),
       onBacklog: shard => this.busy.note(shard),
       clock,
       timeoutMsMax: options.timeoutMsMax,

@@ -69,7 +69,7 @@ export function batchOf(
   return batch
 }
 
-const bytesOf = ({ args }: LocatedCall) => args.reduce((sum, { length }) => sum + length + 1, 0)
+export const bytesOf = ({ args }: LocatedCall) => args.reduce((sum, { length }) => sum + length + 1, 0)
 
 export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
   const writer = new ByteWriter()

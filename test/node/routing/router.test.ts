@@ -663,6 +663,26 @@ describe('an unknown outcome', () => {
     assert.equal(bench.existing.length, 1)
   })
 
+  for (const [isAlive, what] of [
+    [true, 'is awaited for as long as the large calls to its node can take to send'],
+    [false, 'is not awaited for large calls to a node that responds to nothing'],
+  ] as const)
+    it(what, async () => {
+      const bench = new Bench()
+      bench.forwarded = () => new Promise(() => {})
+      if (!isAlive) bench.isBusy = new Promise(() => {})
+      const errors: unknown[] = []
+      for (const [shard, value] of [
+        [1, 'v'],
+        [2, 'v'.repeat(4 * 2 ** 20)],
+      ] as const)
+        bench.run('SET', [keyOn(shard), value], { timeoutMs: 5_000 }).catch(error => errors.push(error.code))
+      await bench.pass(isAlive ? 20_000 : 4_500)
+      assert.deepEqual(errors, [])
+      await bench.pass(isAlive ? 6_000 : 1_000)
+      assert.deepEqual(errors, ['DEADLINE', 'DEADLINE'])
+    })
+
   it('is awaited while earlier calls to other shards of its node complete, but not while later ones pass it', async () => {
     const bench = new Bench()
     const responders: (() => void)[] = []
