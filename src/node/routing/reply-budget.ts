@@ -4,6 +4,8 @@
  * The size of a reply is known only once its read has run. A large reply that does not fit is therefore dropped at once. The
  * read waits for a reservation of that size, and runs again. Until then it holds no memory.
  *
+ * A write cannot run again, so its reply is kept. Instead, its shard applies no further entry until another such reply fits.
+ *
  * A client that does not read must not stop the others. If little is sent for a while, the unsent bytes are written
  * off, and others continue with a small allowance. The limits of its connection deal with that client (wire/shared/connections.ts).
  */
@@ -22,7 +24,7 @@ export const replyLimits = {
 } as const
 
 export class ReplyBudget {
-  /** The number of replies that were dropped. */
+  /** The number of replies that did not fit. */
   waits = 0
   private readonly clock: Clock
   private readonly bytesMax: number
@@ -60,6 +62,15 @@ export class ReplyBudget {
     this.promisedBytes += bytes
     this.release(bytes)
     return 0
+  }
+
+  /** Counts the reply of a write. Returns null, or if another one would not fit, a promise that resolves once it does. */
+  keep(reply: Reply): Promise<void> | null {
+    const bytes = bytesOfReply(reply)
+    if (bytes < replyLimits.largeBytes) return null
+    this.promisedBytes += bytes
+    this.release(bytes)
+    return this.fits(bytes) ? null : this.reserve(bytes).then(() => this.release(bytes))
   }
 
   /** Resolves in the order of the calls. The caller must `release` the bytes when its read has ended. */

@@ -527,6 +527,11 @@ export class ShardCalls {
     const { command, args, call, deadline, isAtFollower, successor, trace } = located
     const settle = (result: Settled) => {
       if (!result.ok) this.countProposal(command, result.error)
+      else if (command.access === 'write' && trace !== undefined)
+        for (const reply of result.replies) {
+          const hasSpace = this.replies.keep(reply)
+          if (hasSpace !== null) replica.holdApply(hasSpace)
+        }
       done(
         result.ok
           ? this.fitted(located, applied(resultOf(command, result, isStamped ? replica : null)))

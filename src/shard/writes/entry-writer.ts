@@ -17,6 +17,8 @@ import { isBackground } from '../upkeep/background.ts'
 export const entryLimits = {
   /** A batch is applied without a pause, so this bounds how long it holds up the loop. */
   batchWritesMax: 64,
+  /** The same for a batch with a write that returns stored data, because all its replies are in memory at once. */
+  returningWritesMax: 16,
   batchBytesMax: 32 * 1024,
   /** Above this size, an extra copy costs more than a separate buffer. */
   smallBytesMax: 2 * 1024,
@@ -45,6 +47,7 @@ export class EntryWriter<Item> {
   private readonly drafts: Draft<Item>[] = shortList()
   /** The last entry, if further writes may join it. */
   private open: Draft<Item> | null = null
+  private openWritesMax = 0
   private readonly arena: Arena
   private readonly batchBytesMax: number
 
@@ -54,7 +57,13 @@ export class EntryWriter<Item> {
   }
 
   /** Returns how many bytes the entries grew by, at most `bytesMax`, which must be `envelopeBytes(envelope)`. */
-  add(envelope: Envelope, item: Item, bytesMax = envelopeBytes(envelope), isAlone = false): number {
+  add(
+    envelope: Envelope,
+    item: Item,
+    bytesMax = envelopeBytes(envelope),
+    isAlone = false,
+    returnsData = false,
+  ): number {
     const { writer } = this
     if (isAlone || bytesMax > entryLimits.smallBytesMax) {
       const data = encodeEnvelope(envelope)
@@ -69,10 +78,12 @@ export class EntryWriter<Item> {
       !envelope.operations.some(runsScript)
     const from = writer.written
     const { open } = this
+    const writesMax = returnsData ? entryLimits.returningWritesMax : entryLimits.batchWritesMax
     if (mayShare && open !== null && from - open.from + bytesMax <= this.batchBytesMax) {
       writeEnvelope(writer, envelope)
       open.to = writer.written
-      if (open.items.push(item) === entryLimits.batchWritesMax) this.open = null
+      this.openWritesMax = Math.min(this.openWritesMax, writesMax)
+      if (open.items.push(item) >= this.openWritesMax) this.open = null
       return open.to - from + (open.items.length === 2 ? batchHeaderBytes : 0)
     }
     writeBatchHeader(writer)
@@ -80,6 +91,7 @@ export class EntryWriter<Item> {
     const draft = { data: null, from, to: writer.written, items: [item] }
     this.drafts.push(draft)
     this.open = mayShare ? draft : null
+    this.openWritesMax = writesMax
     return draft.to - from - batchHeaderBytes
   }
 

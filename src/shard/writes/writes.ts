@@ -241,7 +241,8 @@ export class Writes {
           this.waitForSpace()
           break
         }
-        bytes += entries.add(envelope, write, bytesMax, this.options.machine.isIncremental(envelope))
+        const isAlone = this.options.machine.isIncremental(envelope)
+        bytes += entries.add(envelope, write, bytesMax, isAlone, this.returnsData(write))
       } catch (error) {
         if (!isError(error)) throw error
         write.settle({ ok: false, error, isDefinite: true })
@@ -300,6 +301,14 @@ export class Writes {
   /** Whether the write only deletes rows, which is allowed on a full disk. */
   private frees(write: Write): boolean {
     return write.operations.every(({ command, args }) => isFreeing(this.options.table.get(command), args))
+  }
+
+  private returnsData({ operations }: Write): boolean {
+    for (const { command } of operations) {
+      const { takes, isReplyLong } = this.commandOf(command)
+      if (takes === true || isReplyLong === true) return true
+    }
+    return false
   }
 
   private noteProposed(index: number, writes: (Write | null)[], computed?: readonly EntryResult[]): void {
