@@ -30,6 +30,7 @@ import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
 import { ExpiryCounts } from './expiry-counts.ts'
 import { helpFor } from './help.ts'
 import { KeyCall } from './key-call.ts'
+import { rejectLostReply } from './lost-replies.ts'
 import { checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
 import { ownCommands } from './own-commands.ts'
 import type { CommandName, RedisRequest, RespReply } from './ports.ts'
@@ -171,6 +172,7 @@ export class Dispatcher {
     const command = this.findLocal(client, name, given)
     const args = isScan(upper) ? await withPosition(client, upper, given) : given
     const reply = await this.call(client, command, args, shardsCovered(client, upper, args))
+    rejectLostReply(command, args, reply)
     const value = redisValue(command, args, reply)
     return isScan(upper) ? withCursor(client, upper, args, value) : value
   }

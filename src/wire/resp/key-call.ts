@@ -6,6 +6,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallReceiver, CallResult } from '../../node/ports.ts'
 import type { Service } from '../../node/service.ts'
 import { startCall } from '../shared/start-call.ts'
+import { rejectLostReply } from './lost-replies.ts'
 
 /**
  * A Redis command in flight at the node. It takes the place of a chain of promises: a pipeline keeps hundreds of commands
@@ -50,6 +51,7 @@ export class KeyCall implements CallReceiver {
   private replyOf({ reply, revision }: CallResult): RedisValue | Error {
     try {
       this.noteRevision?.(revision)
+      rejectLostReply(this.command, this.args, reply)
       return redisValue(this.command, this.args, reply)
     } catch (error) {
       return error as Error

@@ -23,6 +23,7 @@ import { plainPopOf } from './blocking-commands.ts'
 import type { RespClient } from './client.ts'
 import { isScan, withCursor, withPosition } from './cursors.ts'
 import { selectable } from './databases.ts'
+import { rejectLostReply } from './lost-replies.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
 import { RespError } from './values.ts'
 
@@ -258,6 +259,8 @@ export class Transaction {
     const { client } = this
     const rejection = rejectionIn(reply)
     if (rejection !== undefined) return { kind: 'error', text: client.dispatcher.errorText(rejection) }
+    // The other replies are lost with it, so the error is that of the whole transaction.
+    rejectLostReply(table.get(name)!, sent.args, reply)
     const value = redisValue(table.get(name)!, sent.args, reply)
     return isScan(name) ? withCursor(client, name, args, value) : toReply(value)
   }
