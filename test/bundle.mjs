@@ -44,10 +44,10 @@ const programs = [
 ]
 
 /**
- * Packages that cannot be bundled. koffi and @node-rs/crc32 load native libraries, and prom-client is
- * CommonJS and would lose its named exports in a dynamic import. jsonc-parser loads its parts through a UMD wrapper.
+ * Packages that cannot be bundled. koffi and @node-rs/crc32 load native libraries, and prom-client and the AWS SDK are
+ * CommonJS and would lose their named exports in a dynamic import. jsonc-parser loads its parts through a UMD wrapper.
  */
-const installed = ['@node-rs/crc32', 'koffi', 'prom-client', 'jsonc-parser']
+const installed = ['@node-rs/crc32', 'koffi', 'prom-client', 'jsonc-parser', '@aws-sdk/client-s3']
 /** Packages that only tests use. */
 const ofTests = [
   'playwright-core',
