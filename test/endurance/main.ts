@@ -6,6 +6,7 @@ import { formatDuration, parseDuration } from '../../src/lib/units.ts'
 import { shortage } from '../bench/suites/disk-space.ts'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { removeDirectory } from '../lib/cluster-node.ts'
+import { missingS3 } from '../lib/s3-server.ts'
 import { type Findings, judgedMsMin, reportOf } from './report.ts'
 import { runSoak } from './run.ts'
 
@@ -22,6 +23,7 @@ It needs Linux. The directory that it prints holds the report, the samples and t
   --load N                 factor for all rates; 1 is about 300 operations per second (default 1).
                            With less, caches and files take longer to fill, and can look like leaks
   --shards N               number of shards (default 16)
+  --bucket                 back up to a bucket of MinIO on this machine, with a key, instead of to a directory
   -h, --help
 
 "npm run test:soak" is something else: the tier of slow tests.`
@@ -32,6 +34,7 @@ const values = parseCommandLine(help, {
   'sample-interval': { type: 'string', default: '30s' },
   load: { type: 'string', default: '1' },
   shards: { type: 'string', default: '16' },
+  bucket: { type: 'boolean', default: false },
 })
 
 const spaceNeededBytes = 4 * 2 ** 30
@@ -52,10 +55,12 @@ const options = {
   sampleIntervalMs: durationOf('sample-interval'),
   load: positive('load'),
   shardCount: positive('shards'),
+  usesBucket: values.bucket,
 }
 if (options.sampleIntervalMs > options.faultIntervalMs)
   usage('--sample-interval: expected at most --fault-interval, because a fault follows a sample')
 if (process.platform !== 'linux') usage('the endurance run reads /proc, so it needs Linux')
+if (values.bucket && missingS3('minio')) usage('--bucket: minio is not installed')
 const tooSmall = shortage(spaceNeededBytes)
 if (tooSmall !== null) usage(tooSmall)
 

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { appendFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,6 +12,7 @@ import { promisify } from 'node:util'
 import { connect } from '../../src/client/entry.ts'
 import { Cluster } from '../lib/cluster-harness.ts'
 import { programPath } from '../lib/cluster-program.ts'
+import { bucket, type Env, S3Server, s3Env } from '../lib/s3-server.ts'
 import { type Contents, contentsOf, differences } from './contents.ts'
 import { Faults } from './faults.ts'
 import { jobs } from './jobs.ts'
@@ -28,6 +30,7 @@ export interface SoakOptions {
   /** A factor for the rates of all workloads. */
   readonly load: number
   readonly shardCount: number
+  readonly usesBucket: boolean
   /** Receives the backups, the samples and the nodes' logs. */
   readonly directory: string
   readonly print: (line: string) => void
@@ -40,16 +43,34 @@ const archiveLagMsMax = 5_000
 const backupsPerRun = 24
 const differencesShown = 10
 
-const roundhouse = (...args: string[]) => promisify(execFile)(process.execPath, [programPath(), ...args])
+interface Backups {
+  readonly location: string
+  /** The directory that has their files. */
+  readonly files: string
+  readonly env: Env
+}
+
+/** The server runs until this process exits. */
+async function startBucket(directory: string): Promise<Backups> {
+  const server = await new S3Server('minio').start(join(directory, 'backups'))
+  const keyFile = join(directory, 'backup.key')
+  writeFileSync(keyFile, randomBytes(32).toString('hex'), { mode: 0o600 })
+  const env = { ...s3Env(server.endpoint), BACKUP_KEY_FILE: keyFile }
+  return { location: `s3://${bucket}/soak`, files: join(server.directory, bucket), env }
+}
 
 /** Adds to `findings` as it goes, so that a failed run has a report too. Rejects at the first failed check. */
 export async function runSoak(options: SoakOptions, findings: Findings): Promise<void> {
   const { durationMs, shardCount, directory, print } = options
-  const backups = join(directory, 'backups')
+  const path = join(directory, 'backups')
+  const backups = options.usesBucket ? await startBucket(directory) : { location: path, files: path, env: {} }
+  const { location, env } = backups
+  const roundhouse = (...args: string[]) =>
+    promisify(execFile)(process.execPath, [programPath(), ...args], { env: { ...process.env, ...env } })
   const backupMinutes = Math.ceil(durationMs / backupsPerRun / 60_000)
   const backupFlags = `--backup-continuous --backup-interval ${backupMinutes}m --backup-keep 2`.split(' ')
   const memoryFlags = ['--memory', '512MiB']
-  const flags = [...memoryFlags, '--backup-dir', backups, ...backupFlags]
+  const flags = [...memoryFlags, '--backup-dir', location, ...backupFlags]
   const runtime = ['--max-semi-space-size=64', '--expose-gc', '--import', probeUrl]
   const aliveAtMs = Date.now() + durationMs + 3_600_000
   let workloads: readonly Workload[] = []
@@ -65,9 +86,9 @@ export async function runSoak(options: SoakOptions, findings: Findings): Promise
   }
 
   // Leaving this block kills all nodes and deletes their data.
-  await Cluster.with({ nodes, shardCount, flags, runtime }, async cluster => {
+  await Cluster.with({ nodes, shardCount, flags, runtime, env }, async cluster => {
     try {
-      workloads = await endure(cluster, backups, options, findings)
+      workloads = await endure(cluster, backups.files, options, findings)
       print('checking the remaining data')
       ;[original] = await Promise.all([check(cluster), sleep(archiveLagMsMax)])
       findings.passed.push('Every acknowledged write was found, and the replicas are equal.')
@@ -81,7 +102,7 @@ export async function runSoak(options: SoakOptions, findings: Findings): Promise
 
   print('restoring a new cluster from the archive')
   await Cluster.with({ nodes: 1, shardCount, flags: memoryFlags }, async cluster => {
-    await roundhouse('restore', backups, '--at', 'latest', '--node', cluster.node(1).address)
+    await roundhouse('restore', location, '--at', 'latest', '--node', cluster.node(1).address)
     const found = differences(original, await check(cluster))
     const shown = found.slice(0, differencesShown).join(', ')
     assert.ok(found.length === 0, `the restored cluster has ${found.length} differences: ${shown}`)
