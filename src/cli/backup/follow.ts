@@ -59,6 +59,7 @@ export async function follow(directory: string, input: Input, shell: Shell, step
   let isFollowing = false
   const onSignal = () => (isFollowing ? ended.resolve(null) : calls.abort(shell.signal.reason))
   shell.signal.addEventListener('abort', onSignal, { once: true })
+  if (shell.signal.aborted) onSignal()
   // The clock's timers do not keep the process alive.
   const alive = setInterval(() => {}, 60_000)
   const work = async (nodes: Nodes) => {

@@ -18,7 +18,7 @@ import {
   withNodes,
 } from '../core/connection.ts'
 import { countText, printResult } from '../core/print.ts'
-import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { type Input, inputOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
 import { importCluster, isClusterUrl } from './import-cluster.ts'
@@ -258,9 +258,10 @@ async function importLines(
   printResult(input, shell, { ...counts, geo_objects: geoObjects }, text)
 }
 
-function sourceOf(file: string | undefined, { stdin, signal }: Shell): AsyncIterable<Uint8Array | string> {
+function sourceOf(file: string | undefined, shell: Shell): AsyncIterable<Uint8Array | string> {
+  const { stdin, signal } = shell
   if (file !== undefined && file !== '-') return createReadStream(file, { signal, highWaterMark: 256 * 1024 })
   if (stdin.isTerminal || stdin.stream === null)
     throw new UsageError(['source: expected a file, a Redis URL, or lines on standard input'])
-  return stdin.stream as unknown as AsyncIterable<Uint8Array | string>
+  return inputOf(shell)!
 }

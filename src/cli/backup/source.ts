@@ -17,7 +17,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { secondsText } from '../../lib/units.ts'
 import { directoryStorage, type Storage } from '../../objects/storage.ts'
 import { ProgressBar } from '../core/progress.ts'
-import { type Input, type OptionSpec, type Shell, UsageError } from '../core/shell.ts'
+import { type Input, inputOf, type OptionSpec, type Shell, UsageError } from '../core/shell.ts'
 import { ByteBar } from './byte-bar.ts'
 import { keepHeapSmall } from './small-heap.ts'
 import { keysOf, storageOf } from './storage.ts'
@@ -167,7 +167,8 @@ export async function withBackup<Result>(
     throw new UsageError(['-: a backup is expected on standard input'])
   const path = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
   try {
-    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, path, isOurs).catch((error: Error) => {
+    await unpack(inputOf(shell)!, path, isOurs).catch((error: Error) => {
+      shell.signal.throwIfAborted()
       if (!isOutOfSpace(error)) throw error
       const why = `there is no space to unpack the archive (${error.message}); set TMPDIR to a larger disk`
       throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })

@@ -106,6 +106,7 @@ class Prompt {
       source.destroy()
     }
     signal.addEventListener('abort', stop, { once: true })
+    if (signal.aborted) stop()
     let number = 0
     try {
       for await (const lines of linesOf(source, { lineBytesMax, isInterrupted: () => signal.aborted })) {

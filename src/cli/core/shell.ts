@@ -2,6 +2,7 @@
  * Defines a subcommand and its environment. A subcommand describes itself as data. Parsing, help, the check for unknown
  * options and the usage line are all derived from that description, so they cannot disagree.
  */
+import { addAbortSignal, type Readable } from 'node:stream'
 import { type ErrorCode, hasCode, isError, type RemoteError } from '../../errors.ts'
 import { LineTooLarge, UnreadableText } from '../../lib/saved-text.ts'
 
@@ -30,6 +31,12 @@ export interface Source {
   readonly isPiped?: boolean
   /** Null if stdin is not available, because the prompt is reading it. */
   readonly stream: NodeJS.ReadableStream | null
+}
+
+/** Standard input, or null. Reading it fails once the subcommand is interrupted, which would otherwise wait for its end. */
+export function inputOf({ stdin: { stream }, signal }: Shell): AsyncIterable<Buffer> | null {
+  // The error may precede the first read, which then throws it.
+  return stream && addAbortSignal(signal, stream as Readable).on('error', () => {})
 }
 
 export interface Output {

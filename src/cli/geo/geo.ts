@@ -13,6 +13,7 @@ import { countText, isJson, printJson, printResult } from '../core/print.ts'
 import {
   exitCodes,
   type Input,
+  inputOf,
   type OptionSpec,
   type Shell,
   type Subcommand,
@@ -213,13 +214,14 @@ async function readFile(text: string, columns: GeoColumns): Promise<GeoFile> {
   }
 }
 
-async function textIn({ options: { file } }: Input, { stdin }: Shell): Promise<string> {
-  const stream = file === undefined ? stdin.stream : createReadStream(String(file))
+async function textIn({ options: { file } }: Input, shell: Shell): Promise<string> {
+  const stream = file === undefined ? inputOf(shell) : createReadStream(String(file))
   if (stream === null) throw new UsageError(['standard input is not available at the prompt; use --file'])
   const chunks: Buffer[] = []
   try {
     for await (const chunk of stream) chunks.push(Buffer.from(chunk as Buffer))
   } catch (error) {
+    shell.signal.throwIfAborted()
     throw new UsageError([`--file ${file}: ${systemReason(error)}`])
   }
   return textOf(Buffer.concat(chunks))

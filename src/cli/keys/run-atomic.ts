@@ -31,11 +31,11 @@ export type OperationLine =
       readonly key: Buffer | undefined
     }
 
-/** Throws UsageError with the line number. */
-export function readLines(path: string): OperationLine[] {
+/** `given` stands for the file's contents. Throws UsageError with the line number. */
+export function readLines(path: string, given?: Buffer): OperationLine[] {
   let bytes: Buffer
   try {
-    bytes = readFileSync(path === '-' ? 0 : path)
+    bytes = given ?? readFileSync(path)
   } catch (error) {
     throw new UsageError([`--atomic ${path}: ${systemReason(error)}`])
   }

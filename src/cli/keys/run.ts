@@ -1,8 +1,9 @@
+import { buffer } from 'node:stream/consumers'
 import { replyJson } from '../../api/json/reply.ts'
 import { withSuggestion } from '../core/calls.ts'
 import { connectionOptions, databaseOption, outputOption, withDatabase } from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
-import { type Subcommand, UsageError } from '../core/shell.ts'
+import { inputOf, type Subcommand, UsageError } from '../core/shell.ts'
 import { readLines, runAtomic } from './run-atomic.ts'
 
 export const runSubcommand: Subcommand = {
@@ -40,7 +41,9 @@ export const runSubcommand: Subcommand = {
     const { atomic } = input.options
     if ((command === '') === (atomic === undefined))
       throw new UsageError(['expected a command, or a file of commands with --atomic FILE'])
-    const lines = atomic === undefined ? null : readLines(String(atomic))
+    const stdin = atomic === '-' ? inputOf(shell) : undefined
+    if (stdin === null) throw new UsageError(['standard input is not available at the prompt; name a file'])
+    const lines = atomic === undefined ? null : readLines(String(atomic), stdin && (await buffer(stdin)))
     const isJson = input.options.output === 'json'
     return await withDatabase(input, shell, async nodes => {
       if (lines !== null) {

@@ -10,7 +10,7 @@ import {
   withDatabase,
 } from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
-import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { type Input, inputOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 
 export const setSubcommand: Subcommand = {
   path: ['set'],
@@ -94,11 +94,12 @@ function readFile(path: string): Uint8Array {
   }
 }
 
-async function readAll({ stdin }: Shell): Promise<Uint8Array> {
-  if (stdin.stream === null) throw new UsageError(['standard input is in use by the prompt: use --file'])
+async function readAll(shell: Shell): Promise<Uint8Array> {
+  const stream = inputOf(shell)
+  if (stream === null) throw new UsageError(['standard input is in use by the prompt: use --file'])
   const chunks: Uint8Array[] = []
   let bytes = 0
-  for await (const chunk of stdin.stream) {
+  for await (const chunk of stream) {
     chunks.push(Buffer.from(chunk))
     bytes += chunk.length
     if (bytes > valueBytesMax) throw tooLarge('standard input')

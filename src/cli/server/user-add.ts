@@ -153,6 +153,8 @@ function lineOf(stream: NodeJS.ReadableStream, signal: AbortSignal): Promise<str
         else typed = Buffer.concat([typed, Buffer.of(byte)])
       }
     }
+    signal.addEventListener('abort', () => reject(interrupted(signal)), { once: true })
+    if (signal.aborted) reject(interrupted(signal))
     stream.on('data', take).on('end', end).on('error', reject)
   })
 }

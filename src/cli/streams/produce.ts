@@ -138,6 +138,7 @@ class ProduceRun {
     // Ctrl-C ends the input. Complete lines that were already read are still sent.
     const stop = () => (source as { destroy?: () => void }).destroy?.()
     signal.addEventListener('abort', stop, { once: true })
+    if (signal.aborted) stop()
     const options = { lineBytesMax, isInterrupted: () => signal.aborted, isRaw: raw === true }
     let line = 0
     let problem: unknown = null
