@@ -178,8 +178,48 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     assert.equal(containers[0].volumeMounts.find(isBackups).mountPath, backupDir)
   })
 
+  it('schedules backups into a bucket, with its credentials and the key from secrets', () => {
+    const bucket = {
+      url: 's3://acme/prod',
+      region: 'eu-west-1',
+      endpoint: 'http://minio:9000',
+      secretName: 'y',
+    }
+    const objects = render(stringify({ backup: { bucket, keySecretName: '123' } }, { version: '1.1' }))
+    const { volumes, containers } = parse(objects.get('StatefulSet store-roundhouse')!).spec.template.spec
+    const named = (wanted: string) => (each: { name: string }) => each.name === wanted
+    // The settings would need the file itself.
+    const { BACKUP_KEY_FILE: backupKeyFile, ...env } = environmentOf(objects, 0)
+    const { backupDir } = readSettings({}, env)
+    assert.deepEqual(
+      [backupDir, env.AWS_REGION, env.AWS_ENDPOINT_URL],
+      [bucket.url, bucket.region, bucket.endpoint],
+    )
+    for (const key of ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY'])
+      assert.deepEqual(containers[0].env.find(named(key)).valueFrom.secretKeyRef, { name: 'y', key })
+    assert.equal(volumes.find(named('backup-key')).secret.secretName, '123')
+    assert.equal(
+      `${containers[0].volumeMounts.find(named('backup-key')).mountPath}/backup.key`,
+      backupKeyFile,
+    )
+    assert.throws(
+      () => render(stringify({ backup: { bucket: { url: bucket.url }, volume: { emptyDir: {} } } })),
+      /exclude each other/,
+    )
+  })
+
+  it('gives the pods a service account for a web identity, even if they need none for their zone', () => {
+    const annotations = { 'eks.amazonaws.com/role-arn': 'arn:aws:iam::123456789012:role/backups' }
+    const objects = render(stringify({ serviceAccount: { annotations } }), { kubernetes: '1.35' })
+    const { serviceAccountName } = parse(objects.get('StatefulSet store-roundhouse')!).spec.template.spec
+    assert.deepEqual(
+      parse(objects.get(`ServiceAccount ${serviceAccountName}`)!).metadata.annotations,
+      annotations,
+    )
+  })
+
   it('renders without the values that --reuse-values leaves out', () => {
-    const objects = render('rollout: null\nbackup: null\nclusterDomain: null')
+    const objects = render('rollout: null\nbackup: null\nserviceAccount: null\nclusterDomain: null')
     assert.deepEqual(objects, render())
   })
 

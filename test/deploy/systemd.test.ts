@@ -8,9 +8,9 @@ const unit = readFileSync('deploy/systemd/roundhouse@.service', 'utf8')
 const valuesOf = (name: string) => new RegExp(`^${name}=(.*)$`, 'm').exec(unit)?.[1]?.split(' ') ?? []
 
 /** The settings of an instance whose own file sets only the port. */
-function settingsOf(instance: string, port: string) {
+function settingsOf(instance: string, port: string, enabled = /^#(?=BACKUP_DIR=\/)/gm) {
   const ofUnit = valuesOf('Environment').join('\n').replaceAll('%i', instance).replaceAll('%H', 'db1.example')
-  const shared = readFileSync('deploy/systemd/roundhouse.env', 'utf8').replace('#BACKUP_DIR', 'BACKUP_DIR')
+  const shared = readFileSync('deploy/systemd/roundhouse.env', 'utf8').replace(enabled, '')
   return readSettings({}, { ...parseEnv(ofUnit), ...parseEnv(shared), PORT: port })
 }
 
@@ -40,4 +40,9 @@ it('the systemd unit allows what its settings file needs', () => {
   assert.equal(host, '0.0.0.0')
   assert.ok(valuesOf('RestrictAddressFamilies').includes('AF_NETLINK'))
   assert.ok(valuesOf('ReadWritePaths').includes(`-${backupDir}`))
+})
+
+it('the settings file of the systemd unit takes a bucket and a key', () => {
+  assert.equal(settingsOf('a1', '8081', /^#(?=BACKUP_DIR|AWS_)/gm).backupDir, 's3://acme-backups/prod')
+  assert.throws(() => settingsOf('a1', '8081', /^#(?=BACKUP_)/gm), /key file \/etc\/roundhouse\/backup.key/)
 })

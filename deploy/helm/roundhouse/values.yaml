@@ -21,11 +21,26 @@ persistence:
   # Defaults to the Kubernetes cluster's default class.
   storageClass: ''
 
-# Scheduled backups (docs/operations/backup.md).
+# Scheduled backups (docs/operations/backup.md), to a volume or a bucket. The setting BACKUP_CONTINUOUS also archives every write.
 backup:
   # A volume source that all pods can write to, such as { persistentVolumeClaim: { claimName: backups } } with ReadWriteMany.
-  # It is mounted at /backups, which becomes BACKUP_DIR. The setting BACKUP_CONTINUOUS also archives every write there.
+  # It is mounted at /backups, which becomes BACKUP_DIR.
   volume: {}
+  # See docs/operations/backup-storage.md.
+  bucket:
+    # s3://BUCKET/PREFIX
+    url: ''
+    region: ''
+    # The URL of a store other than AWS.
+    endpoint: ''
+    # A secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Not needed with a web identity (see serviceAccount).
+    secretName: ''
+  # A secret whose key backup.key encrypts the backups. Keep a copy outside of Kubernetes, and restart the pods after a change.
+  keySecretName: ''
+
+serviceAccount:
+  # Gives the pods a service account with these annotations, such as eks.amazonaws.com/role-arn for a web identity.
+  annotations: {}
 
 rollout:
   # How long a terminating pod keeps running while another replica of one of its shards is down.

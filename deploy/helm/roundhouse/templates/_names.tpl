@@ -53,6 +53,10 @@ capabilities: { drop: [ALL] }
 {{- if and (.Values.rbac).create (semverCompare "<1.35-0" .Capabilities.KubeVersion.Version) (not (hasKey .Values.settings "ZONE")) }}true{{ end }}
 {{- end }}
 
+{{- define "roundhouse.hasAccount" -}}
+{{- if or (include "roundhouse.asksForZone" .) (.Values.serviceAccount).annotations }}true{{ end }}
+{{- end }}
+
 {{- /*
 Takes { name, replicas, pods }. Prints the lowest pod that is missing or not ready while a higher one is ready. A rolling update
 starts at the highest pod, so it would then take down a second one.

@@ -10,6 +10,11 @@
 {{- /* With --reuse-values, values that are newer than the release are absent. */}}
 {{- $waitSeconds := dig "waitSeconds" 3600 (.Values.rollout | default dict) | int }}
 {{- $backups := (.Values.backup).volume }}
+{{- $bucket := (.Values.backup).bucket | default dict }}
+{{- $backupKey := (.Values.backup).keySecretName }}
+{{- if and $backups $bucket.url }}
+{{- fail "backup.volume and backup.bucket.url exclude each other" }}
+{{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and $running (not (.Values.rollout).force) }}
 {{- $pods := (lookup "v1" "Pod" .Release.Namespace "").items }}
@@ -32,6 +37,12 @@
 }}
 {{- if $backups }}
 {{- $_ := set $settings "BACKUP_DIR" "/backups" }}
+{{- end }}
+{{- range $key, $value := dict "BACKUP_DIR" $bucket.url "AWS_REGION" $bucket.region "AWS_ENDPOINT_URL" $bucket.endpoint }}
+{{- if $value }}{{ $_ := set $settings $key $value }}{{ end }}
+{{- end }}
+{{- if $backupKey }}
+{{- $_ := set $settings "BACKUP_KEY_FILE" "/backup-key/backup.key" }}
 {{- end }}
 {{- if .Values.tls.secretName }}
 {{- $_ := merge $settings (dict "TLS_CERT_PATH" "/tls/$(NODE_ID).crt" "TLS_KEY_PATH" "/tls/$(NODE_ID).key" "TLS_CA_PATH" "/tls/ca.crt") }}
@@ -70,7 +81,7 @@ spec:
       # Service variables, such as HTTP_PORT for a service named `http`, would be read as settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      {{- if $asksForZone }}
+      {{- if include "roundhouse.hasAccount" . }}
       serviceAccountName: {{ $name }}
       {{- end }}
       # The preStop hook's limit, plus time to transfer leadership.
@@ -142,6 +153,12 @@ spec:
             - name: MEMORY
               valueFrom: { resourceFieldRef: { resource: limits.memory } }
             {{- end }}
+            {{- if $bucket.secretName }}
+            {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+            - name: {{ . }}
+              valueFrom: { secretKeyRef: { name: {{ quote $bucket.secretName }}, key: {{ . }} } }
+            {{- end }}
+            {{- end }}
             # The default address for the CLI in this container.
             - { name: ROUNDHOUSE_NODE, value: '127.0.0.1:8080' }
             {{- range $key, $value := mergeOverwrite $settings .Values.settings }}
@@ -195,9 +212,15 @@ spec:
             {{- if $backups }}
             - { name: backups, mountPath: /backups }
             {{- end }}
+            {{- if $backupKey }}
+            - { name: backup-key, mountPath: /backup-key, readOnly: true }
+            {{- end }}
             {{- include "roundhouse.mounts" . | nindent 12 }}
       volumes:
         {{- include "roundhouse.volumes" . | nindent 8 }}
+        {{- with $backupKey }}
+        - { name: backup-key, secret: { secretName: {{ quote . }} } }
+        {{- end }}
         {{- with $backups }}
         - name: backups
           {{- toYaml . | nindent 10 }}

@@ -1,13 +1,6 @@
 {{- /* Lets a pod read its machine's zone from the Node object. Only the init container mounts the token. */}}
 {{- if include "roundhouse.asksForZone" . }}
 {{- $name := include "roundhouse.name" . }}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ $name }}
-  labels: {{- include "roundhouse.labels" . | nindent 4 }}
-automountServiceAccountToken: false
----
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
