@@ -139,6 +139,11 @@ export interface OpenOptions extends BucketOptions, DirectoryOptions {
   readonly keys: Keys
 }
 
+/** Loading the AWS SDK blocks the thread for about 0.4 s, which a process that serves requests must spend beforehand. */
+export async function loadAdapterFor(location: string): Promise<void> {
+  if (bucketAt(location) !== null) await import('./bucket.ts')
+}
+
 /** Opens a path or `s3://BUCKET/PREFIX` without contacting it. Throws BACKUP for an invalid location. */
 export async function openStorage(location: string, options: OpenOptions): Promise<Storage> {
   const address = bucketAt(location)

@@ -28,6 +28,7 @@ import { firstExpiryMs, loadNodeCertificates, pathsOf } from '../net/tls/node-ce
 import { isUntrusted, tlsProblem } from '../net/tls/problem.ts'
 import { sizedBytesMin } from '../node/cluster/next-sizes.ts'
 import { Node } from '../node/node.ts'
+import { loadAdapterFor } from '../objects/storage.ts'
 import { Admission, type Verdict } from '../peer/admission.ts'
 import { ClusterName } from '../peer/cluster-name.ts'
 import { type NodeCredentials, nodeCredentials } from '../peer/tls.ts'
@@ -105,6 +106,7 @@ export const startNode: StartNode = (settings, log) =>
 async function start(settings: Settings, log: Logger, memory: Memory): Promise<RunningNode> {
   keepCallsInYoungGeneration()
   inlineGlobals()
+  await loadAdapterFor(settings.backupDir)
   const directory = await openDataDirectory({
     path: settings.dataDir,
     nodeId: settings.nodeId,
