@@ -1,14 +1,13 @@
-import { StorageError } from '../../objects/ports.ts'
 import { createHash } from 'node:crypto'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { hasCode, RemoteError, RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import { inParallel } from '../../lib/in-parallel.ts'
 import { programVersion } from '../../lib/version.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import { finalNameOf } from '../../objects/directory.ts'
+import { StorageError } from '../../objects/ports.ts'
 import { isProbe, type Storage } from '../../objects/storage.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
@@ -34,6 +33,7 @@ import { writeLines } from '../format/shard-file.ts'
 import { finishedManifest, readUnfinished, StepWriter, stepsAmong } from '../format/unfinished.ts'
 import type { Amounts } from '../progress.ts'
 import { densePartitions, dump, everything } from './dump.ts'
+import { overlappingUploads } from './overlap.ts'
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from './pull.ts'
 import { countsOf, positionOf } from './shard-facts.ts'
@@ -180,7 +180,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
     let passing = Promise.resolve()
     const failed = new AbortController()
     const signal = AbortSignal.any([run.signal, failed.signal])
-    const take = async (shard: number) => {
+    const take = async (shard: number, onUploading: ShardRun['onUploading']) => {
       signal.throwIfAborted()
       const moment = {
         barrier: barrier?.shards[shard] ?? null,
@@ -188,7 +188,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
       }
       const entry = await backUpShard(
         source,
-        { ...run, signal, puller, earlier, mayReuse, tally },
+        { ...run, signal, puller, earlier, mayReuse, tally, onUploading },
         shard,
         moment,
       )
@@ -199,8 +199,10 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
       })
       await passing
     }
-    await inParallel(waiting, run.shardsAtOnce ?? shardsAtOnce, shard =>
-      take(shard).catch((error: unknown) => {
+    // A caller that limits the shards has less memory to spare than time.
+    const overlaps = storage.store.isRemote && run.shardsAtOnce === undefined
+    await overlappingUploads(waiting, run.shardsAtOnce ?? shardsAtOnce, (shard, onUploading) =>
+      take(shard, overlaps ? onUploading : undefined).catch((error: unknown) => {
         // The other shards stop too.
         failed.abort(error)
         throw failed.signal.reason
@@ -360,6 +362,8 @@ interface ShardRun extends BackupRun {
   /** Whether an unchanged shard is taken from the earlier backup. */
   readonly mayReuse: boolean
   readonly tally: Tally
+  /** Called with the length of the shard's file when only the storage is still at work. */
+  readonly onUploading?: ((fileBytes: number) => void) | undefined
 }
 
 async function backUpShard(
@@ -411,6 +415,11 @@ async function backUpShard(
         earlier: earlier && { storage: earlier.storage, parts: old?.snapshot?.parts ?? [] },
         onReused: bytes => tally.advance(bytes),
         checkFacts,
+        async onRead(fileBytes) {
+          if (run.onUploading === undefined) return
+          await drop()
+          run.onUploading(fileBytes)
+        },
       })
       return { ...entryOf(facts), ...countsOf(facts, streams), ...written }
     }

@@ -28,6 +28,8 @@ export interface SnapshotRun {
   readonly onReused: (bytes: number) => void
   /** Called with the rows that shard-facts.ts collects, before any record file is read. */
   readonly checkFacts: (rows: RowStore) => void
+  /** Called with the length of the shard's file once the copy is no longer needed. */
+  readonly onRead?: (fileBytes: number) => Promise<void>
 }
 
 export interface WrittenSnapshot extends FileEntry, Required<Pick<ShardEntry, 'snapshot'>> {
@@ -51,6 +53,7 @@ export async function writeSnapshot(
     run.checkFacts(facts)
     for (const part of copy.parts)
       if (!entries.has(part)) entries.set(part, await writer.writeRecords(part, out))
+    await run.onRead?.(out.bytes)
   })
   return { ...file, snapshot: { term: copy.term, parts: copy.parts.map(part => entries.get(part)!) }, facts }
 }

@@ -15,7 +15,11 @@ export interface CheckOptions {
   readonly copyTo?: Storage | undefined
 }
 
-const filesAtOnce = { local: 2, remote: 8 }
+/** A bucket is slow to respond, so it gets more requests if the files are too small to use the memory of reading ahead. */
+function filesAtOnce({ store }: Storage, files: readonly FileEntry[]): number {
+  const largestBytes = files.reduce((max, { bytes }) => Math.max(max, bytes), 1)
+  return store.isRemote ? Math.min(32, Math.max(8, Math.floor(2 ** 25 / largestBytes))) : 2
+}
 
 /** Returns an error message for each shard that has a missing or damaged file. Throws if the storage fails or a key is missing. */
 export async function checkShards(
@@ -24,20 +28,17 @@ export async function checkShards(
   options: CheckOptions,
 ): Promise<ReadonlyMap<number, string>> {
   const files = shards.flatMap(entry => filesOf(entry).map(file => ({ shard: entry.shard, file })))
-  const found = await inParallel(
-    files,
-    filesAtOnce[storage.store.isRemote ? 'remote' : 'local'],
-    ({ shard, file }) =>
-      checkFile(storage, file, options).then(
-        () => [],
-        (error: Error) => {
-          // A disk that cannot read one file has lost it. A bucket that fails may still have it.
-          const isUnreadable =
-            error instanceof StorageError && error.facts.directory === storage.pathOf(file.file)
-          if (options.signal.aborted || !(isError(error, 'CORRUPT') || isUnreadable)) throw error
-          return [[shard, error.message] as const]
-        },
-      ),
+  const found = await inParallel(files, filesAtOnce(storage, shards.flatMap(filesOf)), ({ shard, file }) =>
+    checkFile(storage, file, options).then(
+      () => [],
+      (error: Error) => {
+        // A disk that cannot read one file has lost it. A bucket that fails may still have it.
+        const isUnreadable =
+          error instanceof StorageError && error.facts.directory === storage.pathOf(file.file)
+        if (options.signal.aborted || !(isError(error, 'CORRUPT') || isUnreadable)) throw error
+        return [[shard, error.message] as const]
+      },
+    ),
   )
   return new Map(found.flat())
 }
