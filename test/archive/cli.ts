@@ -4,6 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { backupSubcommand } from '../../src/cli/backup/backup.ts'
 import { exportSubcommand } from '../../src/cli/backup/export.ts'
 import { restoreSubcommand } from '../../src/cli/backup/restore.ts'
+import { statusSubcommand } from '../../src/cli/cluster/status.ts'
 import { runCli } from '../../src/cli/core/cli.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
 import type { Cluster } from '../../src/testing.ts'
@@ -11,7 +12,12 @@ import { fakeShell } from '../cli/fake-cluster.ts'
 import { eventually } from '../lib/cluster-harness.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
-const subcommands = [backupSubcommand(openState), restoreSubcommand, exportSubcommand(openState)]
+export const subcommands = [
+  backupSubcommand(openState),
+  restoreSubcommand,
+  exportSubcommand(openState),
+  statusSubcommand,
+]
 
 export function start(cluster: Cluster | null, ...args: string[]) {
   const shell = fakeShell(cluster === null ? {} : { ROUNDHOUSE_NODE: cluster.addresses.join() })

@@ -113,7 +113,7 @@ function backupSource({ directory, manifest, damaged }: Source, signal: AbortSig
   if (!isPhysical(format))
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: 'it is already in JSON lines; read its files with zcat',
+      why: 'it is already in JSON lines; read its files with zcat, or restore it if it is encrypted',
     })
   const reader = new BackupReader(directory, signal)
   return {
