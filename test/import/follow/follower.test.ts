@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setTimeout as pause } from 'node:timers/promises'
 import { CallError } from '../../../src/client/core/call-error.ts'
 import { Backlog } from '../../../src/import/follow/backlog.ts'
 import type { Destination } from '../../../src/import/follow/copy-keys.ts'
@@ -74,7 +74,7 @@ class World {
           yield [...source.keys()].map(key => Buffer.from(key))
         },
         missing: async (_, names) => {
-          await nextTurn()
+          await pause(5)
           this.beforeMissing()
           return names.filter(name => !source.has(String(name)))
         },
@@ -201,7 +201,7 @@ describe('an import that follows its source', () => {
     world.set('old', '1')
     const drain = await world.start()
     world.beforeMissing = () => {
-      for (let i = 0; i < 50; i++) world.set(`key${i}`, `${world.version}`)
+      for (let i = 0; i < 50; i++) world.set(`key${world.version}`, '1')
     }
     world.beforeMissing()
     await eventually('the last key', 30_000, () => world.destination.has('key49')).finally(() => {
