@@ -51,6 +51,7 @@ export class Merger {
   readonly damaged = new Map<string, string>()
   private readonly options: MergerOptions
   private readonly known = new Map<string, Known>()
+  private run: string | null = null
 
   constructor(options: MergerOptions) {
     this.options = options
@@ -58,6 +59,9 @@ export class Merger {
 
   /** Call it for each file that this process stores while merging is allowed. An idle cluster then reads almost nothing. */
   noteStored(name: string, run: string, block: Block): void {
+    // Storage that was emptied has the same names again, in another run.
+    if (run !== this.run) this.known.clear()
+    this.run = run
     this.known.set(name, block.slices.length === 0 ? { run, idle: block } : { run })
   }
 
