@@ -1,13 +1,15 @@
 /** Data and backups that a release wrote must open completely in every later one. write-sample.ts creates the samples. */
+
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { cpSync, existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { type Client, connect } from '../../src/client/entry.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { sha1Hex } from '../../src/lib/digest.ts'
+import { type Verified, verified } from '../archive/cli.ts'
 import { extractArchive } from '../lib/archive.ts'
 import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
@@ -16,6 +18,7 @@ import { addJobScript, contentsOf, inDatabaseOne, jobsOf } from './contents.ts'
 import { assertClientsContinue, type KafkaSample, kafkaContentsOf } from './kafka.ts'
 
 const samples = join(import.meta.dirname, 'samples')
+const releasesWithoutArchive = ['e50d3e2', 'f553e7a5', 'e74840d2', 'b7c9d686']
 
 /** Node.js options that set a process's wall clock. Otherwise the producers and groups of a sample would expire as it ages. */
 function clockAt(wallMs: number): string[] {
@@ -46,6 +49,7 @@ async function assertWritable(client: Client): Promise<void> {
 
 for (const file of readdirSync(samples))
   describe(`the sample of release ${basename(file, '.tgz')}`, () => {
+    const hasArchive = !releasesWithoutArchive.includes(basename(file, '.tgz'))
     let directory: string
     let expected: unknown
     /** Empty for a release without databases. */
@@ -67,6 +71,11 @@ for (const file of readdirSync(samples))
 
     it('has a data directory that opens with all its contents, also after another kill -9', async () => {
       const flags = ['--bootstrap', '--shard-count', '4', ...fastFlags]
+      const continued = join(directory, 'continued')
+      if (hasArchive) {
+        cpSync(join(directory, 'continuous'), continued, { recursive: true })
+        flags.push('--backup-dir', continued, '--backup-continuous')
+      }
       const node = new NodeProcess('node1', await freePort(), join(directory, 'data'), flags)
       node.runtime = clockAt(writtenMs + 60_000)
       try {
@@ -79,6 +88,12 @@ for (const file of readdirSync(samples))
             assert.deepEqual(await kafkaContentsOf(node.address), kafka.contents)
             await assertClientsContinue(node.address, kafka)
           }
+          if (hasArchive)
+            await eventually('the archive continues without a gap', 30_000, async () => {
+              const [{ ranges, damaged }] = (await verified(continued)) as [Verified]
+              assert.deepEqual([ranges.length, damaged], [1, []])
+              return Date.parse(ranges[0]!.through) > writtenMs + 60_000
+            })
           if (jobs.length === 0) return
           assert.deepEqual(await jobsOf(node.port), jobs)
           const sha = sha1Hex(fromUtf8(addJobScript))
@@ -91,12 +106,12 @@ for (const file of readdirSync(samples))
       }
     })
 
-    it('has a backup that is restored with all its contents', () =>
+    const assertRestored = (name: string, ...flags: string[]) =>
       Cluster.with({ nodes: 1, shardCount: 4 }, async cluster => {
         const node = cluster.node(1)
         const roundhouse = (...args: string[]) =>
           promisify(execFile)(process.execPath, [programPath(), ...args, '--node', node.address])
-        const { stdout } = await roundhouse('restore', join(directory, 'backup'))
+        const { stdout } = await roundhouse('restore', join(directory, name), ...flags)
         // A restore leaves retention off and prints the commands that turn it on again.
         for (const [command] of stdout.matchAll(/stream change \S+ --retention \S+/g))
           await roundhouse(...command.split(' '))
@@ -106,5 +121,11 @@ for (const file of readdirSync(samples))
           assert.deepEqual(await jobsOf(node.port), jobs)
           if (kafka !== null) assert.deepEqual(await kafkaContentsOf(node.address), kafka.contents)
         })
-      }))
+      })
+
+    it('has a backup that is restored with all its contents', () => assertRestored('backup'))
+
+    if (hasArchive)
+      it('has an archive that is restored with all its contents', () =>
+        assertRestored('continuous', '--at', 'latest'))
   })

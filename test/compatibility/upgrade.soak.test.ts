@@ -1,26 +1,35 @@
-/** A rolling upgrade from release 0.7.0, which is built from the Git history, while clients check every response. */
+/** A rolling upgrade from release 0.7.0, which is built from the Git history, while clients check every response and the nodes archive it. */
+
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { it } from 'node:test'
+import { after, it } from 'node:test'
 import { promisify } from 'node:util'
 import { supportedLevel } from '../../src/feature-levels.ts'
 import { Prng } from '../../src/lib/prng.ts'
+import { archived, contentOf } from '../archive/cli.ts'
 import { RecordLoad } from '../chaos/records.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { Load } from '../lib/cluster-load.ts'
+import { removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
 import { buildCommit, hasCommit } from '../lib/other-commit.ts'
 
 const previous = { commit: '15d277c7', level: 7 }
 const writesPerStep = 200
+const backups = temporaryDirectory()
+const flags = ['--backup-dir', backups, '--backup-continuous']
+after(() => removeDirectory(backups))
 
 it('a cluster of release 0.7.0 is upgraded under load', { skip: !hasCommit(previous.commit) }, () =>
-  Cluster.with({ nodes: 3, shardCount: 8, program: buildCommit(previous.commit) }, async cluster => {
+  Cluster.with({ nodes: 3, shardCount: 8, flags, program: buildCommit(previous.commit) }, async cluster => {
     const pick = cluster.anyNode
     const shape = { keys: 500, writers: 4, readers: 4, counters: 4, incrementers: 2, thinkMs: 10 }
     const keys = new Load(cluster.client, { ...shape, prefix: 'upgrade', pick })
     const records = new RecordLoad({ random: new Prng(1), pick })
     const level = async () => (await cluster.status(cluster.node(1))).featureLevel
+    const {
+      ranges: [before],
+    } = await archived(backups)
     await keys.fill()
     await records.start()
     keys.start()
@@ -46,5 +55,13 @@ it('a cluster of release 0.7.0 is upgraded under load', { skip: !hasCommit(previ
     assert.deepEqual([...keys.violations, ...records.violations], [])
     assert.ok(records.counts.produced > 0)
     await promisify(execFile)(process.execPath, [programPath(), 'verify', '--node', pick()])
+    const { ranges, damaged } = await archived(backups)
+    assert.deepEqual([ranges.map(({ from }) => from), damaged], [[before!.from], []])
+    const [restored, live] = [
+      await contentOf(null, '--from', backups, '--at', 'latest'),
+      await contentOf(null, '--node', pick()),
+    ]
+    assert.ok(live.length > 500)
+    assert.deepEqual(restored, live)
   }),
 )

@@ -4,6 +4,7 @@
  *
  *   data/           a node's directory after a clean stop, more writes and kill -9, so that both state and journal matter
  *   backup/         a backup of that data
+ *   continuous/     the continuous backup of that node, up to the kill
  *   contents.json   what the release itself returned for that data (contents.ts)
  *   jobs.json       the same for database 1, which scripts have written
  *   kafka.json      the IDs of a Kafka producer and of a group's member, and what the release returned to them (kafka.ts)
@@ -58,7 +59,8 @@ async function withNode(
   use: (client: Entry.Client) => Promise<void>,
 ): Promise<void> {
   const flags = `--node-id node1 --host 127.0.0.1 --port ${port} --bootstrap --shard-count 4 --data-dir ${directory}`
-  const env = { JOURNAL_BUDGET: '64MiB', DISK_RESERVE: '0' }
+  const archiving = directory === 'data' && { BACKUP_DIR: 'continuous', BACKUP_CONTINUOUS: 'true' }
+  const env = { JOURNAL_BUDGET: '64MiB', DISK_RESERVE: '0', ...archiving }
   const preload = isKilled
     ? ['--import', `data:text/javascript,${encodeURIComponent(stallTransactions)}`]
     : []
@@ -112,10 +114,22 @@ async function writeEveryType(client: Entry.Client, round: number): Promise<void
   })
 }
 
+/** Resolves once the present can be restored. */
+function archived(): Promise<unknown> {
+  const nowMs = Date.now()
+  return eventually('the archive reaches the present', 60_000, async () => {
+    const { archives } = (await (await fetch(`http://${address}/status`)).json()) as {
+      archives: { state: string; through: string }[]
+    }
+    return archives[0]?.state === 'covered' && Date.parse(archives[0].through) > nowMs
+  })
+}
+
 /** Eight keys, which are enough to span shards. */
 const pairs = (prefix: string) => Array.from({ length: 8 }, (_, i) => [`${prefix}:${i}`, String(i)]).flat()
 
 await withNode({ directory: 'data', isKilled: false }, async client => {
+  await archived()
   await client.streams.create('orders', { partitions: 2, retentionMs: centuryMs })
   await client.streams.create('prices', { compactAfterMs: 60_000 })
   const area = { circle: { latitude: 33.46, longitude: -112.26, meters: 6_000 } }
@@ -136,6 +150,7 @@ await withNode({ directory: 'data', isKilled: true }, async client => {
   await client.run('MSET', ...pairs('committed'))
   client.run('MSET', ...pairs('aborted')).catch(() => {})
   await eventually('the last transaction is prepared', 10_000, () => output.includes('withheld a COMMIT'))
+  await archived()
 })
 // Reading would finish the transactions, so the release reads a copy.
 cpSync(join(baseDir, 'data'), join(baseDir, 'copy'), {
@@ -152,7 +167,18 @@ await withNode({ directory: 'copy', isKilled: false }, async client => {
 const archive = join(import.meta.dirname, 'samples', `${name}.tgz`)
 execFileSync(
   'tar',
-  ['-czf', archive, '--owner=0', '--group=0', 'data', 'backup', 'contents.json', 'jobs.json', 'kafka.json'],
+  [
+    '-czf',
+    archive,
+    '--owner=0',
+    '--group=0',
+    'data',
+    'backup',
+    'continuous',
+    'contents.json',
+    'jobs.json',
+    'kafka.json',
+  ],
   {
     cwd: baseDir,
   },
