@@ -409,6 +409,10 @@ const definitions = {
       `the release of node ${f.node} supports feature level ${f.supported}, but this cluster is at ${f.level}: ` +
       'upgrade it to the release that the other nodes run',
   ),
+  BARRIER_IN_USE: define<{ node: string }>(
+    'unavailable',
+    f => `TRYAGAIN another backup is still reading the shards of its barrier on ${f.node}`,
+  ),
   NO_SUCH_TRANSFER: define<{ id: string }>('precondition', f => `no such transfer: ${f.id}`),
   HOP_LIMIT: define<{ shard: number }>(
     'unavailable',

@@ -111,11 +111,11 @@ describe('a backup of a cluster with transactions across shards', () => {
     assert.equal(await backUp('resumed'), true)
   })
 
-  it('has only whole transactions under load, whether plain, incremental or with --barrier', async () => {
+  it('has only whole transactions under load, whether plain, incremental or several at once with --barrier', async () => {
     await duringTransfers(async () => {
       assert.equal(await backUp('plain'), true)
       await backUp('incremental', '--since', join(baseDir, 'plain'))
-      await backUp('barrier', '--barrier')
+      await Promise.all(['one', 'two', 'three'].map(name => backUp(`barrier-${name}`, '--barrier')))
       await run(cluster, ['verify'])
     })
   })

@@ -9,6 +9,7 @@ import { failure } from '../../src/wire/http/failure.ts'
 /** The type makes the compiler reject an error code without a description. */
 const descriptions: Record<ErrorCode, string> = {
   BACKUP: 'A backup could not be created, verified or restored.',
+  BARRIER_IN_USE: 'Another backup is using a barrier. `backup` waits for it.',
   BENCH: 'A benchmark stopped making progress.',
   COMPACTED: 'The changes after the watch cursor are no longer retained.',
   CONDITION_NOT_MET: 'A condition was not met, so nothing was applied.',

@@ -53,6 +53,21 @@ describe('the shards of a barrier', () => {
     assert.deepEqual(events.slice(2), ['release 0', 'release 1'])
   })
 
+  it('keep the next barrier out only while a backup is reading them', async () => {
+    const { copies, quiet, busy, pass } = marked()
+    const states = [copies.isInUse]
+    for (const step of [
+      () => copies.take(quiet, index),
+      () => pass(barrierLimits.exclusiveMs),
+      () => copies.noteUse(),
+      () => copies.take(busy, index),
+    ]) {
+      await step()
+      states.push(copies.isInUse)
+    }
+    assert.deepEqual(states, [false, true, false, true, false])
+  })
+
   it('are released by the next barrier', async () => {
     const { copies, events, busy, pass } = marked()
     await pass(1_000)

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { hasCode, RemoteError, RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { pause } from '../../lib/clock.ts'
 import { programVersion } from '../../lib/version.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import { finalNameOf } from '../../objects/directory.ts'
@@ -101,6 +102,7 @@ const shardsAtOnce = 4
 const workName = 'work'
 /** The most barriers that one backup tries. */
 const barriersMax = 3
+const barrierPauseMs = 1_000
 /** The most passes over the shards while restores publish streams. */
 const passesMax = 3
 
@@ -133,6 +135,8 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
     } catch (error) {
       const isLost = hasCode(error, 'NO_SUCH_TRANSFER')
       if (!isLost && !(error instanceof SplitTransaction)) throw error
+      // Two backups that have started at the same moment must not collide again.
+      if (isLost) await pause(Math.random() * barrierPauseMs, run.signal)
       if (barriers < barriersMax) continue
       const why = isLost
         ? `nodes could not keep the shards as of a barrier until they were copied (${error.message}); retry when all nodes are running, no shard is moving and the write load is lower`
@@ -155,7 +159,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
   // Equal rows do not mean an equal position in the log, which an archive needs.
   const mayReuse =
     !run.hasBarrier && run.archiveRun === undefined && !restoredSince(earlier?.streams ?? [], restored)
-  const barrier = run.hasBarrier ? await source.takeBarrier() : null
+  const barrier = run.hasBarrier ? await barrierOf(source, run.signal) : null
   const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
   const facts = {
@@ -241,6 +245,18 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
   // The backup is complete, also in a bucket that forbids deletions.
   await storage.remove(unusedAmong(written, copiesOf(manifest))).catch(() => {})
   return manifest
+}
+
+/** Waits for as long as another backup is reading at its own barrier. */
+async function barrierOf(source: BackupSource, signal: AbortSignal): ReturnType<BackupSource['takeBarrier']> {
+  for (;;)
+    try {
+      return await source.takeBarrier()
+    } catch (error) {
+      if (!hasCode(error, 'BARRIER_IN_USE')) throw error
+      await pause(barrierPauseMs, signal)
+      signal.throwIfAborted()
+    }
 }
 
 const fileNamesOf = (shards: readonly ShardEntry[]) => shards.flatMap(filesOf).map(({ file }) => file)

@@ -20,6 +20,8 @@ export const barrierLimits = {
   earlyMs: 300_000,
   /** The backup counts as abandoned if it reads nothing from this node for this long. */
   idleMsMax: 600_000,
+  /** The next barrier may replace it sooner, because it is often the same backup's next attempt. */
+  exclusiveMs: 5_000,
 }
 const pollMs = 100
 
@@ -34,6 +36,7 @@ export class BarrierCopies {
   private readonly isAwaited: (replica: Replica) => boolean
   private readonly byShard = new Map<number, Marked>()
   private usedAtMs = 0
+  private hasTaken = false
   private isPolling = false
   private isCopying = false
 
@@ -44,12 +47,20 @@ export class BarrierCopies {
     this.isAwaited = isAwaited
   }
 
+  /** Whether a backup is reading shards that a new barrier would take away from it. */
+  get isInUse(): boolean {
+    return (
+      this.hasTaken && this.byShard.size > 0 && this.clock.now() - this.usedAtMs < barrierLimits.exclusiveMs
+    )
+  }
+
   /**
    * Replaces all marks of earlier barriers, also those of shards that have another leader now. Frequent backups would
    * otherwise keep them from ever counting as abandoned.
    */
   mark(marks: readonly Mark[]): void {
     this.discardAll()
+    this.hasTaken = false
     for (const { replica, index } of marks) {
       replica.copiedAt = index
       this.byShard.set(replica.group, { replica, index, markedAtMs: this.clock.now(), early: null })
@@ -64,6 +75,7 @@ export class BarrierCopies {
     const marked = this.byShard.get(replica.group)
     if (marked?.index !== index) return this.copy(replica, index)
     this.byShard.delete(replica.group)
+    this.hasTaken = true
     return marked.early ?? this.copy(replica, index)
   }
 
