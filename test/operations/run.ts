@@ -81,7 +81,8 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
   worlds.delete(world)
   // Other tests may follow in this process.
   if (worlds.size === 0) Object.assign(Streams, { retainMs })
-  await rm(directory, { recursive: true, force: true })
+  // A child process of a killed node may still write.
+  await rm(directory, { recursive: true, force: true, maxRetries: 5 })
   const { acknowledged, rejected, unknown } = world.clients.counts
   Object.assign(counts, {
     interruptions: world.interruptions,
