@@ -71,15 +71,7 @@ export class BucketUpload {
     await this.parts.at(-partsInFlightMax)
     const Body = this.buffer.subarray(0, this.bufferedBytes)
     const request = { ...object, UploadId: this.uploadId, PartNumber: this.parts.length + 1, Body }
-    let attempts = 0
-    const part = this.send((s3, limit) => {
-      attempts++
-      return s3.uploadPart(request, limit)
-    }).then(({ ETag }) => {
-      // The socket of an earlier attempt may still be sending the buffer.
-      if (attempts === 1) dispose(Body)
-      return ETag!
-    })
+    const part = this.sendBody(Body, (s3, limit) => s3.uploadPart(request, limit)).then(({ ETag }) => ETag!)
     // A later part or `finish` reports the failure.
     part.catch(() => {})
     this.parts.push(part)
@@ -92,7 +84,9 @@ export class BucketUpload {
     try {
       if (this.uploadId === null) {
         const Body = this.buffer.subarray(0, this.bufferedBytes)
-        await this.send((s3, limit) => s3.putObject({ ...conditional, Metadata: this.metadata, Body }, limit))
+        await this.sendBody(Body, (s3, limit) =>
+          s3.putObject({ ...conditional, Metadata: this.metadata, Body }, limit),
+        )
         return true
       }
       await this.sendPart()
@@ -109,6 +103,18 @@ export class BucketUpload {
       })
       return existing.Metadata?.[tokenKey] === this.metadata[tokenKey]
     }
+  }
+
+  /** Frees the body afterward. */
+  private async sendBody<Response>(body: Buffer, request: Request<Response>): Promise<Response> {
+    let attempts = 0
+    const response = await this.send((s3, limit) => {
+      attempts++
+      return request(s3, limit)
+    })
+    // The socket of an earlier attempt may still be sending the buffer.
+    if (attempts === 1) dispose(body)
+    return response
   }
 
   private send<Response>(request: Request<Response>): Promise<Response> {
