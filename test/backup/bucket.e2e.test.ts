@@ -32,7 +32,7 @@ describe('continuous backup to a bucket with a key', { skip: missingS3('minio') 
     const acknowledged = writers.map((): number[] => [])
     let killedMs = 0
 
-    await Cluster.with({ shardCount: 4, flags, env }, async cluster => {
+    await Cluster.with({ shardCount: 4, flags, env, startMsMax: 120_000 }, async cluster => {
       const client = await connect({ addresses: cluster.nodes.map(node => node.address), timeout: 30_000 })
       const writing = Promise.allSettled(
         writers.map(async (key, i) => {

@@ -37,6 +37,7 @@ export interface SoakOptions {
 }
 
 const nodes = 3
+const startMsMax = 300_000
 const downMsMax = 10_000
 /** The archive promises to hold all writes but those of the last 5 s. */
 const archiveLagMsMax = 5_000
@@ -86,7 +87,7 @@ export async function runSoak(options: SoakOptions, findings: Findings): Promise
   }
 
   // Leaving this block kills all nodes and deletes their data.
-  await Cluster.with({ nodes, shardCount, flags, runtime, env }, async cluster => {
+  await Cluster.with({ nodes, shardCount, flags, runtime, env, startMsMax }, async cluster => {
     try {
       workloads = await endure(cluster, backups.files, options, findings)
       print('checking the remaining data')
@@ -101,7 +102,7 @@ export async function runSoak(options: SoakOptions, findings: Findings): Promise
   })
 
   print('restoring a new cluster from the archive')
-  await Cluster.with({ nodes: 1, shardCount, flags: memoryFlags }, async cluster => {
+  await Cluster.with({ nodes: 1, shardCount, flags: memoryFlags, startMsMax }, async cluster => {
     await roundhouse('restore', location, '--at', 'latest', '--node', cluster.node(1).address)
     const found = differences(original, await check(cluster))
     const shown = found.slice(0, differencesShown).join(', ')

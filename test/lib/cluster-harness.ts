@@ -24,6 +24,8 @@ export interface ClusterOptions {
   readonly runtime?: readonly string[]
   /** The `main.js` that nodes start with. Defaults to the program under test. */
   readonly program?: string
+  /** How long the nodes may take to form the cluster. */
+  readonly startMsMax?: number
 }
 
 type SharedTest = (cluster: Cluster, t: TestContext) => Promise<void>
@@ -44,6 +46,7 @@ export class Cluster {
   private readonly env: Readonly<Record<string, string>>
   private readonly runtime: readonly string[]
   private readonly program: string | undefined
+  private readonly startMsMax: number | undefined
 
   private constructor(options: ClusterOptions) {
     const { nodes = 3, shardCount = 16, flags = fastFlags, env = {}, runtime = shortRunFlags } = options
@@ -53,6 +56,7 @@ export class Cluster {
     this.env = env
     this.runtime = runtime
     this.program = options.program
+    this.startMsMax = options.startMsMax
   }
 
   /** Starts a cluster, runs `test`, and removes the cluster however the test ends. */
@@ -80,7 +84,7 @@ export class Cluster {
   private async start(): Promise<void> {
     await this.reported(async () => {
       for (let number = 1; number <= this.count; number++) (await this.add()).start()
-      if (this.count > 0) await this.settled()
+      if (this.count > 0) await this.settled(this.startMsMax)
     })
   }
 
