@@ -15,6 +15,7 @@ import { buildCommit, hasCommit } from '../../lib/other-commit.ts'
 import { archive, archiveParts } from './archive.ts'
 import { areas } from './areas.ts'
 import { backup } from './backups.ts'
+import { bucket } from './bucket.ts'
 import { cold, coldParts } from './cold.ts'
 import { collections } from './collections.ts'
 import { cpu, cpuParts } from './cpu.ts'
@@ -75,6 +76,7 @@ const suites: readonly Suite[] = [
     backup,
     follow,
     archive,
+    bucket,
     large,
     cold,
   ],
@@ -114,6 +116,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --large-from DIR,DIR          copies these data directories of a stopped single node instead of loading keys
   --large-rows ${largeRows.join(',')}
                                 its measurements; latency uses --move-rate and --move-quiet, and peer adds Redis or cp
+  --bucket-data 1GiB            data that the bucket suite backs up, and --bucket-idle 10m (zero skips a part); needs minio
   --archive-keys 5000000        keys that the archive suite rolls forward; --archive-shards 64, --archive-idle 30s,
                                 --archive-parts ${archiveParts.join(',')}. It also uses --rounds and --duration
   --cold-keys 500000,5000000    keys in the cold suite, or --cold-from DIR,DIR as above; --cold-parts writes,reads,elections.
@@ -198,6 +201,8 @@ const { values: flags, positionals } = parseArgs({
     'large-memory': { type: 'string', default: '512MiB' },
     'archive-keys': { type: 'string', default: '5000000' },
     'archive-shards': { type: 'string', default: '64' },
+    'bucket-data': { type: 'string', default: '1GiB' },
+    'bucket-idle': { type: 'string', default: '10m' },
     'archive-idle': { type: 'string', default: '30s' },
     'archive-parts': { type: 'string', default: archiveParts.join(',') },
     'cold-keys': { type: 'string', default: '500000,5000000' },
@@ -289,6 +294,8 @@ function optionsOf(): SuiteOptions {
     largeMemory: flags['large-memory'],
     archiveKeys: one('archive-keys'),
     archiveShards: one('archive-shards'),
+    bucketBytes: one('bucket-data', size, 0),
+    bucketIdleMs: one('bucket-idle', parseDuration, 0),
     archiveIdleMs: one('archive-idle', parseDuration),
     archiveParts: flags['archive-parts'].split(','),
     coldKeys: flags['cold-from'] === '' ? list('cold-keys') : [],

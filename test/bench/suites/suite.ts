@@ -79,6 +79,9 @@ export interface SuiteOptions {
   readonly archiveShards: number
   readonly archiveIdleMs: number
   readonly archiveParts: readonly string[]
+  /** The size of the bucket suite's backup, and how long it counts idle requests. Zero skips that part. */
+  readonly bucketBytes: number
+  readonly bucketIdleMs: number
   /** Like `largeKeys` and `largeFrom`, for the cold suite. It measures reads on the last. */
   readonly coldKeys: readonly number[]
   readonly coldFrom: readonly string[]
