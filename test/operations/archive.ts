@@ -12,8 +12,9 @@ export interface Moment extends Backup {
 }
 
 /** Each restore makes a backup due, and a removed backup would take its moments along. */
-export const archiveSettings = (directory: string) => ({
-  backup_dir: directory,
+export const archiveSettings = (location: string, keyFile: string | null) => ({
+  backup_dir: location,
+  ...(keyFile !== null && { backup_key_file: keyFile }),
   backup_continuous: 'true',
   backup_keep: '100',
 })
@@ -33,12 +34,22 @@ async function archiveOf(site: Site) {
 
 export const isCovered = async (site: Site) => (await archiveOf(site))?.state === 'covered'
 
+const timesOf = (site: Site) =>
+  Promise.all(site.addresses.map(async address => Number((await fetchStatus(site.node(address))).timeMs)))
+
+/** An idle cluster records the time in a bucket only rarely, but at once after an entry. Returns a time after that entry. */
+function afterAnEntry(site: Site): Promise<number> {
+  return eventually('a write fails', async () => {
+    await (await site.native()).run('DEL', 'no such key')
+    return Math.max(...(await timesOf(site)))
+  })
+}
+
 /** Call it right after a check, while no client writes. Returns null before the archive's first backup. */
 export async function recordMoment(site: Site): Promise<Moment | null> {
   if (!(await isCovered(site))) return null
   const { model } = site
-  const times = () =>
-    Promise.all(site.addresses.map(async address => Number((await fetchStatus(site.node(address))).timeMs)))
+  const times = () => timesOf(site)
   // Each node has its own estimate of the cluster time. All earlier writes are at or below the highest, and later ones above it.
   const atMs = Math.max(...(await eventually('the status cannot be read', times)))
   await eventually('a clock stands still', async () => assert.ok(Math.min(...(await times())) > atMs))
@@ -47,9 +58,10 @@ export async function recordMoment(site: Site): Promise<Moment | null> {
   return momentAt(site, atMs, frozen.copy())
 }
 
-/** Waits until the archive has a backup, and everything through `atMs`. */
-export function archived(site: Site, atMs: number): Promise<void> {
-  return eventually('the archive does not catch up', async () => {
+/** Waits until the archive has a backup, and everything through `wantedMs`. */
+export async function archived(site: Site, wantedMs: number): Promise<void> {
+  const atMs = site.setup.hasBucket && wantedMs > 0 ? await afterAnEntry(site) : wantedMs
+  await eventually('the archive does not catch up', async () => {
     const archive = await archiveOf(site)
     if (archive?.state !== 'covered' || Number(archive.throughMs ?? 0) < atMs)
       throw new Error(`${archive?.state} through ${archive?.throughMs}, not ${atMs}: ${archive?.error}`)

@@ -4,6 +4,7 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { Cluster, type ClusterNode } from '../../src/testing.ts'
 import { freePort, NodeProcess } from '../lib/cluster-node.ts'
+import { bucketEnv } from './bucket.ts'
 import { eventually } from './fault.ts'
 
 export interface Member extends ClusterNode {
@@ -52,6 +53,7 @@ class Processes implements Machines {
     ]
     const node = new NodeProcess(id, await freePort(), join(this.directory, id), flags)
     node.program = process.env.OPERATIONS_PROGRAM
+    node.env = bucketEnv()
     this.logged.set(node, 0)
     const start = async () => {
       if (!node.isRunning) node.start()

@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { missingS3 } from '../lib/s3-server.ts'
 import { planOf } from './plan.ts'
 import { failureText, runPlan, shortestRun } from './run.ts'
 
-/** Their nodes run in this process. The first has users, rules and a second operator. */
+/** Their nodes run in this process. The first has users, rules and a second operator, and the second has a bucket. */
 const seeds = [10, 34]
 const shrinkMs = 60_000
 
-it('keeps every key, record, setting and offset through random operations', async () => {
+it('keeps every key, record, setting and offset through random operations', {
+  skip: missingS3('minio'),
+}, async () => {
   const runs = await Promise.all(seeds.map(seed => runPlan(planOf(seed))))
   const failed = runs.find(run => run.fault !== null)
   if (failed !== undefined) assert.fail(failureText(await shortestRun(failed, shrinkMs)))

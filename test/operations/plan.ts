@@ -68,7 +68,7 @@ export function planOf(seed: number): Plan {
     seed,
     // Only a cluster of three goes on while a node is paused.
     shape: setup.hasProcesses ? { ...shape, nodes: 3 } : shape,
-    setup,
+    setup: { ...setup, hasBucket: seed % 5 === 4, hasKey: seed % 2 === 0 },
     steps: steps.map(step => (isReplaced(step) ? { ...step, operation: dice.pick(own) } : step)),
   }
 }

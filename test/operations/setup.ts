@@ -19,6 +19,9 @@ export interface Setup {
   readonly hasLittleMemory: boolean
   readonly hasSecondOperator: boolean
   readonly hasConsumer: boolean
+  /** Backups and archives go to a bucket that keeps failing, instead of to a directory. */
+  readonly hasBucket?: boolean
+  readonly hasKey?: boolean
 }
 
 export function someSetup(dice: Dice): Setup {

@@ -29,11 +29,16 @@ const sigint = 2
 export async function runSubcommand(
   args: readonly string[],
   addresses: readonly string[],
-  { user = '', password = '' }: { readonly user?: string; readonly password?: string },
+  {
+    user = '',
+    password = '',
+    keyFile = '',
+  }: Readonly<Partial<Record<'user' | 'password' | 'keyFile', string>>>,
   interruptMs: number,
 ): Promise<Result> {
   const shell = fakeShell({
     ROUNDHOUSE_NODE: addresses.join(','),
+    BACKUP_KEY_FILE: keyFile,
     ROUNDHOUSE_USER: user,
     ROUNDHOUSE_PASSWORD: password,
     ROUNDHOUSE_FROM_USER: user,

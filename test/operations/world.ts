@@ -1,11 +1,14 @@
 /** What an operation works with: the cluster, its model, its clients, the subcommands and the saved files. */
 
+import { randomBytes } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Admin } from 'kafkajs'
 import type { Restriction } from '../../src/auth/rules/rights.ts'
 import { exitCodes } from '../../src/cli/core/shell.ts'
 import { archiveSettings, type Moment } from './archive.ts'
+import { inBucket, useBucket } from './bucket.ts'
 import { Clients } from './clients.ts'
 import type { Dice } from './dice.ts'
 import { Fault, patienceMs } from './fault.ts'
@@ -67,6 +70,8 @@ export class World {
   private readonly directory: string
   private readonly sites: Site[] = []
   private files = 0
+  private readonly keyFile: string | null
+  private releaseBucket: (() => Promise<void>) | undefined
   /** Adds a line to the description of the current step. */
   readonly note: (line: string) => void
   private readonly onLog: (line: string) => void
@@ -76,6 +81,8 @@ export class World {
     this.directory = directory
     this.note = line => note(line.replaceAll(`${directory}/`, ''))
     this.onLog = onLog
+    this.keyFile = setup.hasKey ? join(directory, 'backup.key') : null
+    if (this.keyFile !== null) writeFileSync(this.keyFile, randomBytes(32).toString('hex'), { mode: 0o600 })
   }
 
   get model(): Model {
@@ -83,7 +90,9 @@ export class World {
   }
 
   async startSite(given: Shape, hasArchive = true): Promise<Site> {
-    const settings = { ...given.settings, ...(hasArchive ? archiveSettings(this.newPath('archive')) : {}) }
+    if (this.setup.hasBucket) this.releaseBucket ??= await useBucket()
+    const archive = hasArchive ? archiveSettings(this.newLocation('archive'), this.keyFile) : {}
+    const settings = { ...given.settings, ...archive }
     const shape = { ...given, settings }
     this.note(`start a cluster: ${JSON.stringify(shape)}`)
     const site = new Site(shape, this.setup, this.newPath('cluster'), line => {
@@ -97,6 +106,11 @@ export class World {
 
   newPath(kind: string): string {
     return join(this.directory, `${kind}${++this.files}`)
+  }
+
+  /** A directory or a prefix in the bucket. */
+  newLocation(kind: string): string {
+    return this.setup.hasBucket ? inBucket(this.newPath(kind)) : this.newPath(kind)
   }
 
   /** Picks a stream that existed when the step started. */
@@ -123,7 +137,7 @@ export class World {
       const result = await runSubcommand(
         args,
         [first, ...site.addresses],
-        site.loginOf('operator'),
+        { ...site.loginOf('operator'), keyFile: this.keyFile ?? '' },
         isCutShort ? interruptMs : 2 * patienceMs,
       )
       const { status, text, wasInterrupted } = result
@@ -191,6 +205,7 @@ export class World {
 
   async stop(): Promise<void> {
     await Promise.all([this.clients.stop(), ...this.sites.map(site => site.stop())])
+    await this.releaseBucket?.()
   }
 }
 

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { archived, checkNoGap, isCovered, type Moment, momentAt, recordMoment } from '../archive.ts'
+import { whileDenied } from '../bucket.ts'
 import type { Dice } from '../dice.ts'
 import { eventually, Fault } from '../fault.ts'
 import type { Model } from '../model.ts'
@@ -152,11 +153,13 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
   backup: {
     weight: 3,
     async run(world, dice) {
-      const [path, format] = [world.newPath('backup'), dice.pick(['physical', 'physical', 'jsonl'])]
+      const [path, format] = [world.newLocation('backup'), dice.pick(['physical', 'physical', 'jsonl'])]
       const earlier = world.backups.findLast(each => each.format === format && each.site === world.site)
       const since = dice.chance(0.4) && earlier !== undefined ? `--since ${earlier.path}` : ''
       const line = `backup ${path} --format ${format} ${dice.pick(['--full-speed', '--barrier'])} ${since}`
-      world.backups.push({ path, format, site: world.site, copy: await copyWith(world, line) })
+      // The archive must catch up after an outage of its storage.
+      const copy = await whileDenied(world.site.archive!, () => copyWith(world, line))
+      world.backups.push({ path, format, site: world.site, copy })
     },
   },
 

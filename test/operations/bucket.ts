@@ -1,0 +1,56 @@
+/** The bucket that the runs of a process share, because the AWS SDK takes its endpoint from the environment. */
+
+import { removeDirectory } from '../lib/cluster-node.ts'
+import { losingResponse, type Rule, S3Proxy, s3Error } from '../lib/s3-proxy.ts'
+import { bucket, type Env, S3Server, s3Env, useEnv } from '../lib/s3-server.ts'
+
+const failureChance = 0.06
+const failures: readonly Rule[] = [
+  losingResponse,
+  () => s3Error(500, 'InternalError'),
+  () => s3Error(503, 'SlowDown'),
+  async (_, forward) => ({ ...(await forward()), halfway: 'drop' }),
+]
+
+/** Requests for the objects in these locations fail in a way that no retry hides. */
+const denied = new Set<string>()
+let shared: Promise<{ server: S3Server; proxy: S3Proxy }> | null = null
+let users = 0
+let env: Env = {}
+
+export const bucketEnv = () => env
+export const inBucket = (path: string) => `s3://${bucket}${path}`
+
+async function start() {
+  const server = await new S3Server('minio').start()
+  const proxy = await new S3Proxy().start(server.endpoint)
+  proxy.rule = (request, forward) => {
+    const isDenied = [...denied].some(location => `s3:/${request.url.pathname}`.startsWith(`${location}/`))
+    if (isDenied) return s3Error(403, 'AccessDenied')
+    const failure = failures[Math.floor((Math.random() / failureChance) * failures.length)]
+    return failure?.(request, forward) ?? forward()
+  }
+  env = s3Env(proxy.endpoint)
+  useEnv(env)
+  return { server, proxy }
+}
+
+/** Returns a function that ends the use. The server stops after the last. */
+export async function useBucket(): Promise<() => Promise<void>> {
+  users++
+  shared ??= start()
+  const { server, proxy } = await shared
+  return async () => {
+    if (--users > 0) return
+    shared = null
+    proxy.stop()
+    await server.stop()
+    removeDirectory(server.directory)
+  }
+}
+
+/** Has no effect on a directory. */
+export async function whileDenied<Result>(location: string, work: () => Promise<Result>): Promise<Result> {
+  denied.add(location)
+  return await work().finally(() => denied.delete(location))
+}
