@@ -26,7 +26,6 @@ import {
   type ShardEntry,
   type StreamEntry,
   shardName,
-  writeManifest,
 } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { writeRanges } from '../format/record-ranges.ts'
@@ -172,8 +171,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
     ...(start_revisions === null ? {} : { start_revisions }),
   } as const
   const steps = new StepWriter(storage, names, { ...facts, finished: null, streams: restored })
-  // Files are deleted only once any other writer is locked out.
-  await steps.save()
+  await steps.begin()
   await storage.remove(unusedAmong(names, shards).filter(name => stepsAmong([name]).length === 0))
   const done = new Map(shards.map(each => [each.shard, each]))
   const puller = run.openState && (await openPuller(storage, run.openState))
@@ -212,6 +210,10 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
         throw failed.signal.reason
       }),
     )
+  } catch (error) {
+    // A process that takes over deletes the unfinished files of this one. The next step reports that.
+    if (error instanceof StorageError && error.reason === 'ENOENT') await steps.save()
+    throw error
   } finally {
     await steps.settled()
     await puller?.close()
@@ -240,7 +242,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
   await steps.save()
   const written = await storage.names()
   if (run.onFile === undefined) requireAll(storage, written, copiesOf(manifest))
-  await writeManifest(storage, manifestName, manifest)
+  await steps.complete(manifest)
   await run.onFile?.(manifestName)
   // The backup is complete, also in a bucket that forbids deletions.
   await storage.remove(unusedAmong(written, copiesOf(manifest))).catch(() => {})
@@ -327,9 +329,9 @@ function rowsDigestOf(parts: readonly Part[]): string {
 
 /** Reuses the shard's files from the earlier backup. Returns false if one of them is damaged. */
 async function reuse(from: Storage, old: ShardEntry, { storage, signal }: BackupRun): Promise<boolean> {
-  for (const file of filesOf(old))
+  for (const [i, file] of filesOf(old).entries())
     if (!(await takeOver(from, file, storage, signal))) {
-      await storage.remove(fileNamesOf([old]))
+      await storage.remove(fileNamesOf([old]).slice(0, i))
       return false
     }
   return true

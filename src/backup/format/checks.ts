@@ -6,7 +6,7 @@ import { inParallel } from '../../lib/in-parallel.ts'
 import { StorageError, type Write } from '../../objects/ports.ts'
 import type { Storage } from '../../objects/storage.ts'
 import { filesOf, type ShardEntry } from './manifest.ts'
-import { type FileEntry, takenOver } from './new-file.ts'
+import { type FileEntry, TakenOver } from './new-file.ts'
 
 export interface CheckOptions {
   readonly signal: AbortSignal
@@ -62,12 +62,12 @@ async function checkFile(storage: Storage, entry: FileEntry, { signal, onRead, c
     if (sum.digest('hex') !== entry.sha256) throw corrupt('checksum mismatch')
   }
   if (copyTo === undefined) await check()
-  else if (!(await copyTo.create(entry.file, check))) throw takenOver(copyTo)
+  else if (!(await copyTo.create(entry.file, check))) throw new TakenOver(copyTo)
 }
 
 /**
  * Puts a file of an earlier backup into a new one, as a hard link where possible. Either backup can then be deleted. Returns false
- * if the file cannot be read.
+ * if the file cannot be read. Throws TakenOver.
  */
 export async function takeOver(
   from: Storage,
@@ -75,13 +75,16 @@ export async function takeOver(
   to: Storage,
   signal: AbortSignal,
 ): Promise<boolean> {
+  let isLinked = false
   try {
-    const isLinked = await to.link(entry.file, from)
+    isLinked = await to.link(entry.file, from)
     await checkFile(from, entry, { signal, copyTo: isLinked ? undefined : to })
     return true
-  } catch {
+  } catch (error) {
     signal.throwIfAborted()
-    await to.remove([entry.file])
+    if (error instanceof TakenOver) throw error
+    // After a failure of the storage, the copy may exist. Any other file of this name is that of another backup.
+    if (isLinked || error instanceof StorageError) await to.remove([entry.file])
     return false
   }
 }

@@ -19,13 +19,14 @@ export interface NewFile {
   write(...chunks: readonly Bytes[]): Promise<void>
 }
 
-export const takenOver = ({ path }: Storage) =>
-  new RoundhouseError('BACKUP', {
-    directory: path,
-    why: 'another backup is writing to it; choose a new directory',
-  })
+/** The files now belong to another process, so this one must not delete any. */
+export class TakenOver extends RoundhouseError<'BACKUP'> {
+  constructor({ path }: Storage) {
+    super('BACKUP', { directory: path, why: 'another backup is writing to it; choose a new directory' })
+  }
+}
 
-/** Resolves once the file is durable. A failure of `fill` leaves nothing behind. Throws BACKUP if the file exists. */
+/** Resolves once the file is durable. A failure of `fill` leaves nothing behind. Throws TakenOver if the file exists. */
 export async function writeNewFile(
   storage: Storage,
   file: string,
@@ -47,7 +48,7 @@ export async function writeNewFile(
       },
     }),
   )
-  if (!isCreated) throw takenOver(storage)
+  if (!isCreated) throw new TakenOver(storage)
   return { file, bytes, sha256: sum.digest('hex') }
 }
 

@@ -2,14 +2,18 @@
  * The progress of a backup, from which an interrupted one resumes. Each step is a manifest with the shards that were finished since
  * the last: `unfinished.json`, `unfinished-1.json`, and so on.
  *
- * The numbers are also a fence. A process that resumes a backup takes the next one, so the process that it replaces cannot.
+ * The numbers are also a fence. A process that resumes a backup takes the next one, so the process that it replaces cannot. A
+ * complete backup deletes its steps, and its manifest is the fence from then on. A process that starts writes its step and then
+ * looks for a manifest, and one that ends writes its manifest and then looks for a step, so at least one of two sees the other.
  */
 import { isError, RoundhouseError } from '../../errors.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
 import type { Storage } from '../../objects/storage.ts'
 import { type Manifest, manifestName, readManifest, type ShardEntry, writeManifest } from './manifest.ts'
+import { TakenOver } from './new-file.ts'
 
 const readsAtOnce = 16
+const foldersMax = 32
 
 const stepName = (step: number) => (step === 0 ? 'unfinished.json' : `unfinished-${step}.json`)
 
@@ -38,14 +42,33 @@ export async function readUnfinished(storage: Storage, names: readonly string[])
 export async function finishedManifest(storage: Storage): Promise<Manifest> {
   const manifest = await readManifest(storage)
   if (manifest !== null) return manifest
-  const unfinished = await readUnfinished(storage, await storage.names())
+  const { objects, folders } = await storage.list()
+  const unfinished = await readUnfinished(
+    storage,
+    objects.map(({ name }) => name),
+  )
+  // After the loss of a cluster, no other command shows what a bucket has.
+  const newest = unfinished === null ? await newestAmong(storage, folders) : null
+  const hint = newest === null ? '' : `; name one of the backups in it, such as ${storage.pathOf(newest)}`
   throw new RoundhouseError('BACKUP', {
     directory: storage.path,
     why:
       unfinished === null
-        ? `it has no ${manifestName}`
+        ? `it has no ${manifestName}${hint}`
         : `it was interrupted with ${unfinished.shards.length} of ${unfinished.shard_count} shards done; run "roundhouse backup" with the same directory to resume`,
   })
+}
+
+/** The last complete backup by name, which for scheduled backups is the newest. */
+async function newestAmong(storage: Storage, folders: readonly string[]): Promise<string | null> {
+  for (const name of folders.toSorted().reverse().slice(0, foldersMax)) {
+    const names = await storage
+      .within(name)
+      .names()
+      .catch((): string[] => [])
+    if (names.includes(manifestName)) return name
+  }
+  return null
 }
 
 /** Writes the steps of one attempt, one at a time. */
@@ -63,7 +86,24 @@ export class StepWriter {
     this.next = (stepsAmong(names).at(-1) ?? -1) + 1
   }
 
-  /** Calls share a step while an earlier one is being written. Rejects with BACKUP once another process has taken over. */
+  /** Locks out any other process. Files may be deleted only afterward. Throws TakenOver. */
+  async begin(): Promise<void> {
+    await this.save()
+    if (!(await this.storage.names()).includes(manifestName)) return
+    await this.storage.remove([stepName(this.next - 1)]).catch(() => {})
+    throw new TakenOver(this.storage)
+  }
+
+  /** Writes the manifest. Throws TakenOver. */
+  async complete(manifest: Manifest): Promise<void> {
+    await writeManifest(this.storage, manifestName, manifest)
+    if (!stepsAmong(await this.storage.names()).some(step => step >= this.next)) return
+    // The other process may be replacing the files that this manifest lists.
+    await this.storage.remove([manifestName])
+    throw new TakenOver(this.storage)
+  }
+
+  /** Calls share a step while an earlier one is being written. Rejects with TakenOver once another process has taken over. */
   save(...shards: readonly ShardEntry[]): Promise<void> {
     if (this.waiting === null) {
       const batch: ShardEntry[] = []

@@ -212,7 +212,7 @@ describe('a backup', () => {
     assert.equal((await run('backup', directory)).exit, 0)
     const resumed = await manifestIn(directory)
     assert.deepEqual(resumed.shards.slice(0, 2), manifest.shards.slice(0, 2))
-    const isSame = (await written()).map(({ ino }, i) => ino === before[i]!.ino)
+    const isSame = (await written()).map(({ mtimeMs }, i) => mtimeMs === before[i]!.mtimeMs)
     assert.deepEqual(isSame, [true, true, false])
     assert.equal((await run('backup', 'verify', directory)).exit, 0)
   })
