@@ -74,7 +74,7 @@ async function isAbandoned(
 }
 
 /** The files that name the cluster go last, so that the next attempt completes an interrupted deletion. */
-async function removeBackup(storage: Storage): Promise<void> {
+export async function removeBackup(storage: Storage): Promise<void> {
   const names = (await storage.names()).filter(isOurs)
   const isManifest = (name: string) => name === manifestName || stepsAmong([name]).length > 0
   await storage.remove(names.filter(name => !isManifest(name)))

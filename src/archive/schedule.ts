@@ -2,13 +2,14 @@ import type { Job } from '../api/byte-progress.ts'
 import { type BackupSource, backUp } from '../backup/dump/backup.ts'
 import { sharingThread } from '../backup/dump/pace.ts'
 import { bytesOf, type Manifest } from '../backup/format/manifest.ts'
+import { TakenOver } from '../backup/format/new-file.ts'
 import { jobReporter, ProgressMeter } from '../backup/progress.ts'
 import { hasCode, isTransient } from '../errors.ts'
 import { pause, sleep } from '../lib/clock.ts'
 import type { BackupRecord } from '../metadata/metadata.ts'
 import type { Storage } from '../objects/storage.ts'
 import { archiveIn, backupName, listBackups } from './backup-list.ts'
-import { type RetentionOptions, removeOldBackups } from './retention.ts'
+import { type RetentionOptions, removeBackup, removeOldBackups } from './retention.ts'
 
 /**
  * Scheduled backups (`--backup-dir`, `backup --follow`). The leader of the meta shard takes them, so only one runs at a time.
@@ -157,6 +158,11 @@ export class BackupSchedule {
       await storage.probe()
       const { backups, unfinished } = await listBackups(storage, clusterId)
       const previous = backups.at(-1)
+      // A backup that keeps failing would otherwise leave most of a copy every ten minutes.
+      for (const folder of unfinished.filter(({ path }) => this.failed.has(path)))
+        await removeBackup(folder.storage).catch(({ message }: Error) =>
+          log.error('cannot delete a failed backup', { why: message }),
+        )
       await this.requireFreeSpace(previous?.manifest ?? null)
       // A backup is named after the second in which it starts, and another process may just have started one.
       const taken = new Set([...backups, ...unfinished].map(({ name }) => name))
@@ -173,7 +179,10 @@ export class BackupSchedule {
         archiveRun,
         shardsAtOnce,
       }
-      manifest = await this.retrying(() => backUp(source, run))
+      manifest = await this.retrying(() => backUp(source, run)).catch((cause: unknown) => {
+        if (!(cause instanceof TakenOver)) this.failed.add(run.storage.path)
+        throw cause
+      })
       const latest = {
         name: backupName(startedMs),
         clusterId,
@@ -187,7 +196,6 @@ export class BackupSchedule {
           ({ message }: Error) => log.error('cannot delete old backups', { why: message }),
         )
     } catch (cause) {
-      this.failed.add(parent.pathOf(backupName(startedMs)))
       // The next leader takes a backup of its own.
       if (this.stop.signal.aborted || !isResponsible()) return null
       error = (cause as Error).message.slice(0, 300)

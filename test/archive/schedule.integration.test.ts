@@ -10,9 +10,10 @@ import { type Client, connect } from '../../src/client/entry.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
-import { directoryStorage } from '../../src/objects/storage.ts'
+import { directoryStorage, Storage } from '../../src/objects/storage.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
+import { injected, MemoryStore } from '../objects/memory-store.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 describe('scheduled backups', () => {
@@ -98,6 +99,45 @@ describe('scheduled backups', () => {
     await next(4)
     assert.match(created[3]!.error, /bytes free, but/)
     assert.equal((await readdir(join(directory, 'backups'))).length, 2)
+    nodes.close()
+  })
+
+  it('delete a failed one before the next attempt, unless another process has taken it over', async () => {
+    const nodes = new Nodes(cluster.addresses, 60_000, new AbortController().signal)
+    const [source, store] = [await sourceOf(nodes), new MemoryStore()]
+    const storage = new Storage(store)
+    const created: Parameters<ScheduleOptions['note']>[0][] = []
+    let wallMs = Date.now()
+    const schedule = new BackupSchedule({
+      storage,
+      intervalMs: 3_600_000,
+      keep: 2,
+      clock: { ...systemClock, wall: () => wallMs },
+      log: silentLogger,
+      reserveBytes: 0,
+      isResponsible: () => true,
+      backups: () => created.toReversed(),
+      restoresEnded: () => 0,
+      isEmpty: async () => false,
+      source: () => source,
+      report: async () => {},
+      note: async backup => void created.push(backup),
+    })
+    store.before = (operation, name) => {
+      if (operation !== 'create') return
+      if (created.length === 0 && name.endsWith('unfinished.json')) store.objects.set(name, Buffer.alloc(0))
+      if (name.endsWith('manifest.json')) throw injected('EIO')
+    }
+    for (let count = 1; count <= 4; count++, wallMs += 600_000)
+      await until('the backup has failed', () => {
+        if (created.length < count) schedule.check()
+        return created.length === count
+      })
+    assert.deepEqual(
+      (await storage.list()).folders.map(name => storage.pathOf(name)),
+      [created[0]!.directory, created[3]!.directory],
+    )
+    await schedule.close()
     nodes.close()
   })
 
