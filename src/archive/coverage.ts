@@ -3,13 +3,13 @@
  * from there on. It compares names and lengths, and normally takes one listing. `backup verify` reads every byte.
  */
 import { copiesOf, filesOf, manifestName } from '../backup/format/manifest.ts'
-import { isError } from '../errors.ts'
 import { encryptedBytesOf } from '../objects/encryption.ts'
 import type { Listing } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import { archiveIn, listBackups } from './backup-list.ts'
 import { type BackupBase, basesAmong } from './bases.ts'
 import { readHeader } from './format.ts'
+import { isUnreadable } from './items.ts'
 import { fileName, filesIn, isOpen, type ListedFile, parseImageName } from './names.ts'
 import { startsBefore } from './ranges.ts'
 
@@ -68,7 +68,7 @@ export class Coverage {
       const middle = (low + high) >>> 1
       const header = await readHeader(this.archive, files[middle]!, this.clusterId).catch(error => {
         // Damage matters unless a later file starts before the backup.
-        if (isError(error, 'CORRUPT') && !(error instanceof MissingObject)) return null
+        if (isUnreadable(error) && !(error instanceof MissingObject)) return null
         throw error
       })
       const isStart = header !== null && startsBefore(header, base)

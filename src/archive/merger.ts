@@ -4,7 +4,6 @@
  * The merged file is created first, and hides the others (names.ts). A later pass reads it back and only then deletes them, so a
  * listing always has one or the other. The newest file is never merged, because its successor's name is the fence.
  */
-import { isError } from '../errors.ts'
 import { emptyBytes } from '../lib/bytes.ts'
 import { inParallel } from '../lib/in-parallel.ts'
 import type { Listing } from '../objects/ports.ts'
@@ -20,7 +19,7 @@ import {
   readHeader,
   withHeader,
 } from './format.ts'
-import { corruptFile, itemWriter } from './items.ts'
+import { corruptFile, isUnreadable, itemWriter } from './items.ts'
 import { allFilesIn, fileName, filesIn, isOpen, type ListedFile } from './names.ts'
 import { readingAhead } from './read-files.ts'
 
@@ -165,7 +164,7 @@ export class Merger {
 
   /** Throws any other error. A file that has disappeared was pruned or merged by another process. */
   private noteDamage({ name }: ListedFile, error: unknown): void {
-    if (error instanceof MissingObject || !isError(error, 'CORRUPT')) throw error
+    if (error instanceof MissingObject || !isUnreadable(error)) throw error
     this.damaged.set(name, error.message)
   }
 }

@@ -1,7 +1,7 @@
 /** Finds the sequences of files in an archive that have no missing entry, and the files that are missing or damaged. */
-import { isError } from '../errors.ts'
 import { Malformed } from '../lib/byte-reader.ts'
 import { inParallel } from '../lib/in-parallel.ts'
+import { MissingKey } from '../objects/encryption.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import { entriesOf, imageOf, type LogPosition } from '../shard/archive/slices.ts'
 import {
@@ -18,7 +18,7 @@ import {
   startOf,
   withHeader,
 } from './format.ts'
-import { corruptFile } from './items.ts'
+import { corruptFile, isUnreadable } from './items.ts'
 import { fileName, filesIn, imageName, isOpen, type ListedFile } from './names.ts'
 import { type Base, firstNeeded, isBefore, type Span } from './ranges.ts'
 import { readingAhead } from './read-files.ts'
@@ -54,12 +54,12 @@ interface Checked {
 
 const headersAtOnce = 16
 
-function ifCorrupt(error: unknown): Error {
-  if (isError(error, 'CORRUPT')) return error
+function ifUnreadable(error: unknown): Error {
+  if (isUnreadable(error)) return error
   throw error
 }
 
-/** Adds those that are not known yet. Throws if the storage fails or a key is missing. */
+/** Adds those that are not known yet. Throws if the storage fails, or if the key of the last file is missing. */
 export async function readHeaders(
   storage: Storage,
   clusterId: string,
@@ -69,8 +69,10 @@ export async function readHeaders(
   const unknown = files.filter(({ name }) => !headers.get(name))
   await inParallel(unknown, headersAtOnce, async file => {
     signal?.throwIfAborted()
-    headers.set(file.name, await readHeader(storage, file, clusterId).catch(ifCorrupt))
+    headers.set(file.name, await readHeader(storage, file, clusterId).catch(ifUnreadable))
   })
+  const last = headers.get(files.at(-1)?.name ?? '')
+  if (last instanceof MissingKey) throw last
   return headers
 }
 
@@ -115,7 +117,10 @@ async function surveyOf(
       hasEnd = false
     }
     const header = headers.get(each.name)!
-    if (header instanceof Error) report(header)
+    const previous = headers.get(listed[position - 1]?.name ?? '')
+    // One message stands for all consecutive files whose key is missing.
+    if (header instanceof Error && !(header instanceof MissingKey && previous instanceof MissingKey))
+      report(header)
     if (header === null || header instanceof Error) continue
     hasEnd = true
     if (header.fork_ms !== undefined) {
@@ -169,7 +174,7 @@ async function check(
     }
     return { end, problem: null }
   } catch (error) {
-    return { end, problem: ifCorrupt(errorIn(storage, file, error)) }
+    return { end, problem: ifUnreadable(errorIn(storage, file, error)) }
   }
 }
 

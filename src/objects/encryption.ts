@@ -31,6 +31,9 @@ const batchSegmentsMax = 16
 /** What must be read to decrypt the start of an object. */
 export const firstSegmentEnd = headBytes + segmentBytes + tagBytes
 
+/** The key file does not open the object. */
+export class MissingKey extends RoundhouseError<'BACKUP'> {}
+
 export const encryptedBytesOf = (bytes: number) =>
   headBytes + bytes + tagBytes * (Math.floor(bytes / segmentBytes) + 1)
 
@@ -87,9 +90,9 @@ export function keyIdOf(start: Buffer): string | null {
   return start.subarray(0, magic.length).equals(magic) ? start.toString('hex', 8, 16) : null
 }
 
-/** Yields only bytes that are authentic. `path` ends with the object's name. Throws BACKUP for want of its key, and CORRUPT. */
+/** Yields only bytes that are authentic. `path` ends with the object's name. Throws MissingKey and CORRUPT. */
 export async function* decrypted(stored: ChunkReader, path: string, keys: Keys): AsyncGenerator<Buffer> {
-  const rejection = (why: string) => new RoundhouseError('BACKUP', { directory: path, why })
+  const rejection = (why: string) => new MissingKey('BACKUP', { directory: path, why })
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: path, what })
   const id = keyIdOf(await stored.peek(headBytes))
   if (id === null && keys.readsUnencrypted) return yield* stored.rest()
@@ -100,7 +103,10 @@ export async function* decrypted(stored: ChunkReader, path: string, keys: Keys):
       `it is not encrypted, or its start was altered; if it was written without a key, add the line "${unencrypted}" to the key file`,
     )
   if (head[magic.length] !== version)
-    throw rejection(`it has encryption format ${head[magic.length]}, so it was altered or needs a newer release`)
+    throw new RoundhouseError('BACKUP', {
+      directory: path,
+      why: `it has encryption format ${head[magic.length]}, so it was altered or needs a newer release`,
+    })
   if (keys.all.length === 0) throw rejection(`it is encrypted with the key ${id}; pass --backup-key-file`)
   const key = keys.all.find(each => each.id === id)
   if (key === undefined)

@@ -1,14 +1,19 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { backupName, listBackups } from '../../src/archive/backup-list.ts'
+import { archiveIn, backupName, listBackups } from '../../src/archive/backup-list.ts'
+import { readArchive } from '../../src/archive/catalog.ts'
+import { Coverage } from '../../src/archive/coverage.ts'
 import { Merger } from '../../src/archive/merger.ts'
 import { fileName, imageName } from '../../src/archive/names.ts'
+import { prune } from '../../src/archive/pruning.ts'
 import type { Base } from '../../src/archive/ranges.ts'
 import { removeOldBackups } from '../../src/archive/retention.ts'
+import { survey } from '../../src/archive/survey.ts'
 import { Upkeep } from '../../src/archive/upkeep.ts'
 import { type Manifest, manifestName, writeManifest } from '../../src/backup/format/manifest.ts'
 import { writeNewFile } from '../../src/backup/format/new-file.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
+import { parseKeys } from '../../src/objects/keys.ts'
 import { Storage } from '../../src/objects/storage.ts'
 import { ManualClock } from '../lib/manual-clock.ts'
 import { injected, MemoryStore, type Operation } from '../objects/memory-store.ts'
@@ -122,6 +127,42 @@ describe('the upkeep of an archive', () => {
     store.before = () => {}
     await write(20)
     assert.deepEqual([logs.gaps.at(-1), requested()], [undefined, 0])
+  })
+
+  it('needs no earlier key for the times after a backup with the new one', async () => {
+    const { store, write, archiver, backUp, clock } = await setUp()
+    await write(20)
+    const firstNew = archiver.sequence + 1
+    await write(3)
+    const base = backUp()
+    await write(3)
+    const { sequence } = archiver
+    await archiver.stop()
+    const backups = new Storage(store, parseKeys(Buffer.from('ab'.repeat(32))))
+    const archive = archiveIn(backups, clusterId)
+    await assert.rejects(survey(archive, clusterId), /it is not encrypted/)
+    for (let round = firstNew; round <= sequence; round++) {
+      const bytes = store.objects.get(folder + fileName(round))!
+      await archive.remove([fileName(round)])
+      await archive.create(fileName(round), bytes)
+    }
+    await writeBackup(backups, base)
+    assert.equal((await survey(archive, clusterId)).problems.length, 1)
+    const { ranges, problems } = await readArchive(backups, clusterId, {
+      isThorough: true,
+      signal: new AbortController().signal,
+    })
+    assert.deepEqual([ranges.length, problems], [1, []])
+    assert.ok(clock.wall() - ranges[0]!.throughMs < 2_000)
+    const [listing, merger] = [
+      await archive.list(),
+      new Merger({ storage: archive, clusterId, compresses: false }),
+    ]
+    await merger.merge(listing, () => true)
+    const state = { run: base.run, sequence, listing, damaged: merger.damaged }
+    assert.equal(await new Coverage(backups, clusterId).problem(state), null)
+    await prune(archive, clusterId, [base], base.run)
+    assert.ok((await archive.names()).every(name => name >= fileName(firstNew)))
   })
 
   for (const [load, seconds, stepMs, requestsMax] of [
