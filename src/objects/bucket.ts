@@ -98,14 +98,19 @@ export class BucketStore implements ObjectStore {
       )
       return Errors.map(({ Key }) => Key!.slice(prefix.length))
     } catch (error) {
-      if (!(error instanceof StorageError && error.reason === 'NotImplemented')) throw error
-      this.deletesBatches = false
+      if (!(error instanceof StorageError)) throw error
+      // Some stores reject a batch with 400 or 403, although they delete the same objects one by one.
+      if (error.reason === 'NotImplemented') this.deletesBatches = false
       return names
     }
   }
 }
 
-async function rangeOf(response: GetObjectCommandOutput, position: number, length: number): Promise<ReadRange> {
+async function rangeOf(
+  response: GetObjectCommandOutput,
+  position: number,
+  length: number,
+): Promise<ReadRange> {
   const [body, { ContentRange = '', ContentLength }] = [response.Body as Readable, response]
   const [, first = 0, total = ContentLength] = /^bytes (\d+)-\d+\/(\d+)$/.exec(ContentRange) ?? []
   const objectBytes = Number(total)

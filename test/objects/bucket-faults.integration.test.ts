@@ -165,7 +165,12 @@ describe('a bucket behind a proxy', { skip: missingS3('minio') }, () => {
       name => `<Error><Key>${prefix}${name}</Key><Code>InternalError</Code></Error>`,
     )
     const partial = { status: 200, body: `<DeleteResult>${errors.join('')}</DeleteResult>` }
-    for (const reply of [partial, s3Error(200, 'InternalError'), s3Error(501, 'NotImplemented')]) {
+    for (const reply of [
+      partial,
+      s3Error(200, 'InternalError'),
+      s3Error(403, 'AccessDenied'),
+      s3Error(501, 'NotImplemented'),
+    ]) {
       await Promise.all([put(store, 'a', ''), put(store, 'b', '')])
       proxy.rule = inTurn('DeleteObjects', reply)
       await store.remove(['a', 'b'])
