@@ -142,6 +142,8 @@ export class Pipeline<Request> implements Session {
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
     socket.on('end', () => {
+      // The end can be the first event after a pause, while requests from before the pause wait for their turn.
+      this.holdIfWaking()
       this.inputState = 'ended'
       this.interrupt()
       this.advance()
@@ -255,7 +257,7 @@ export class Pipeline<Request> implements Session {
   /** Starts every request that may start, and parses more input when none is left. */
   private advance(): void {
     if (this.isAdvancing) return
-    if (this.hasInput && !this.isHeld && this.connection.pauses?.isWaking === true) this.hold()
+    this.holdIfWaking()
     this.isAdvancing = true
     while (
       !this.isHeld &&
@@ -268,10 +270,12 @@ export class Pipeline<Request> implements Session {
     this.endIfDone()
   }
 
-  private hold(): void {
+  private holdIfWaking(): void {
+    const { pauses } = this.connection
+    if (!this.hasInput || this.isHeld || pauses?.isWaking !== true) return
     const wasOpen = this.inputState === 'open'
     this.isHeld = true
-    this.connection.pauses!.hold(() => {
+    pauses.hold(() => {
       this.isHeld = false
       if (wasOpen && this.inputState === 'ended' && this.state === 'open') this.protocol.abandoned?.()
       this.advance()

@@ -222,6 +222,27 @@ describe('a connection that ends', () => {
     assert.equal(received(), '$1\r\nv\r\n'.repeat(20_000))
   })
 
+  it('drops the commands from before a pause if their client has left during it', async t => {
+    const held: (() => void)[] = []
+    const pauses = { isWaking: false, hold: (resume: () => void) => void held.push(resume), extend() {} }
+    const node = await startNode(t, redisPort, {}, { pauses })
+    const release = holdCommands(node)
+    const socket = await node.socket()
+    socket.resume().write('DBSIZE\r\nDEL a\r\n')
+    await until('the first command runs', () => node.service.calls.length === 1)
+    pauses.isWaking = true
+    socket.end()
+    await until('the node has seen the end', () => held.length > 0)
+    pauses.isWaking = false
+    for (const resume of held) resume()
+    release.resolve()
+    await once(socket, 'end')
+    assert.deepEqual(
+      node.service.calls.map(({ command }) => command),
+      ['DBSIZE'],
+    )
+  })
+
   for (const how of ['end', 'resetAndDestroy'] as const)
     it(`drops the commands behind a waiting pop (${how})`, async t => {
       const { node, socket, commands } = await open(t)
