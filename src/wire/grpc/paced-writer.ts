@@ -15,14 +15,16 @@ export class PacedWriter {
   }
 
   /** Returns null if more may be written at once, and otherwise a promise to wait for first. */
-  write(message: Buffer): Promise<void> | null {
+  write(message: Buffer, isShared = false): Promise<void> | null {
     const { call } = this
     const bytes = message.length
     this.unsentBytes += bytes
-    call.memory.add(bytes)
+    if (isShared) call.memory.holdShared(message)
+    else call.memory.add(bytes)
     call.write(message, () => {
       this.unsentBytes -= bytes
-      call.memory.add(-bytes)
+      if (isShared) call.memory.releaseShared(message)
+      else call.memory.add(-bytes)
       this.wake()
     })
     return this.unsentBytes < aheadBytesMax ? null : this.below(aheadBytesMax)

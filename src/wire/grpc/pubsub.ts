@@ -1,4 +1,5 @@
 /** roundhouse.v1.PubSub: channels, and the waiting half of a blocking pop. */
+import type { PublishedMessage } from '../../api/json/message.ts'
 import { waitMsMax } from '../../api/pubsub/blocking-pops.ts'
 import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
 import { invalid, RoundhouseError } from '../../errors.ts'
@@ -88,6 +89,7 @@ export class PubSubHandlers {
       service: principal.service,
       clock,
       memory,
+      format: { name: 'grpc', encode: message => encodeBatch([message]) },
       channels,
       patterns,
       signal,
@@ -95,12 +97,8 @@ export class PubSubHandlers {
     const writer = new PacedWriter(call)
     await writer.write(emptyMessage)
     while (!signal.aborted) {
-      const messages = (await subscription.next(keepAliveMs)).map(({ channel, message, pattern }) => ({
-        channel: channel as Buffer,
-        message: message as Buffer,
-        pattern: (pattern ?? undefined) as Buffer | undefined,
-      }))
-      await writer.write(encodeMessage(SubscribeResponse, { messages }))
+      const next = await subscription.next(keepAliveMs)
+      await (Buffer.isBuffer(next) ? writer.write(next, true) : writer.write(encodeBatch(next)))
     }
   }
 
@@ -134,4 +132,13 @@ export class PubSubHandlers {
       key === null ? { $case: 'timedOut', value: true } : { $case: 'readyKey', value: key as Buffer }
     call.write(encodeMessage(WaitForElementResponse, { result }))
   }
+}
+
+function encodeBatch(batch: readonly PublishedMessage[]): Buffer {
+  const messages = batch.map(({ channel, message, pattern }) => ({
+    channel: channel as Buffer,
+    message: message as Buffer,
+    pattern: (pattern ?? undefined) as Buffer | undefined,
+  }))
+  return encodeMessage(SubscribeResponse, { messages })
 }

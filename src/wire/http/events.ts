@@ -82,6 +82,15 @@ export function eventStream(
   }
 }
 
+export function encodeEvents(events: readonly Event[], id: string | null): string {
+  const lines = events.map(
+    ({ name, data }) => `${name === undefined ? '' : `event: ${name}\n`}data: ${JSON.stringify(data)}\n`,
+  )
+  // Only the last event carries the ID, so a client that disconnects earlier receives the whole batch again.
+  if (id !== null) lines.push(`${lines.pop() ?? ''}id: ${id}\n`)
+  return lines.map(each => `${each}\n`).join('') || ':\n\n'
+}
+
 export class EventWriter {
   private readonly out: ResponseSink
   private readonly clock: Clock
@@ -89,7 +98,7 @@ export class EventWriter {
   private readonly over = new AbortController()
   private cancelAlive: () => void = () => {}
   private cursorSentMs = Number.NEGATIVE_INFINITY
-  private isWriting = false
+  private writes = 0
 
   constructor(out: ResponseSink, clock: Clock, cursor: () => string) {
     this.out = out
@@ -113,17 +122,15 @@ export class EventWriter {
       id.length <= eventLimits.shortIdChars ||
       nowMs - this.cursorSentMs >= eventLimits.aliveMs ||
       events.some(({ name }) => name !== undefined)
-    const lines = events.map(
-      ({ name, data }) => `${name === undefined ? '' : `event: ${name}\n`}data: ${JSON.stringify(data)}\n`,
-    )
-    // Only the last event carries the ID, so a client that disconnects earlier receives the whole batch again.
-    if (isDue) {
-      lines.push(`${lines.pop() ?? ''}id: ${id}\n`)
-      this.cursorSentMs = nowMs
-    }
-    this.isWriting = true
-    await this.out.write(lines.map(each => `${each}\n`).join('') || ':\n\n')
-    this.isWriting = false
+    if (isDue) this.cursorSentMs = nowMs
+    await this.write(encodeEvents(events, isDue ? id : null))
+  }
+
+  /** Writes the result of `encodeEvents`. Nothing else may be sent until a buffer, which is written in parts, has left. */
+  async write(encoded: string | Buffer): Promise<void> {
+    this.writes++
+    await this.out.write(encoded)
+    this.writes--
   }
 
   close(): void {
@@ -133,7 +140,7 @@ export class EventWriter {
 
   private stayAlive(): void {
     this.cancelAlive = this.clock.after(eventLimits.aliveMs, () => {
-      if (!this.isWriting) void this.send([])
+      if (this.writes === 0) void this.send([])
       this.stayAlive()
     })
   }

@@ -36,8 +36,8 @@ export interface HttpResponse {
 export interface ResponseSink {
   /** Aborts when the client disconnects or the node stops. */
   readonly signal: AbortSignal
-  /** Resolves when more can be written. */
-  write(text: string): Promise<void>
+  /** Resolves when more can be written. A buffer is a message that other responses share, and is written in parts. */
+  write(data: string | Buffer): Promise<void>
 }
 
 export function json(

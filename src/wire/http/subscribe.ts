@@ -4,7 +4,7 @@ import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
 import { fromUtf8 } from '../../lib/bytes.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { Subscription } from '../shared/subscription.ts'
-import { eventStream } from './events.ts'
+import { encodeEvents, eventStream } from './events.ts'
 import type { Route } from './service.ts'
 
 export function subscribeRoute({ clock }: ProtocolOptions): Route {
@@ -28,6 +28,10 @@ export function subscribeRoute({ clock }: ProtocolOptions): Route {
         service: principal.service,
         clock,
         memory,
+        format: {
+          name: 'http',
+          encode: each => Buffer.from(encodeEvents([{ data: messageJson(each) }], '')),
+        },
         channels: query.getAll('channel').map(fromUtf8),
         patterns: query.getAll('pattern').map(fromUtf8),
         signal: ended.signal,
@@ -44,7 +48,8 @@ export function subscribeRoute({ clock }: ProtocolOptions): Route {
         if (events.signal.aborted) end()
         while (!ended.signal.aborted) {
           const messages = await subscription.next(keepAliveMs)
-          if (messages.length > 0) await events.send(messages.map(each => ({ data: messageJson(each) })))
+          if (Buffer.isBuffer(messages)) await events.write(messages)
+          else if (messages.length > 0) await events.send(messages.map(each => ({ data: messageJson(each) })))
         }
       })
     },

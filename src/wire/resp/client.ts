@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events'
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import type { Principal } from '../../auth/principal.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
-import { toName } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, toName } from '../../lib/bytes.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import { subjectOf } from '../../node/slow-log/subject.ts'
 import { Trace } from '../../node/slow-log/trace.ts'
@@ -15,6 +15,7 @@ import {
   type PipelineProtocol,
   pipelineLimits,
 } from '../shared/pipeline.ts'
+import { encodeOnce, sharedBytesMin } from '../shared/shared-messages.ts'
 import type { Tally } from './client-totals.ts'
 import { failedBeforeExecution } from './command-stats.ts'
 import { concurrencyOf } from './concurrency.ts'
@@ -30,7 +31,7 @@ import type {
 } from './ports.ts'
 import { redisFactsOf } from './slow-words.ts'
 import { Subscriptions } from './subscriptions.ts'
-import type { RespError } from './values.ts'
+import { bulk, type RespError } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
 
 type Request =
@@ -133,12 +134,18 @@ export class RespClient implements PipelineProtocol<Request> {
     this.watched = new Map()
   }
 
-  /** Sends a channel's message. A publisher cannot be slowed down, so a subscriber that falls behind is disconnected. */
+  /** Sends something that no command asked for. */
   push(items: readonly RedisValue[]): void {
-    const max = pipelineLimits.responseBytesMax
-    this.dispatcher.totals.noteActive(this)
-    if (this.pipeline.bufferedBytes > max) this.connection.dropSlowSubscriber(max)
-    else this.pipeline.push(new RespWriter(this.version).push(items).finish())
+    if (this.keepsUp()) this.pipeline.push(new RespWriter(this.version).push(items).finish())
+  }
+
+  /** Sends a published message. `head` is its kind, its pattern if it has one, and its channel. */
+  pushMessage(head: readonly string[], message: Bytes): void {
+    if (!this.keepsUp()) return
+    const { version, pipeline } = this
+    const encode = () => new RespWriter(version).push([...head.map(fromLatin1), message].map(bulk)).finish()
+    if (message.length < sharedBytesMin) pipeline.push(encode())
+    else pipeline.pushShared(encodeOnce(message, [version, head], encode))
   }
 
   /** Runs a command that may wait. `signal` aborts when it must stop waiting and take nothing more. */
@@ -253,6 +260,15 @@ export class RespClient implements PipelineProtocol<Request> {
     this.subscriptions.clear()
     this.queued?.close()
     this.dispatcher.clients.delete(this.id)
+  }
+
+  /** A publisher cannot be slowed down, so a subscriber that falls behind is disconnected. */
+  private keepsUp(): boolean {
+    const max = pipelineLimits.responseBytesMax
+    this.dispatcher.totals.noteActive(this)
+    if (this.pipeline.bufferedBytes <= max) return true
+    this.connection.dropSlowSubscriber(max)
+    return false
   }
 
   private showCommand(): void {

@@ -2,21 +2,19 @@
 
 import { slotOf } from '../../api/slot.ts'
 import type { Principal } from '../../auth/principal.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { notifiedKey } from '../../node/pubsub/key-notifications.ts'
 import type { ChannelKind, ChannelService, Subscriber } from '../../node/pubsub/ports.ts'
 import type { ClusterMap } from './cluster-map.ts'
 import type { RedisMode } from './ports.ts'
 import type { Sentinel } from './sentinel/sentinel.ts'
-import { bulk, text } from './values.ts'
 
 /** What the subscriptions need from their connection. */
 interface SubscribedClient {
   readonly principal: Principal
   readonly mode: RedisMode
   readonly dispatcher: { readonly map: ClusterMap; readonly sentinel: Sentinel }
-  push(items: readonly RedisValue[]): void
+  pushMessage(head: readonly string[], message: Bytes): void
   end(): void
 }
 
@@ -77,8 +75,7 @@ export class Subscriptions {
 
   /** Sends a message to this connection alone. */
   readonly deliver: Subscriber = (channel, message, pattern) => {
-    const by = pattern === null ? [text('message')] : [text('pmessage'), bulk(fromLatin1(pattern))]
-    this.client.push([...by, bulk(fromLatin1(channel)), bulk(message)])
+    this.client.pushMessage(pattern === null ? ['message', channel] : ['pmessage', pattern, channel], message)
   }
 
   /** A cluster client subscribes on every node, so each node reports only the keys that it leads. */
@@ -89,5 +86,5 @@ export class Subscriptions {
   }
 
   private readonly receiveSharded = (channel: string, message: Bytes) =>
-    this.client.push([text('smessage'), bulk(fromLatin1(channel)), bulk(message)])
+    this.client.pushMessage(['smessage', channel], message)
 }

@@ -23,6 +23,7 @@ import type { Socket } from 'node:net'
 import type { Credentials } from '../../auth/authenticator.ts'
 import type { Need, Principal } from '../../auth/principal.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { RejectionReporter } from '../../net/rejections.ts'
 import type { Pauses } from '../../node/pauses.ts'
@@ -205,6 +206,8 @@ export class CallMemory {
   private ownSource: RequestSource | null = null
   /** The part of `requestBytes` that counts as running in the request budget. */
   private budgetedBytes = 0
+  /** The shared messages that it holds, oldest first. */
+  private shared: Bytes[] | null = null
 
   constructor(connections: Connections, connection: Connection | null) {
     this.connections = connections
@@ -278,6 +281,26 @@ export class CallMemory {
     this.add(bytes)
     this.responseBytes += bytes
     this.connections.replies?.charge(bytes)
+  }
+
+  /** Whether the node has the memory for a copy of a whole shared message. TLS copies what is written to it. */
+  get mayCopyShared(): boolean {
+    return this.connections.bytes < this.connections.limits.allBytesMax / 8
+  }
+
+  /** Charges a message that other calls may hold too. The node counts it once. */
+  holdShared(message: Bytes): void {
+    if (this.connection === null || this.isClosed) return
+    this.shared ??= []
+    this.shared.push(message)
+    this.connections.addHolder(this.connection, message, 1)
+  }
+
+  releaseShared(message: Bytes): void {
+    const index = this.shared?.indexOf(message) ?? -1
+    if (index < 0) return
+    this.shared!.splice(index, 1)
+    this.connections.addHolder(this.connection!, message, -1)
   }
 
   /** Charges part of a request that has arrived. */
@@ -358,6 +381,7 @@ export class CallMemory {
   close(): void {
     const { connection } = this
     if (connection === null || this.isClosed) return
+    for (const message of this.shared?.splice(0) ?? []) this.connections.addHolder(connection, message, -1)
     this.addResponse(-this.responseBytes)
     this.add(-this.bytes)
     this.ownSource?.close()
@@ -394,6 +418,8 @@ export class Connections {
   private forwardedBytes = 0
   /** The connections that a protocol serves, each with the function that closes it. */
   private readonly open = new Map<Connection, () => void>()
+  /** The number of holders of each shared message. */
+  private readonly holders = new Map<Bytes, number>()
   private forcedCloses = 0
   private waits = 0
 
@@ -460,6 +486,16 @@ export class Connections {
         this.largest(),
         `connections hold more than ${allBytesMax} bytes, and it holds the most`,
       )
+  }
+
+  /** A shared message counts for each of its connections, and once in the total. */
+  addHolder(connection: Connection, message: Bytes, change: 1 | -1): void {
+    const before = this.holders.get(message) ?? 0
+    const after = before + change
+    if (after === 0) this.holders.delete(message)
+    else this.holders.set(message, after)
+    if (before > 0 && after > 0) this.bytes -= change * message.length
+    this.add(connection, change * message.length)
   }
 
   addForwarded(connection: Connection, bytes: number): void {

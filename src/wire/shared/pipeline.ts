@@ -15,6 +15,7 @@ import type { CallMemory, Connection } from './connections.ts'
 import type { Session } from './listener.ts'
 import { Pace } from './pace.ts'
 import type { RequestSource } from './request-budget.ts'
+import { sharedBytesMin } from './shared-messages.ts'
 
 export const pipelineLimits = {
   /** Started requests whose responses are not written yet. Beyond it, no further input is parsed. */
@@ -83,6 +84,8 @@ interface Slot {
   readonly requestBytes: number
   /** Runs once everything up to this slot has been written. */
   readonly onWritten: (() => void) | null
+  /** A message that other connections hold too. `response` is the part of it that is not written yet. */
+  readonly shared?: Buffer
 }
 
 export class Pipeline<Request> implements Session {
@@ -120,6 +123,8 @@ export class Pipeline<Request> implements Session {
   /** Set while the node wakes from a pause. The socket is read to see whether the client is still there. */
   private isHeld = false
   private isFlushDue = false
+  /** Set while the rest of a shared message waits for the socket. */
+  private isSharedDue = false
   private isBlocked = false
   private isStalled = false
   private cancelStall: (() => void) | null = null
@@ -184,6 +189,15 @@ export class Pipeline<Request> implements Session {
     const slot: Slot = { response: null, requestBytes: 0, onWritten: null }
     this.slots.push(slot)
     this.fill(slot, message)
+  }
+
+  /** Like `push`, for a message that other connections get too (shared-messages.ts). */
+  pushShared(message: Buffer): void {
+    if (this.state !== 'open') return
+    this.slots.push({ response: message, requestBytes: 0, onWritten: null, shared: message })
+    this.waitingBytes += message.length
+    this.memory.holdShared(message)
+    this.flushSoon()
   }
 
   /** Calls `run` once the responses of all started requests that are not blocked have been written, unless it closes. */
@@ -388,8 +402,26 @@ export class Pipeline<Request> implements Session {
     let bytes = 0
     let requestBytes = 0
     let callbacks: (() => void)[] | null = null
+    this.isSharedDue = false
     while (this.slots.first?.response != null || this.passBlocked()) {
-      const slot = this.slots.shift()!
+      const slot = this.slots.first!
+      if (slot.shared !== undefined) {
+        const rest = slot.response!
+        if (!this.memory.mayCopyShared) {
+          this.isSharedDue = true
+          if (this.unsentBytes + bytes > 0) break
+          if (rest.length > sharedBytesMin) {
+            slot.response = rest.subarray(sharedBytesMin)
+            responses = [rest.subarray(0, sharedBytesMin)]
+            bytes = sharedBytesMin
+            this.memory.addResponse(bytes)
+            break
+          }
+        }
+        this.memory.releaseShared(slot.shared)
+        this.memory.addResponse(rest.length)
+      }
+      this.slots.shift()
       if (slot.onWritten !== null) {
         callbacks ??= []
         callbacks.push(slot.onWritten)
@@ -445,6 +477,7 @@ export class Pipeline<Request> implements Session {
     this.memory.addResponse(-length)
     this.cancelTimers()
     this.isStalled = false
+    if (this.isSharedDue) this.flushSoon()
     onSent?.()
   }
 

@@ -11,6 +11,7 @@ import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { Subscriber } from '../../node/pubsub/ports.ts'
 import type { Service } from '../../node/service.ts'
 import type { CallMemory } from './connections.ts'
+import { encodeOnce } from './shared-messages.ts'
 
 export const subscriptionLimits = {
   /** Twice the largest request, so that a single burst does not end a subscriber that keeps up. */
@@ -18,12 +19,16 @@ export const subscriptionLimits = {
   namesMax: 10_000,
   /** A batch ends with the message that reaches this size. */
   batchBytes: 128 * 1024,
+  /** A message of this size is encoded once for all subscribers, and is a batch of its own. */
+  aloneBytes: 64 * 1024,
 } as const
 
 export interface SubscriptionOptions {
   readonly service: Pick<Service, 'channels' | 'keyNotifications'>
   readonly clock: Clock
-  readonly memory: Pick<CallMemory, 'add' | 'noteSlowSubscriber'>
+  readonly memory: Pick<CallMemory, 'add' | 'holdShared' | 'releaseShared' | 'noteSlowSubscriber'>
+  /** How the protocol sends a batch of one message. */
+  readonly format: { readonly name: string; encode(message: PublishedMessage): Buffer }
   readonly channels: readonly Bytes[]
   readonly patterns: readonly Bytes[]
   /** Ends the subscription. */
@@ -38,7 +43,7 @@ const bytesOf = ({ channel, message, pattern }: PublishedMessage) =>
 export class Subscription {
   private readonly options: SubscriptionOptions
   private readonly names: readonly (readonly [kind: 'channel' | 'pattern', name: string])[]
-  private unread = new Fifo<PublishedMessage>()
+  private readonly unread = new Fifo<PublishedMessage | Buffer>()
   private unreadBytes = 0
   private isClosed = false
   private error: Error | null = null
@@ -71,18 +76,23 @@ export class Subscription {
     return subscription
   }
 
-  /** The next messages, or none after `waitMs` or an abort. Throws SLOW_SUBSCRIBER, and DENIED if a right was revoked. */
-  async next(waitMs: number): Promise<PublishedMessage[]> {
+  /**
+   * The next messages, or none after `waitMs` or an abort, or one large message that is encoded and shared. Throws
+   * SLOW_SUBSCRIBER, and DENIED if a right was revoked.
+   */
+  async next(waitMs: number): Promise<PublishedMessage[] | Buffer> {
     if (this.unread.length === 0 && !this.isClosed) await this.wait(waitMs)
     if (this.error !== null) throw this.error
     const batch: PublishedMessage[] = []
     let bytes = 0
     while (this.unread.length > 0 && bytes < subscriptionLimits.batchBytes) {
-      const message = this.unread.shift()!
-      batch.push(message)
-      bytes += bytesOf(message)
+      const first = this.unread.first!
+      if (Buffer.isBuffer(first) && batch.length > 0) break
+      this.shift()
+      if (Buffer.isBuffer(first)) return first
+      batch.push(first)
+      bytes += bytesOf(first)
     }
-    this.account(-bytes)
     return batch
   }
 
@@ -99,8 +109,10 @@ export class Subscription {
 
   private readonly receive: Subscriber = (channel, bytes, pattern) => {
     if (this.isClosed) return
+    const { format, memory } = this.options
+    const isAlone = bytes.length >= subscriptionLimits.aloneBytes
     // A short message may be a view of a large network buffer, which the queue would keep alive without counting it.
-    const message = bytes.length * 2 < bytes.buffer.byteLength ? new Uint8Array(bytes) : bytes
+    const message = !isAlone && bytes.length * 2 < bytes.buffer.byteLength ? new Uint8Array(bytes) : bytes
     const queued = {
       channel: fromLatin1(channel),
       message,
@@ -108,21 +120,35 @@ export class Subscription {
     }
     const max = subscriptionLimits.unreadBytesMax
     if (this.unreadBytes + bytesOf(queued) > max) {
-      this.options.memory.noteSlowSubscriber(max)
+      memory.noteSlowSubscriber(max)
       this.fail(new RoundhouseError('SLOW_SUBSCRIBER', { max }))
       return
     }
-    this.unread.push(queued)
-    this.account(bytesOf(queued))
+    if (isAlone) {
+      const encoded = encodeOnce(bytes, [format.name, channel, pattern], () => format.encode(queued))
+      this.unread.push(encoded)
+      this.unreadBytes += encoded.length
+      memory.holdShared(encoded)
+    } else {
+      this.unread.push(queued)
+      this.account(bytesOf(queued))
+    }
     this.wake()
   }
 
   private close(): void {
     this.isClosed = true
     for (const [kind, name] of this.names) this.options.service.channels.unsubscribe(kind, name, this.receive)
-    this.unread = new Fifo()
-    this.account(-this.unreadBytes)
+    while (this.unread.length > 0) this.shift()
     this.wake()
+  }
+
+  private shift(): void {
+    const first = this.unread.shift()!
+    if (Buffer.isBuffer(first)) {
+      this.unreadBytes -= first.length
+      this.options.memory.releaseShared(first)
+    } else this.account(-bytesOf(first))
   }
 
   private account(bytes: number): void {
