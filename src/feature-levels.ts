@@ -136,6 +136,8 @@ export const featureLevels = {
   packedCollections: 8,
   /** Searches in lists and set operations move cursors, a union is sorted, and a list shifts its shorter side. */
   orderedReads: 8,
+  /** Many random elements are chosen in order, and a count that fits in no reply is rejected at once. */
+  orderedChoices: 8,
   /** A scan returns a set whole that Redis 7.4 would keep in a listpack. */
   listpackSets: 8,
   /** Nodes announce their subscribers to each other, and PUBLISH in a script counts them. */

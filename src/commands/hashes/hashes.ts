@@ -9,7 +9,7 @@ import { rejectHashValue, rejectOptions } from '../shared/errors.ts'
 import { addFloat, readFloat } from '../shared/float.ts'
 import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
 import { elementScan } from '../shared/paging.ts'
-import { checkChoice, readChoice } from '../shared/random-choice.ts'
+import { checkChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { count, done, listOf, rowList, valueList, valueOrNil } from '../shared/replies.ts'
 import { fieldExpiryCommands } from './field-expiry.ts'
 import { hset } from './hset.ts'
@@ -210,7 +210,10 @@ const hrandfield = read({
   since: 3,
   check: args => checkChoice(args.slice(1), 'WITHVALUES'),
   run(keyspace, [key, count, option]) {
-    const choice = count === undefined ? { count: 1, mayRepeat: false } : readChoice(count)
+    const choice =
+      count === undefined
+        ? { count: 1, mayRepeat: false }
+        : readFittingChoice(count, keyspace.keys, () => keyspace.hashes.count(key!))
     const chosen = keyspace.hashes.choose(key!, choice)
     if (count === undefined) return valueOrNil(chosen[0]?.[0])
     return listOf(

@@ -8,7 +8,7 @@ import { readCountedKeys, readLimit } from '../shared/counted-keys.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { checkRedisCount, parseCount } from '../shared/lists.ts'
 import { elementScan } from '../shared/paging.ts'
-import { readChoice } from '../shared/random-choice.ts'
+import { readChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { count, nameList, rowList, valueOrNil } from '../shared/replies.ts'
 import { allOf, diff, inter, setAlgebra, storedSetAlgebra } from '../shared/set-algebra.ts'
 
@@ -136,7 +136,8 @@ const srandmember = read({
   check: ([, count]) => void (count === undefined || readChoice(count)),
   run(keyspace, [key, count]) {
     if (count === undefined) return valueOrNil(keyspace.sets.choose(key!, { count: 1, mayRepeat: false })[0])
-    return nameList(keyspace.sets.choose(key!, readChoice(count)), 'ask for fewer', keyspace.keys.limits)
+    const choice = readFittingChoice(count, keyspace.keys, () => keyspace.sets.count(key!))
+    return nameList(keyspace.sets.choose(key!, choice), 'ask for fewer', keyspace.keys.limits)
   },
 })
 

@@ -1,7 +1,10 @@
+import { featureLevels } from '../../feature-levels.ts'
+import type { Keys } from '../../keyspace/keys.ts'
 import type { Choice } from '../../keyspace/types/choice.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { int64Min, parseAmount } from './integer.ts'
+import { checkReplyElements } from './replies.ts'
 
 /** More choices than this cannot fit in a reply. */
 const choicesMax = 2 ** 20 + 1
@@ -27,4 +30,12 @@ export function readChoice(text: Bytes): Choice {
     rejectOptions(`value is out of range, value must between ${-(2n ** 63n - 1n)} and ${2n ** 63n - 1n}`)
   const count = amount < 0n ? -amount : amount
   return { count: Number(count > choicesMax ? choicesMax : count), mayRepeat: amount < 0n }
+}
+
+/** Like `readChoice`, but rejects too many repeats from a collection of `size` before choosing them. Throws REPLY_TOO_LARGE. */
+export function readFittingChoice(text: Bytes, { level, limits }: Keys, size: () => number): Choice {
+  const choice = readChoice(text)
+  if (level >= featureLevels.orderedChoices && choice.mayRepeat && size() > 0)
+    checkReplyElements(choice.count, limits.replyBytesMax, 'ask for fewer')
+  return choice
 }

@@ -10,7 +10,7 @@ import { readLimit, readPop } from '../shared/counted-keys.ts'
 import { rejectNotANumber } from '../shared/errors.ts'
 import { elementScan } from '../shared/paging.ts'
 import { popMembers, popMembersCommand } from '../shared/pop-members.ts'
-import { checkChoice, readChoice } from '../shared/random-choice.ts'
+import { checkChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { parseRange, rangeCommand, rangeReply, readRange } from '../shared/range-query.ts'
 import { byMember, byRank, byScore } from '../shared/ranges.ts'
 import { removeRange } from '../shared/remove-range.ts'
@@ -247,7 +247,7 @@ const zrandmember = read({
     const at = (rank: number) => sortedSets.slice(key!, rank, rank + 1)
     if (countText === undefined)
       return members === 0 ? nil : valueOrNil(fromLatin1(at(random.below(members))[0]!.member))
-    const { count, mayRepeat } = readChoice(countText)
+    const { count, mayRepeat } = readFittingChoice(countText, keyspace.keys, () => members)
     if (members === 0) return { kind: 'list', items: [] }
     const ranks = Array.from({ length: mayRepeat ? count : members }, (_, i) => i)
     const chosen = mayRepeat ? ranks.map(() => random.below(members)) : shuffled(ranks, count, random)

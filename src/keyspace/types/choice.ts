@@ -1,5 +1,7 @@
+import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Random } from '../../lib/prng.ts'
+import type { Keys } from '../keys.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { endOf } from '../rows/rows.ts'
 
@@ -60,12 +62,11 @@ type Row = readonly [row: string, value: Bytes]
  * Chooses random live rows among the `size` rows under `prefix`. Without `mayRepeat`, each is returned at most once.
  */
 export function chooseRows(
-  rows: RowStore,
+  { rows, random, level }: Pick<Keys, 'rows' | 'random' | 'level'>,
   prefix: string,
   size: number,
   { count, mayRepeat }: Choice,
   isLive: (value: Bytes) => boolean,
-  random: Random,
 ): Row[] {
   if (count === 0) return []
   const isWhole = size <= fairMax || (!mayRepeat && 4 * count >= size)
@@ -73,6 +74,9 @@ export function chooseRows(
     const all = [...rows.range(prefix, endOf(prefix))].filter(([, value]) => isLive(value))
     return chooseIndexes(all.length, { count, mayRepeat }, random).map(index => all[index]!)
   }
+  // Each descent reads `neighborsMax` rows and more, so many of them would block the node for longer than reading all.
+  if (level >= featureLevels.orderedChoices && count * neighborsMax >= size)
+    return chooseInOrder(rows, prefix, { count, mayRepeat }, isLive, random)
   const chosen = new Map<string, Row>()
   const found: Row[] = []
   // Some positions repeat and some have only expired rows, so the tries are bounded. The rest is filled in key order.
@@ -90,6 +94,28 @@ export function chooseRows(
       if (isLive(row[1]) && (mayRepeat || !chosen.has(row[0]))) found.push(row)
     }
   return found
+}
+
+/** Chooses uniformly in two passes over the rows, and keeps only the chosen ones. */
+function chooseInOrder(
+  rows: RowStore,
+  prefix: string,
+  choice: Choice,
+  isLive: (value: Bytes) => boolean,
+  random: Random,
+): Row[] {
+  let size = 0
+  for (const [, value] of rows.range(prefix, endOf(prefix))) if (isLive(value)) size++
+  const indexes = chooseIndexes(size, choice, random)
+  const wanted = new Set(indexes)
+  const found = new Map<number, Row>()
+  let index = 0
+  for (const row of rows.range(prefix, endOf(prefix))) {
+    if (!isLive(row[1])) continue
+    if (wanted.has(index)) found.set(index, row)
+    index++
+  }
+  return indexes.map(each => found.get(each)!)
 }
 
 /** Returns the first live rows at or after a position. The result may be empty near the end. */

@@ -205,12 +205,10 @@ export class HashRows implements HashForm {
     const { keys, name: hash } = this
     const { prefix } = this.elements
     const isLive = (row: Bytes) => !keys.isExpired(keys.fieldOf(hash, row).expiresAtMs)
-    return chooseRows(keys.rows, prefix, this.header.fields, choice, isLive, keys.random).map(
-      ([row, bytes]) => {
-        const { name, value } = keys.fieldOf(hash, bytes)
-        return [name ?? fromLatin1(row.slice(prefix.length)), value]
-      },
-    )
+    return chooseRows(keys, prefix, this.header.fields, choice, isLive).map(([row, bytes]) => {
+      const { name, value } = keys.fieldOf(hash, bytes)
+      return [name ?? fromLatin1(row.slice(prefix.length)), value]
+    })
   }
 
   /** Removes up to `rowsMax` expired fields, and returns how many. */

@@ -117,7 +117,7 @@ class SetRows implements SetForm {
   choose(choice: Choice): Bytes[] {
     const { keys, name, header } = this
     const { prefix } = this.elements
-    const chosen = chooseRows(keys.rows, prefix, header.members, choice, () => true, keys.random)
+    const chosen = chooseRows(keys, prefix, header.members, choice, () => true)
     if (chosen.length === 0 && choice.count > 0) keys.checkCount(name, 0, header.members, 'members')
     return chosen.map(([row, retained]) => {
       if (!isMemberRow(row.length - prefix.length, retained.length, 0))
