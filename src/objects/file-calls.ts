@@ -4,7 +4,7 @@
  * The four threads of libuv also sync a node's journal, so backup storage that is slow or hangs would stall its writes. A node
  * therefore gives that storage threads of its own.
  */
-import * as fs from 'node:fs'
+import fs from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { type Deferred, deferred } from '../lib/deferred.ts'
 

@@ -50,6 +50,8 @@ export function readKeys(path: string): Keys {
   try {
     return path === '' ? noKeys : parseKeys(readFileSync(path))
   } catch (error) {
-    throw new RoundhouseError('CONFIG', { mistakes: [`backup key file ${path}: ${(error as Error).message}`] })
+    throw new RoundhouseError('CONFIG', {
+      mistakes: [`backup key file ${path}: ${(error as Error).message}`],
+    })
   }
 }

@@ -20,6 +20,8 @@ export function bucketAt(location: string): BucketAddress | null {
   const prefix = rest.replace(/\/+$/, '')
   // Stores, proxies and URL parsers disagree about these.
   if (prefix !== '' && prefix.split('/').some(part => /^\.{0,2}$|[\p{Cc}\\?]/u.test(part)))
-    throw reject('its prefix has an empty part, "." or "..", a backslash, a question mark or a control character')
+    throw reject(
+      'its prefix has an empty part, "." or "..", a backslash, a question mark or a control character',
+    )
   return { bucket, prefix: prefix === '' ? '' : `${prefix}/` }
 }

@@ -143,10 +143,7 @@ export class GeoCopy {
 
   async createFences(fences: readonly FenceLine[]): Promise<void> {
     const { target, ledger } = this.context
-    await ledger.add(
-      'fences',
-      fences.map(fenceEntry),
-    )
+    await ledger.add('fences', fences.map(fenceEntry))
     await restoreFences(fences, { run: (command, args) => run(target, command, args) }, 'replace')
   }
 

@@ -81,12 +81,18 @@ export class ClusterSource implements Source {
     const present = {
       streams: new Set(streams.map(each => Buffer.from(streamEntry(each)).toString('latin1'))),
       groups: await groupsOf(source, streams),
-      fences: new Set((this.hasGeoReads ? await fencesOf(source) : []).map(each => fenceEntry(each).toString('latin1'))),
+      fences: new Set(
+        (this.hasGeoReads ? await fencesOf(source) : []).map(each => fenceEntry(each).toString('latin1')),
+      ),
     }
     for (const [space, names] of Object.entries(present))
       for await (const page of ledger.pages(space))
-        await ledger.remove(space, page.filter(name => !names.has(name.toString('latin1'))))
-    for await (const page of ledger.pages('geo')) await ledger.remove('geo', await missingObjects(source, page))
+        await ledger.remove(
+          space,
+          page.filter(name => !names.has(name.toString('latin1'))),
+        )
+    for await (const page of ledger.pages('geo'))
+      await ledger.remove('geo', await missingObjects(source, page))
   }
 
   remarks() {

@@ -23,9 +23,7 @@ export interface Destination {
   readonly ledger: Ledger | null
   readonly existing: Existing
   readonly keys: KeyReader
-  targetOf(
-    database: number,
-  ): Promise<
+  targetOf(database: number): Promise<
     Required<Pick<KeyTarget, 'load' | 'staging'>> & {
       readonly client: Pick<Client<Buffer>, 'run' | 'atomic'>
     }

@@ -217,7 +217,8 @@ it('an import after a completed one deletes only what the source loses after its
   const [from, to] = clusters.map(({ addresses }) => addresses[0]!) as [string, string]
   const source = await connect(from)
   t.after(() => source.close().then(() => Promise.all(clusters.map(each => each.stop()))))
-  const run = (...args: string[]) => start(t, { ROUNDHOUSE_NODE: to }, 'import', `roundhouse://${from}`, ...args)
+  const run = (...args: string[]) =>
+    start(t, { ROUNDHOUSE_NODE: to }, 'import', `roundhouse://${from}`, ...args)
   const { id } = await source.streams.create('orders')
   await source.streams.create('events', { partitions: 2 })
   for (const name of ['before', 'during']) {
