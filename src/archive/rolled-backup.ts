@@ -60,10 +60,20 @@ export async function withRolledBackup<Result>(
   } catch (error) {
     if (isRolled || !(isError(error, 'CORRUPT') || (error as NodeJS.ErrnoException).code === 'ENOENT'))
       throw error
-    // Checking every byte either shows which times are left, or finds an earlier backup that leads to the same moment.
-    return await attempt(
-      await findMoment({ ...request, at: moment.atMs, clusterId: moment.archive.clusterId }, true),
-    )
+    return await attempt(await findMomentAgain(request, moment))
+  }
+}
+
+/** Checking every byte either shows which times are left, or finds an earlier backup that leads to the same moment. */
+async function findMomentAgain(request: RolledRequest, { atMs, archive }: Moment): Promise<Moment> {
+  const find = (at: RolledRequest['at']) => findMoment({ ...request, at, clusterId: archive.clusterId }, true)
+  try {
+    return await find(atMs)
+  } catch (error) {
+    // The writer may have completed a backup meanwhile, and deleted the one that was being read.
+    const latest = request.at === 'latest' ? await find('latest').catch(() => null) : null
+    if (latest === null || latest.atMs < atMs) throw error
+    return latest
   }
 }
 

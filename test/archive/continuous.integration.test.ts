@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
+import { existsSync, renameSync } from 'node:fs'
 import { cp, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { withRolledBackup } from '../../src/archive/rolled-backup.ts'
 import { type Client, connect } from '../../src/client/entry.ts'
+import { directoryStorage } from '../../src/objects/storage.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { archived, contentOf, moment, run, start, verified } from './cli.ts'
 
@@ -215,5 +218,37 @@ describe('backup --follow', () => {
       await cluster.stop()
       await rm(root, { recursive: true, force: true })
     }
+  })
+
+  it('restores the latest state although its backup is replaced while it is read', async t => {
+    const root = await mkdtemp(join(tmpdir(), 'roundhouse-follow-'))
+    const cluster = await startCluster({ nodes: 1, shardCount: 1 })
+    const client = await connect(cluster.addresses)
+    t.after(async () => {
+      await client.close()
+      await cluster.stop()
+      await rm(root, { recursive: true, force: true })
+    })
+    const [directory, later] = [join(root, 'backups'), join(root, 'later')]
+    const followOnce = async (key: string, path: string) => {
+      await client.set(key, '1')
+      const { shell, ended } = start(cluster, 'backup', path, '--follow')
+      await archived(path).finally(() => shell.controller.abort())
+      await ended
+    }
+    await followOnce('a', directory)
+    await cp(join(directory, 'archive'), join(later, 'archive'), { recursive: true })
+    await followOnce('b', later)
+    const onMoment = () => {
+      if (!existsSync(later)) return
+      renameSync(directory, join(root, 'earlier'))
+      renameSync(later, directory)
+    }
+    const storage = directoryStorage(directory)
+    const keys = await withRolledBackup(
+      { storage, at: 'latest', signal: t.signal, onMoment },
+      async ({ manifest }) => manifest.shards[0]!.keys,
+    )
+    assert.equal(keys, 2)
   })
 })
