@@ -155,7 +155,7 @@ export class BackupSchedule {
     let error = ''
     let manifest: Manifest | null = null
     try {
-      await storage.probe()
+      if (storage.store.isRemote) await storage.probe()
       const { backups, unfinished } = await listBackups(storage, clusterId)
       const previous = backups.at(-1)
       // A backup that keeps failing would otherwise leave most of a copy every ten minutes.
