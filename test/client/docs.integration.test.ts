@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { commands } from '../../src/client/commands/table.ts'
+import { commands as table } from '../../src/commands/table.ts'
 import { startCluster } from '../../src/testing.ts'
 import { modulePath } from '../lib/program.ts'
 
@@ -102,10 +103,12 @@ describe('the client guide, docs/guides/typescript.md,', () => {
     )
   })
 
-  it('names every method', () => {
+  it('names every method that is not simply its command in lowercase', () => {
     const named = new Set([...page.matchAll(/`([a-zA-Z ]+)`/g)].flatMap(([, names]) => names!.split(' ')))
     assert.deepEqual(
-      Object.keys(commands).filter(name => !named.has(name)),
+      Object.keys(commands).filter(
+        name => !named.has(name) && (name !== name.toLowerCase() || !table.has(name.toUpperCase())),
+      ),
       [],
     )
   })
