@@ -57,6 +57,7 @@ describe('the shards of a barrier', () => {
     const { copies, quiet, busy, pass } = marked()
     const states = [copies.isInUse]
     for (const step of [
+      () => pass(barrierLimits.startMs),
       () => copies.take(quiet, index),
       () => pass(barrierLimits.exclusiveMs),
       () => copies.noteUse(),
@@ -65,7 +66,7 @@ describe('the shards of a barrier', () => {
       await step()
       states.push(copies.isInUse)
     }
-    assert.deepEqual(states, [false, true, false, true, false])
+    assert.deepEqual(states, [true, false, true, false, true, false])
   })
 
   it('are released by the next barrier', async () => {

@@ -22,6 +22,8 @@ export const barrierLimits = {
   idleMsMax: 600_000,
   /** The next barrier may replace it sooner, because it is often the same backup's next attempt. */
   exclusiveMs: 5_000,
+  /** The time that a backup has to request its first shard. */
+  startMs: 2_000,
 }
 const pollMs = 100
 
@@ -47,11 +49,10 @@ export class BarrierCopies {
     this.isAwaited = isAwaited
   }
 
-  /** Whether a backup is reading shards that a new barrier would take away from it. */
+  /** Whether a backup is reading shards that a new barrier would take away from it, or is about to. */
   get isInUse(): boolean {
-    return (
-      this.hasTaken && this.byShard.size > 0 && this.clock.now() - this.usedAtMs < barrierLimits.exclusiveMs
-    )
+    const { exclusiveMs, startMs } = barrierLimits
+    return this.byShard.size > 0 && this.clock.now() - this.usedAtMs < (this.hasTaken ? exclusiveMs : startMs)
   }
 
   /**

@@ -123,8 +123,8 @@ export class ShardCopies implements CopyService {
 
   async runBarrierStep(step: BarrierStep): Promise<readonly LeaderBarrier[]> {
     const { host, nodeId, clock } = this.options
-    // Two backups would otherwise replace each other's barriers until one gives up.
-    if (step === 'prepare' && this.marked.isInUse)
+    // Two backups would otherwise replace each other's barriers until one gives up. The first check spares the write pause.
+    if ((step === 'prepare' || step === 'mark') && this.marked.isInUse)
       throw new RoundhouseError('BARRIER_IN_USE', { node: nodeId })
     if (step === 'prepare') await host.checkpointer.checkpointAll(clock.now() + prepareMsMax)
     else if (step === 'pause') await this.pauseTransactions()
