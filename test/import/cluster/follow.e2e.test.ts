@@ -46,6 +46,9 @@ async function relayOf(t: TestContext, to: () => string) {
   return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, cut }
 }
 
+/** On a busy machine, the import does not keep up with `randomChanges`. */
+const hasCopiedAll = /^(lagging|following)/m
+
 /** Changes keys of every type, in and across shards, and geo objects, streams and groups, until it is stopped. */
 function randomChanges(t: TestContext, clients: readonly Client[]) {
   const random = new Prng(7)
@@ -178,14 +181,14 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
   await source.del('old:1')
   for (let round = 0; round < scale(1, 3); round++) {
     const importer = spawn()
-    await importer.prints(/^following/m)
+    await importer.prints(hasCopiedAll)
     relay.cut()
     await changes.more()
     await importer.kill()
     await source.del(`old:2${round}`)
   }
   const importer = spawn()
-  await importer.prints(/^following/m)
+  await importer.prints(hasCopiedAll)
   assert.doesNotMatch(importer.output, /first copy/)
   assert.deepEqual(await consume(old, 4), ['order 0', 'order 1', 'order 2', 'order 3'])
   await from.nodes[0]!.stop()

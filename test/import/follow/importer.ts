@@ -19,7 +19,9 @@ export class Importer extends OwnProcess {
       `the import prints ${pattern}`,
       withinMs,
       () => pattern.test(this.output) || !this.isRunning,
-    )
+    ).catch(({ message }: Error) => {
+      throw new Error(`${message}\n${this.lastLines()}`)
+    })
     if (!pattern.test(this.output)) throw new Error(`the import has exited:\n${this.lastLines()}`)
   }
 
