@@ -1,4 +1,5 @@
 /** Makes some keys of the destination equal to those of the source: it replaces them, or deletes them if they were copied. */
+
 import { slotCount } from '../../api/slot.ts'
 import { CallWindow } from '../../backup/restore/call-window.ts'
 import {
@@ -10,6 +11,7 @@ import {
 } from '../../backup/restore/key-writer.ts'
 import type { Client } from '../../client/client.ts'
 import { RemoteError } from '../../errors.ts'
+import { limits } from '../../keyspace/limits.ts'
 import { emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import { differingParts } from '../compare.ts'
 import { isDenied } from '../denied.ts'
@@ -74,7 +76,9 @@ export async function copyKeys(
     leftOut: new Map(),
   }
   const exist = async (some: readonly Buffer[]) => Number(await client.run('EXISTS', ...some)) === some.length
-  if (existing === 'new' && (await exist(names.slice(0, 1))) && (await exist(names)))
+  // The destination rejects other names even in EXISTS, and the reader reports them.
+  const areValid = names.every(({ length }) => length > 0 && length <= limits.keyBytesMax)
+  if (existing === 'new' && areValid && (await exist(names.slice(0, 1))) && (await exist(names)))
     return { ...copied, kept: names.length }
   const absent = new Map(names.map(name => [toLatin1(name), name]))
   const recorded = new Set((await ledger?.among(database, names))?.map(toLatin1))

@@ -220,6 +220,18 @@ describe('an import from Redis', () => {
   )
 
   it(
+    'reports a name that cannot be stored, also as the first of a batch',
+    withRedis(async () => {
+      for (const name of ['', 'n'.repeat(1_025)]) {
+        await all([['FLUSHALL'], ['SET', name, 'x']])
+        const { exit, out, err } = await attempt([url()])
+        assert.deepEqual([exit, out], [1, 'imported: 0 keys\n'], err)
+        assert.match(err, /^not imported: 1 key with (an empty name|a name over)/m)
+      }
+    }),
+  )
+
+  it(
     'reports keys that cannot be stored and keys in other databases',
     withRedis(async () => {
       await all([
@@ -235,7 +247,7 @@ describe('an import from Redis', () => {
       ])
       const { exit, out, err } = await attempt([url()])
       assert.equal(exit, 1)
-      assert.equal(out, 'imported: 2 keys\n')
+      assert.equal(out, 'imported: 2 keys\n', err)
       assert.match(err, /^not imported: 1 key with a stream entry, group name .*, such as "events"$/m)
       assert.match(err, /^not imported: 1 key with an empty name, such as ""$/m)
       assert.match(err, /^not imported: 1 key with a name over 1024 bytes, such as "nnn/m)
@@ -268,7 +280,10 @@ describe('an import from Redis', () => {
       const relay = await Relay.start(redis!.port, 7_800_000)
       const { exit, err } = await attempt([`redis://127.0.0.1:${relay.port}`])
       assert.equal(exit, 75)
-      assert.match(err, /^error: cannot reach 127\.0\.0\.1:\d+: (it closed the connection|ECONNRESET.*)$/m)
+      assert.match(
+        err,
+        /^error: cannot reach 127\.0\.0\.1:\d+: (it closed the connection|(ECONNRESET|EPIPE).*)$/m,
+      )
       const cursor = /^Everything before cursor (\S+) is written\. Resume with --from-cursor \1$/m.exec(
         err,
       )![1]!
