@@ -79,6 +79,7 @@ const batches = writeBatches(compiled)
 const report = new Report({
   title: hasNamedFiles ? 'tests' : values.tier,
   batches,
+  exitCodeOf: source => readTimes(compiled).find(({ file }) => file === source)?.exitCode,
   isVerbose: values.verbose,
   showsOutput: hasNamedFiles || values.verbose,
   isStrict: process.env.TEST_STRICT === '1',

@@ -69,7 +69,7 @@ export function writeBatches(compiled) {
   return batches
 }
 
-/** Returns `{ file, wallMs, cpuMs }` for each file that has finished. */
+/** Returns `{ file, wallMs, cpuMs }` for each file that has finished. The last one of a process also has its `exitCode`. */
 export function readTimes(compiled) {
   if (!existsSync(timesPath(compiled))) return []
   const lines = readFileSync(timesPath(compiled), 'utf8').trimEnd().split('\n')

@@ -92,6 +92,15 @@ export class Report {
     const { error } = data.details
     if (error?.failureType === 'subtestsFailed' && this.#failures.length > 0) return
     const sources = this.#options.batches.get(data.name)
+    // Node.js can deadlock after its `exit` event (nodejs/node#54918). By then the tests have ended, and left nothing open.
+    if (
+      error?.failureType === 'testTimeoutFailure' &&
+      sources &&
+      this.#options.exitCodeOf(sources.at(-1)) === 0
+    )
+      return this.#print(
+        `the process of ${relative('.', sources.at(-1))} has passed, and hung while it exited`,
+      )
     let name = this.#nameOf(data)
     let details = describeError(error?.cause ?? error)
     if (sources !== undefined) {

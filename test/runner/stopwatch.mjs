@@ -20,10 +20,10 @@ function cpuMs() {
   return own + (Number(fields[13]) + Number(fields[14])) * 10
 }
 
-function stop() {
+function stop(exitCode) {
   const { file, ...start } = globalThis[current]
   const now = { wallMs: performance.now(), cpuMs: cpuMs() }
-  const time = { file, wallMs: now.wallMs - start.wallMs, cpuMs: now.cpuMs - start.cpuMs }
+  const time = { file, wallMs: now.wallMs - start.wallMs, cpuMs: now.cpuMs - start.cpuMs, exitCode }
   appendFileSync(query.get('log'), `${JSON.stringify(time)}\n`)
   return now
 }
