@@ -41,6 +41,8 @@ export const firstResponseBytes = 256 * 1024
 
 /** A connection that holds less is not crowded, whatever the others hold. */
 const crowdedBytesMin = 64 * 1024
+/** The size of one TLS record. */
+const tlsPieceBytesMin = 16 * 1024
 const throttledRetryMs = 10
 const recheckMsMin = 100
 
@@ -462,6 +464,11 @@ export class Connections {
       requests_delayed: this.budget.waits,
       calls_bytes: this.bytes + this.forwardedBytes,
     }
+  }
+
+  /** How much a connection may encrypt at once. Each piece takes a turn of the event loop, so a few connections get large ones. */
+  get tlsPieceBytes(): number {
+    return Math.max(tlsPieceBytesMin, Math.floor(this.limits.allBytesMax / 4 / (this.table.size + 1)))
   }
 
   /** A protocol now serves the connection. `forceClose` closes it. */

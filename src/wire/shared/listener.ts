@@ -14,6 +14,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
+import { writeInPieces } from '../../net/tls/write-in-pieces.ts'
 import { Connection, type Connections } from './connections.ts'
 import { type Handshake, handshakeOf, Revocations } from './revocations.ts'
 
@@ -184,6 +185,7 @@ export class Listener {
     const used = new WeakMap<object, NodeCertificates>()
     server.on('connection', socket => used.set(socket, certificates.current))
     return server.on('secureConnection', (socket: TLSSocket) => {
+      writeInPieces(socket, () => this.connections.tlsPieceBytes)
       const { alpnProtocol } = socket
       const named = protocols.filter(({ alpn }) => alpn.includes(alpnProtocol || ''))
       const { server: own } = used.get(table.find(socket)?.socket ?? socket) ?? certificates.current
