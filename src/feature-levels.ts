@@ -146,4 +146,6 @@ export const featureLevels = {
   metaSessions: 8,
   /** The nodes merge the files of their archive, which a node of an earlier release could then not continue. */
   mergedArchives: 8,
+  /** The record of a backup says why older ones could not be deleted. */
+  retentionErrors: 8,
 } as const

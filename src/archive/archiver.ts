@@ -188,7 +188,7 @@ export class Archiver {
 
   private gapBefore(tail: Tail): Gap | null {
     if (tail.run === null) return { why: 'its last file is missing or damaged', isFork: false }
-    // Of this cluster's writers, only a successor can start a run behind this one's files, and recording the gap then fails.
+    // In this cluster, only a successor can start a run behind this writer's files, and recording the gap then fails.
     const isTakenBack = this.lastStored !== null && !tail.isOwn && tail.run !== this.lastStored.run
     return isTakenBack ? { why: secondCluster, isFork: true } : null
   }

@@ -130,7 +130,7 @@ export class Merger {
       await storage.create(fileName(current.sequence, group.at(-1)!.last), async write => {
         const append = itemWriter(write, compresses)
         await append(encodeHeader({ ...header, format: archiveFormat }))
-        // Of consecutive blocks without entries, the last remains. A roll-forward therefore stops in front of the same entries.
+        // Consecutive blocks without entries are reduced to the last, so a roll-forward stops in front of the same entries.
         let idle: Block | null = null
         for (current of group) {
           const known = idleOf(current)

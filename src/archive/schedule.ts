@@ -44,6 +44,7 @@ export interface ScheduledArchive {
 
 const pollMs = 10_000
 const closeMsMax = 500
+const errorCharsMax = 300
 const attemptsMax = 10
 /** The pause grows by this much after each attempt. */
 const attemptPauseMs = 250
@@ -153,6 +154,7 @@ export class BackupSchedule {
     let startedMs = Math.floor(clock.wall())
     const meter = new ProgressMeter(jobReporter('backup', this.options.report))
     let error = ''
+    let retentionError = ''
     let manifest: Manifest | null = null
     try {
       if (storage.store.isRemote) await storage.probe()
@@ -193,12 +195,15 @@ export class BackupSchedule {
       if (isResponsible())
         await removeOldBackups(this.options, latest).then(
           () => this.failed.clear(),
-          ({ message }: Error) => log.error('cannot delete old backups', { why: message }),
+          ({ message }: Error) => {
+            retentionError = message.slice(0, errorCharsMax)
+            log.error('cannot delete old backups', { why: message })
+          },
         )
     } catch (cause) {
       // The next leader takes a backup of its own.
       if (this.stop.signal.aborted || !isResponsible()) return null
-      error = (cause as Error).message.slice(0, 300)
+      error = (cause as Error).message.slice(0, errorCharsMax)
     } finally {
       meter.stop()
     }
@@ -209,7 +214,14 @@ export class BackupSchedule {
     if (error === '') log.info('backup completed', { path, ...sums })
     else log.error('backup failed', { path, why: error })
     const times = { startedMs, finishedMs: Math.max(startedMs, Math.floor(clock.wall())) }
-    return { directory: path, ...times, ...sums, error, ...(restoresEnded > 0 && { restoresEnded }) }
+    return {
+      directory: path,
+      ...times,
+      ...sums,
+      error,
+      ...(restoresEnded > 0 && { restoresEnded }),
+      ...(retentionError !== '' && { retentionError }),
+    }
   }
 
   /** Leaders move, and a node that restarts loses the copies that it holds. Each attempt resumes from the complete shards. */

@@ -145,6 +145,7 @@ const shape: Shape<BackupRecord> = {
   bytes: id,
   error: text,
   restoresEnded: optional(id),
+  retentionError: optional(text),
   directory: value => typeof value === 'string' && value.length <= 4_096,
 }
 

@@ -259,6 +259,8 @@ export interface BackupRecord {
   readonly error: string
   /** The cluster's `restoresEnded` when the backup started. Absent: 0. */
   readonly restoresEnded?: number
+  /** Why older backups could not be deleted after this complete one. */
+  readonly retentionError?: string
 }
 
 /** An archive that follows the logs (archives.ts). */

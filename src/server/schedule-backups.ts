@@ -80,7 +80,10 @@ function serviceOf(
     restoresEnded: () => controller.metadata?.restoresEnded ?? 0,
     isEmpty: () => isEmpty(settings, node),
     report: job => node.metrics.report(job),
-    note: created => node.copies.note(created),
+    note: ({ retentionError, ...created }) => {
+      const isReported = retentionError !== undefined && node.status().level >= featureLevels.retentionErrors
+      return node.copies.note(isReported ? { ...created, retentionError } : created)
+    },
     source: () => backupSourceOf(settings, node),
     continuous: settings.backupContinuous
       ? {

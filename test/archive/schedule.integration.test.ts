@@ -141,6 +141,49 @@ describe('scheduled backups', () => {
     nodes.close()
   })
 
+  it('count as complete if an old one cannot be deleted, and report that', async () => {
+    const nodes = new Nodes(cluster.addresses, 60_000, new AbortController().signal)
+    const [source, store] = [await sourceOf(nodes), new MemoryStore()]
+    const storage = new Storage(store)
+    const created: Parameters<ScheduleOptions['note']>[0][] = []
+    let wallMs = Date.now()
+    const schedule = new BackupSchedule({
+      storage,
+      intervalMs: 3_600_000,
+      keep: 1,
+      clock: { ...systemClock, wall: () => wallMs },
+      log: silentLogger,
+      reserveBytes: 0,
+      isResponsible: () => true,
+      backups: () => created.toReversed(),
+      restoresEnded: () => 0,
+      isEmpty: async () => false,
+      source: () => source,
+      report: async () => {},
+      note: async backup => void created.push(backup),
+    })
+    store.before = (operation, name) => {
+      const isOld = created.length === 1 && storage.pathOf(name).startsWith(created[0]!.directory)
+      if (operation === 'remove' && isOld) throw injected('EACCES')
+    }
+    for (let count = 1; count <= 3; count++, wallMs += 3_600_000)
+      await until('the backup has ended', () => {
+        if (created.length < count) schedule.check()
+        return created.length === count
+      })
+    assert.deepEqual(
+      created.map(({ error, retentionError }) => [error, retentionError?.includes('EACCES')]),
+      [
+        ['', undefined],
+        ['', true],
+        ['', undefined],
+      ],
+    )
+    assert.equal((await storage.list()).folders.length, 1)
+    await schedule.close()
+    nodes.close()
+  })
+
   it('give each run of an archive a backup, without shortening the time that can be restored', async () => {
     const input = { options: { timeout: '60s' }, positionals: [], problems: [] }
     const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))

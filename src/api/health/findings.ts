@@ -56,6 +56,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   clocks,
   featureLevel,
   backup,
+  backupRetention,
   archives,
   shardsPerNode,
 ]
@@ -444,6 +445,18 @@ function backup({ backups: [latest] }: StatusResponse): Finding[] {
       severity: 'warning',
       message: `the latest backup failed on ${latest.nodeId}: ${latest.error}`,
       actions: [{ text: 'Fix the cause. The backup is retried within ten minutes.' }],
+    },
+  ]
+}
+
+function backupRetention({ backups: [latest] }: StatusResponse): Finding[] {
+  if (!latest?.retentionError) return []
+  return [
+    {
+      code: 'backup_retention_failed',
+      severity: 'warning',
+      message: `${latest.nodeId} cannot delete old backups: ${latest.retentionError}`,
+      actions: [{ text: 'Fix the cause before the storage fills up. The next backup tries again.' }],
     },
   ]
 }

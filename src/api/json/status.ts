@@ -47,6 +47,7 @@ function backupJson(backup: Backup): Record<string, unknown> {
     records: Number(backup.records),
     bytes: Number(backup.bytes),
     error: backup.error === '' ? null : backup.error,
+    ...(backup.retentionError && { retention_error: backup.retentionError }),
   }
 }
 

@@ -105,6 +105,15 @@ describe('the verdict', () => {
     )
   })
 
+  it('warns of old backups that remain, until a later backup has deleted them', () => {
+    const backups = [Backup.fromPartial({ nodeId: 'n2', retentionError: 'AccessDenied' })]
+    assert.deepEqual(verdict([], [], { backups }).brief, [
+      'healthy',
+      'n2 cannot delete old backups: AccessDenied',
+    ])
+    assert.deepEqual(verdict([], [], { backups: [Backup.fromPartial({}), ...backups] }).brief, ['healthy'])
+  })
+
   it('warns of a zone that holds a majority of the voters', () => {
     const inZones = (...zones: string[]) => verdict(zones.map(zone => ({ zone }))).brief
     assert.deepEqual(inZones('a', 'b', 'c'), ['healthy'])

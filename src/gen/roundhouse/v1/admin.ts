@@ -820,6 +820,8 @@ export interface Backup {
   bytes: bigint;
   /** Why the backup failed, or empty if it is complete. */
   error: string;
+  /** Why older backups could not be deleted after this complete one. */
+  retentionError?: string | undefined;
 }
 
 function createBaseStatusRequest(): StatusRequest {
@@ -8616,7 +8618,17 @@ export const PasswordUse: MessageFns<PasswordUse> = {
 };
 
 function createBaseBackup(): Backup {
-  return { nodeId: "", directory: "", startedMs: 0n, finishedMs: 0n, keys: 0n, records: 0n, bytes: 0n, error: "" };
+  return {
+    nodeId: "",
+    directory: "",
+    startedMs: 0n,
+    finishedMs: 0n,
+    keys: 0n,
+    records: 0n,
+    bytes: 0n,
+    error: "",
+    retentionError: undefined,
+  };
 }
 
 export const Backup: MessageFns<Backup> = {
@@ -8659,6 +8671,9 @@ export const Backup: MessageFns<Backup> = {
     }
     if (message.error !== "") {
       writer.uint32(66).string(message.error);
+    }
+    if (message.retentionError !== undefined) {
+      writer.uint32(74).string(message.retentionError);
     }
     return writer;
   },
@@ -8740,6 +8755,14 @@ export const Backup: MessageFns<Backup> = {
             message.error = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.retentionError = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8767,6 +8790,7 @@ export const Backup: MessageFns<Backup> = {
     message.records = (object.records !== undefined && object.records !== null) ? BigInt(object.records) : 0n;
     message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
     message.error = object.error ?? "";
+    message.retentionError = object.retentionError ?? undefined;
     return message;
   },
 };
