@@ -3,6 +3,7 @@
 import { removeDirectory } from '../lib/cluster-node.ts'
 import { losingResponse, type Rule, S3Proxy, s3Error } from '../lib/s3-proxy.ts'
 import { bucket, type Env, S3Server, s3Env, useEnv } from '../lib/s3-server.ts'
+import { isDenied } from './outages.ts'
 
 const failureChance = 0.06
 const failures: readonly Rule[] = [
@@ -12,8 +13,6 @@ const failures: readonly Rule[] = [
   async (_, forward) => ({ ...(await forward()), halfway: 'drop' }),
 ]
 
-/** Requests for the objects in these locations fail in a way that no retry hides. */
-const denied = new Set<string>()
 let shared: Promise<{ server: S3Server; proxy: S3Proxy }> | null = null
 let users = 0
 let env: Env = {}
@@ -25,8 +24,7 @@ async function start() {
   const server = await new S3Server('minio').start()
   const proxy = await new S3Proxy().start(server.endpoint)
   proxy.rule = (request, forward) => {
-    const isDenied = [...denied].some(location => `s3:/${request.url.pathname}`.startsWith(`${location}/`))
-    if (isDenied) return s3Error(403, 'AccessDenied')
+    if (isDenied(`s3:/${request.url.pathname}`)) return s3Error(403, 'AccessDenied')
     const failure = failures[Math.floor((Math.random() / failureChance) * failures.length)]
     return failure?.(request, forward) ?? forward()
   }
@@ -47,10 +45,4 @@ export async function useBucket(): Promise<() => Promise<void>> {
     await server.stop()
     removeDirectory(server.directory)
   }
-}
-
-/** Has no effect on a directory. */
-export async function whileDenied<Result>(location: string, work: () => Promise<Result>): Promise<Result> {
-  denied.add(location)
-  return await work().finally(() => denied.delete(location))
 }

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { archived, checkNoGap, isCovered, type Moment, momentAt, recordMoment } from '../archive.ts'
-import { whileDenied } from '../bucket.ts'
 import type { Dice } from '../dice.ts'
 import { eventually, Fault } from '../fault.ts'
 import type { Model } from '../model.ts'
+import { whileDenied } from '../outages.ts'
 import {
   allKeys,
   everything,
