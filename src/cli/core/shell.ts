@@ -128,7 +128,7 @@ export interface Input {
 /** The exit statuses as the help explains them. */
 export const exitCodesText =
   '0 success · 1 failure · 2 usage error · 75 temporary failure or unknown outcome (see the message) · ' +
-  '78 config check found errors · 130, 143 interrupted by a signal'
+  '78 config check found errors · 129, 130, 143 interrupted by a signal'
 
 /** Only `config check` returns `badConfig`. An invalid command line, including invalid settings, is `usage`. */
 export const exitCodes = { done: 0, failed: 1, usage: 2, tryAgain: 75, badConfig: 78 } as const
