@@ -103,6 +103,11 @@ export class Archiver {
     return this.isDrained
   }
 
+  /** Whether it is still finding out if the archive is this cluster's. A failure ends that, so that backups go on without it. */
+  get isUndecided(): boolean {
+    return this.run === null && this.error === '' && this.isWanted
+  }
+
   /** The number of the last round that is known to be stored. */
   get sequence(): number {
     return this.tail?.sequence ?? 0

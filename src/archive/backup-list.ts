@@ -29,8 +29,12 @@ export interface BackupList {
   readonly backups: readonly ListedBackup[]
   /** The folders without a manifest, of any cluster. */
   readonly unfinished: readonly BackupFolder[]
-  /** Their manifests are damaged, of a later release, or under another key. They may be of this cluster. */
-  readonly unreadable: readonly (BackupFolder & { readonly why: string })[]
+  readonly unreadable: readonly UnreadableBackup[]
+}
+
+/** Its manifest is damaged, of a later release or under another key, or the storage has failed. It may be of this cluster. */
+export interface UnreadableBackup extends BackupFolder {
+  readonly error: Error
 }
 
 const manifestsAtOnce = 8
@@ -44,7 +48,12 @@ export const archivedClusters = async (backups: Storage) =>
 export const backupName = (startedMs: number) =>
   new Date(startedMs).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
 
-/** Throws StorageError instead of leaving out a backup that the storage has failed to return. */
+/** Throws the first failure of the storage. Call it before concluding that there are no other backups. */
+export function requireAllRead({ unreadable }: BackupList): void {
+  for (const { error } of unreadable) if (error instanceof StorageError) throw error
+}
+
+/** One folder that can never be read, such as that of another user, must stop neither new backups nor restores. */
 export async function listBackups(directory: Storage, clusterId: string): Promise<BackupList> {
   const folders: BackupFolder[] = []
   for (const parent of [directory, archiveIn(directory, clusterId)])
@@ -54,19 +63,19 @@ export async function listBackups(directory: Storage, clusterId: string): Promis
   folders.sort((a, b) => a.name.localeCompare(b.name))
   const found = await inParallel(folders, manifestsAtOnce, ({ storage }) =>
     readManifest(storage).catch((error: unknown) => {
-      if (error instanceof StorageError || !isError(error)) throw error
-      return error.message
+      if (!isError(error)) throw error
+      return error
     }),
   )
   const list = {
     backups: [] as ListedBackup[],
     unfinished: [] as BackupFolder[],
-    unreadable: [] as BackupList['unreadable'][number][],
+    unreadable: [] as UnreadableBackup[],
   }
   for (const [i, folder] of folders.entries()) {
-    const manifest = found[i] as Manifest | string | null
+    const manifest = found[i] as Manifest | Error | null
     if (manifest === null) list.unfinished.push(folder)
-    else if (typeof manifest === 'string') list.unreadable.push({ ...folder, why: manifest })
+    else if (manifest instanceof Error) list.unreadable.push({ ...folder, error: manifest })
     else if (manifest.cluster_id === clusterId) list.backups.push({ ...folder, manifest })
   }
   return list

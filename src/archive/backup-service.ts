@@ -8,7 +8,7 @@ import { prune } from './pruning.ts'
 import { BackupSchedule, type ScheduleOptions } from './schedule.ts'
 import { Upkeep } from './upkeep.ts'
 
-export interface BackupServiceOptions extends Omit<ScheduleOptions, 'archive' | 'onPruned'> {
+export interface BackupServiceOptions extends Omit<ScheduleOptions, 'archive' | 'onPruned' | 'mayStart'> {
   readonly clusterId: string
   /** Null for scheduled backups alone. */
   readonly continuous:
@@ -62,6 +62,7 @@ export class BackupService {
       ...options,
       // A clone must neither add its backups to those of the original, nor delete any.
       isResponsible: () => options.isResponsible() && archiver?.isContested !== true,
+      mayStart: () => archiver?.isUndecided !== true,
       archive: this.upkeep,
       // The files of an archive that was turned off go with their backups too. A running one may be just between two runs.
       onPruned: async backups => {

@@ -2,7 +2,7 @@
 import { checkShards } from '../backup/format/checks.ts'
 import { copiesOf } from '../backup/format/manifest.ts'
 import type { Storage } from '../objects/storage.ts'
-import { archiveIn, type ListedBackup, listBackups } from './backup-list.ts'
+import { archiveIn, type ListedBackup, listBackups, type UnreadableBackup } from './backup-list.ts'
 import { type BackupBase, basesAmong } from './bases.ts'
 import { type Range, rangesOf } from './ranges.ts'
 import { type Survey, type SurveyOptions, survey } from './survey.ts'
@@ -12,6 +12,7 @@ export interface ClusterArchive extends Survey {
   readonly storage: Storage
   /** The cluster's intact backups, oldest first. */
   readonly backups: readonly ListedBackup[]
+  readonly unreadable: readonly UnreadableBackup[]
   readonly ranges: readonly Range<BackupBase>[]
 }
 
@@ -23,7 +24,8 @@ export async function readArchive(
 ): Promise<ClusterArchive> {
   const storage = archiveIn(directory, clusterId)
   const listed = await listBackups(directory, clusterId)
-  const problems = listed.unreadable.map(({ why }) => why)
+  const { unreadable } = listed
+  const problems = unreadable.map(({ error }) => error.message)
   const backups: ListedBackup[] = []
   for (const backup of listed.backups) {
     const checked = options.isThorough ? copiesOf(backup.manifest) : []
@@ -33,5 +35,13 @@ export async function readArchive(
   }
   const found = await survey(storage, clusterId, { ...options, bases: basesAmong(listed.backups) })
   const ranges = rangesOf(found.spans, basesAmong(backups))
-  return { ...found, clusterId, storage, backups, ranges, problems: [...problems, ...found.problems] }
+  return {
+    ...found,
+    clusterId,
+    storage,
+    backups,
+    unreadable,
+    ranges,
+    problems: [...problems, ...found.problems],
+  }
 }

@@ -3,13 +3,12 @@
  * from there on. It compares names and lengths, and normally takes one listing. `backup verify` reads every byte.
  */
 import { copiesOf, filesOf, manifestName } from '../backup/format/manifest.ts'
-import { encryptedBytesOf } from '../objects/encryption.ts'
+import { encryptedBytesOf, isUnreadable } from '../objects/encryption.ts'
 import type { Listing } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
-import { archiveIn, listBackups } from './backup-list.ts'
+import { archiveIn, listBackups, requireAllRead } from './backup-list.ts'
 import { type BackupBase, basesAmong } from './bases.ts'
 import { readHeader } from './format.ts'
-import { isUnreadable } from './items.ts'
 import { fileName, filesIn, isOpen, type ListedFile, parseImageName } from './names.ts'
 import { startsBefore } from './ranges.ts'
 
@@ -52,8 +51,13 @@ export class Coverage {
   async problem(state: ArchiveState): Promise<string | null> {
     if (this.start?.base.run === state.run && (await this.problemFrom(this.start, state)) === null)
       return null
-    const { backups } = await listBackups(this.backups, this.clusterId)
-    const base = basesAmong(backups).findLast(({ run }) => run === state.run)
+    const listed = await listBackups(this.backups, this.clusterId)
+    const base = basesAmong(listed.backups).findLast(({ run }) => run === state.run)
+    // The folders in front of the base do not matter.
+    requireAllRead({
+      ...listed,
+      unreadable: listed.unreadable.filter(({ name }) => name > (base?.name ?? '')),
+    })
     if (base === undefined) return `${this.backups.path} has no intact backup from which it continues`
     const first = await this.firstFileOf(base, filesIn(state.listing))
     if (first === undefined) return `the files that follow the backup ${base.path} are missing or damaged`

@@ -73,8 +73,10 @@ export class ImageCopies {
         if (this.isStopped) throw new Error('the archive has stopped')
       },
     }
-    // If the file exists, another writer has copied the same image.
-    await storage.create(imageName(this.run, log, last.index), async write => {
+    const name = imageName(this.run, log, last.index)
+    // If the file exists, the same image was copied before. That can take so long that its writer has to open the archive again.
+    if ((await storage.names()).includes(name)) return
+    await storage.create(name, async write => {
       const append = itemWriter(write, compresses)
       for (const part of image.parts)
         if (!(await downloadPart(source, part, chunkBytes, append))) throw damagedPart(source, part.name)

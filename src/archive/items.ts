@@ -11,7 +11,6 @@ import { decodeFrame, FrameEncoder, frameBytesMax, headBytes, type ReadAt } from
 import { isError, RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { ChunkReader } from '../objects/chunk-reader.ts'
-import { MissingKey } from '../objects/encryption.ts'
 import type { Write } from '../objects/ports.ts'
 import { MissingObject } from '../objects/storage.ts'
 
@@ -48,10 +47,6 @@ export interface Item {
 
 /** Release 0.7.0 appended to its files, so their last write may have been interrupted. Later files are whole. */
 export type FileLength = 'whole' | 'unknown' | number
-
-/** A file whose key is gone counts as damaged, so that it affects only the times that need it. */
-export const isUnreadable = (error: unknown): error is Error =>
-  isError(error, 'CORRUPT') || error instanceof MissingKey
 
 /** Yields the items of the file at `where`, or those in its first `length` bytes. Throws CORRUPT. */
 export async function* readItems(

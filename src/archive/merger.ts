@@ -4,8 +4,11 @@
  * The merged file is created first, and hides the others (names.ts). A later pass reads it back and only then deletes them, so a
  * listing always has one or the other. The newest file is never merged, because its successor's name is the fence.
  */
+
+import { isError } from '../errors.ts'
 import { emptyBytes } from '../lib/bytes.ts'
 import { inParallel } from '../lib/in-parallel.ts'
+import { isUnreadable } from '../objects/encryption.ts'
 import type { Listing } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import {
@@ -19,7 +22,7 @@ import {
   readHeader,
   withHeader,
 } from './format.ts'
-import { corruptFile, isUnreadable, itemWriter } from './items.ts'
+import { corruptFile, itemWriter } from './items.ts'
 import { allFilesIn, fileName, filesIn, isOpen, type ListedFile } from './names.ts'
 import { readingAhead } from './read-files.ts'
 
@@ -71,20 +74,32 @@ export class Merger {
     for (const name of this.known.keys())
       if (!names.has(name) && name < (files.at(-1)?.name ?? '')) this.known.delete(name)
     const hidden = allFilesIn(listing).filter(({ name }) => !names.has(name))
-    for (const file of hidden.length === 0 ? [] : files) {
-      const replaced = hidden.filter(({ sequence, last }) => sequence >= file.sequence && last <= file.last)
-      if (replaced.length > 0 && file.last > file.sequence && isWanted() && (await this.isIntact(file)))
-        await this.options.storage.remove(replaced.map(({ name }) => name))
+    // Storage that refuses deletions must not stop the merging. The newest go first, so one such file holds up no later ones.
+    try {
+      for (const file of hidden.length === 0 ? [] : files.toReversed()) {
+        const replaced = hidden.filter(({ sequence, last }) => sequence >= file.sequence && last <= file.last)
+        if (replaced.length > 0 && file.last > file.sequence && isWanted())
+          await this.keepEither(file, replaced)
+      }
+    } finally {
+      for (const group of await this.groupsOf(files)) if (isWanted()) await this.mergeGroup(group)
     }
-    for (const group of await this.groupsOf(files)) if (isWanted()) await this.mergeGroup(group)
   }
 
-  private async isIntact(file: ListedFile): Promise<boolean> {
-    if (!this.damaged.has(file.name))
-      await this.reading(file, async () => {
-        for await (const _ of readBlocks(this.options.storage, await this.opened(file)));
-      })
-    return !this.damaged.has(file.name)
+  /** Deletes the replaced files if the merged one is intact. A damaged one would hide them, so it goes if they are complete. */
+  private async keepEither(merged: ListedFile, replaced: readonly ListedFile[]): Promise<void> {
+    const { storage } = this.options
+    if (this.damaged.has(merged.name)) return
+    try {
+      for await (const _ of readBlocks(storage, await this.opened(merged)));
+    } catch (error) {
+      const rounds = new Set(replaced.flatMap(({ sequence, last }) => (sequence === last ? [sequence] : [])))
+      const isDamaged = isError(error, 'CORRUPT') && !(error instanceof MissingObject)
+      if (isDamaged && rounds.size > merged.last - merged.sequence) await storage.remove([merged.name])
+      else this.noteDamage(merged, error)
+      return
+    }
+    await storage.remove(replaced.map(({ name }) => name))
   }
 
   /** The sequences of small files of one run that are complete: they are at a limit, or something else follows them. */

@@ -1,6 +1,9 @@
 /** Chooses the archive, the backup and the exact time for `--at`. It never substitutes an earlier time for the one requested. */
+
 import type { Manifest } from '../backup/format/manifest.ts'
 import { RoundhouseError } from '../errors.ts'
+import { StorageError } from '../objects/ports.ts'
+import { backupName } from './backup-list.ts'
 import type { BackupBase } from './bases.ts'
 import type { ClusterArchive } from './catalog.ts'
 import { periodsOf, type Range, rangeAt } from './ranges.ts'
@@ -52,6 +55,11 @@ export function chooseMoment(archives: readonly ClusterArchive[], request: Momen
     newest.manifest.archive?.run !== range.base.run
   )
     throw rejection(`the backup ${newest.path} is later than the archive; restore it without --at`, atMs + 1)
+  const later = archive.unreadable.find(
+    ({ name, error }) => error instanceof StorageError && name > backupName(atMs),
+  )
+  if (later !== undefined)
+    throw rejection(`the backup ${later.path} is later than the archive, and cannot be read`, atMs + 1)
   return { atMs, archive, range }
 }
 
@@ -61,9 +69,11 @@ function chooseArchive(archives: readonly ClusterArchive[], { directory, at, des
       directory,
       why: 'it has no archive; --at needs the directory of --backup-continuous or of "backup --follow"',
     })
-  // A cluster that replaces a lost one may already archive its empty self in the same directory.
-  const isPlaceholder = ({ clusterId, backups }: ClusterArchive) =>
-    clusterId === destinationId && backups.every(({ manifest }) => isEmpty(manifest))
+  // A cluster that replaces a lost one may already archive its empty self in the same directory. The backups inside an
+  // archive's folder are those of an empty cluster, although they may have its audit stream.
+  const isPlaceholder = ({ clusterId, backups, storage }: ClusterArchive) =>
+    clusterId === destinationId &&
+    backups.every(({ manifest, name, path }) => isEmpty(manifest) || path === storage.pathOf(name))
   const isAround = ({ ranges }: ClusterArchive) =>
     at !== 'latest' &&
     ranges.some(({ fromMs }) => fromMs <= at) &&

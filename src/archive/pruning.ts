@@ -1,4 +1,5 @@
 import { finalNameOf } from '../objects/directory.ts'
+import { StorageError } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
 import type { Header } from './format.ts'
 import { filesIn, parseFileName, parseImageName } from './names.ts'
@@ -18,6 +19,7 @@ export async function prune(
   const listing = await storage.list()
   const files = filesIn(listing)
   const headers = await readHeaders(storage, clusterId, files)
+  for (const header of headers.values()) if (header instanceof StorageError) throw header
   const awaited = currentRun === null || bases.some(({ run }) => run === currentRun) ? [] : [currentRun]
   const needed = firstNeeded(files, headers, [...bases, ...awaited.map(run => ({ run, positions: [] }))])
   // The writer may be in a run that this process does not know.

@@ -7,7 +7,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { StorageError } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
-import { type BackupFolder, type ListedBackup, listBackups } from './backup-list.ts'
+import { type BackupFolder, type ListedBackup, listBackups, requireAllRead } from './backup-list.ts'
 
 export interface RetentionOptions {
   readonly storage: Storage
@@ -32,7 +32,9 @@ export interface NewBackup {
 
 export async function removeOldBackups(options: RetentionOptions, latest: NewBackup): Promise<void> {
   const { storage, keep, intervalMs, clock, log, onPruned, isOwn } = options
-  const { backups, unfinished, unreadable } = await listBackups(storage, latest.clusterId)
+  const listed = await listBackups(storage, latest.clusterId)
+  requireAllRead(listed)
+  const { backups, unfinished, unreadable } = listed
   if (!backups.some(({ name }) => name === latest.name))
     throw new Error(`the new backup ${latest.name} is not listed`)
   const own = backups.filter(({ manifest }) => isOwn?.(manifest) ?? true)
@@ -53,7 +55,7 @@ export async function removeOldBackups(options: RetentionOptions, latest: NewBac
   const doubtful = unreadable.find(isRetained)
   if (doubtful === undefined) await onPruned?.(remaining)
   else if (onPruned !== undefined)
-    log.warn('the archive is not pruned while a backup is unreadable', { why: doubtful.why })
+    log.warn('the archive is not pruned while a backup is unreadable', { why: doubtful.error.message })
 }
 
 /** A node that has stopped leaves an unfinished backup. Another process may still be writing one, and so may another cluster. */

@@ -21,6 +21,8 @@ export interface ScheduleOptions extends RetentionOptions {
   readonly reserveBytes: number
   /** Whether this node should take backups now. */
   readonly isResponsible: () => boolean
+  /** Holds back only the start of a backup. */
+  readonly mayStart?: () => boolean
   /** The backups started by any node, newest first. */
   readonly backups: () => readonly Pick<BackupRecord, 'startedMs' | 'error' | 'restoresEnded'>[]
   /** A backup that started at a lower count lacks restored data. */
@@ -84,7 +86,7 @@ export class BackupSchedule {
   /** Starts a backup if one is needed. */
   check(): void {
     if (this.running !== null || this.stop.signal.aborted || !this.options.isResponsible()) return
-    if (!this.isDue() && this.uncoveredRun() === null) return
+    if (this.options.mayStart?.() === false || (!this.isDue() && this.uncoveredRun() === null)) return
     const fail = ({ message }: Error) =>
       this.options.log.warn('cannot record a backup in the cluster', { why: message })
     this.running = this.run()
@@ -158,7 +160,7 @@ export class BackupSchedule {
     let manifest: Manifest | null = null
     try {
       if (storage.store.isRemote) await storage.probe()
-      const { backups, unfinished } = await listBackups(storage, clusterId)
+      const { backups, unfinished, unreadable } = await listBackups(storage, clusterId)
       const previous = backups.at(-1)
       // A backup that keeps failing would otherwise leave most of a copy every ten minutes.
       for (const folder of unfinished.filter(({ path }) => this.failed.has(path)))
@@ -167,7 +169,7 @@ export class BackupSchedule {
         )
       await this.requireFreeSpace(previous?.manifest ?? null)
       // A backup is named after the second in which it starts, and another process may just have started one.
-      const taken = new Set([...backups, ...unfinished].map(({ name }) => name))
+      const taken = new Set([...backups, ...unfinished, ...unreadable].map(({ name }) => name))
       while (taken.has(backupName(startedMs))) startedMs += 1_000
       const run = {
         storage: parent.within(backupName(startedMs)),

@@ -1,7 +1,8 @@
 /** Finds the sequences of files in an archive that have no missing entry, and the files that are missing or damaged. */
 import { Malformed } from '../lib/byte-reader.ts'
 import { inParallel } from '../lib/in-parallel.ts'
-import { MissingKey } from '../objects/encryption.ts'
+import { isUnreadable, MissingKey } from '../objects/encryption.ts'
+import { isLostFile } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import { entriesOf, imageOf, type LogPosition } from '../shard/archive/slices.ts'
 import {
@@ -18,7 +19,7 @@ import {
   startOf,
   withHeader,
 } from './format.ts'
-import { corruptFile, isUnreadable } from './items.ts'
+import { corruptFile } from './items.ts'
 import { fileName, filesIn, imageName, isOpen, type ListedFile } from './names.ts'
 import { type Base, firstNeeded, isBefore, type Span } from './ranges.ts'
 import { readingAhead } from './read-files.ts'
@@ -54,12 +55,12 @@ interface Checked {
 
 const headersAtOnce = 16
 
-function ifUnreadable(error: unknown): Error {
-  if (isUnreadable(error)) return error
+function ifUnreadable(error: unknown, path: string): Error {
+  if (isUnreadable(error) || isLostFile(error, path)) return error
   throw error
 }
 
-/** Adds those that are not known yet. Throws if the storage fails, or if the key of the last file is missing. */
+/** Adds those that are not known yet. Throws if the storage fails, or if the keys open no file at all. */
 export async function readHeaders(
   storage: Storage,
   clusterId: string,
@@ -69,10 +70,14 @@ export async function readHeaders(
   const unknown = files.filter(({ name }) => !headers.get(name))
   await inParallel(unknown, headersAtOnce, async file => {
     signal?.throwIfAborted()
-    headers.set(file.name, await readHeader(storage, file, clusterId).catch(ifUnreadable))
+    const path = storage.pathOf(file.name)
+    headers.set(
+      file.name,
+      await readHeader(storage, file, clusterId).catch(error => ifUnreadable(error, path)),
+    )
   })
   const last = headers.get(files.at(-1)?.name ?? '')
-  if (last instanceof MissingKey) throw last
+  if (last instanceof MissingKey && files.every(({ name }) => headers.get(name) instanceof Error)) throw last
   return headers
 }
 
@@ -174,7 +179,7 @@ async function check(
     }
     return { end, problem: null }
   } catch (error) {
-    return { end, problem: ifUnreadable(errorIn(storage, file, error)) }
+    return { end, problem: ifUnreadable(errorIn(storage, file, error), storage.pathOf(file.name)) }
   }
 }
 

@@ -13,7 +13,7 @@
  * backups. A manifest has the checksums of its files, and the header of an archive's file names its cluster.
  */
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
-import { RoundhouseError } from '../errors.ts'
+import { isError, RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { disposable, dispose } from '../lib/disposable.ts'
 import type { ChunkReader } from './chunk-reader.ts'
@@ -33,6 +33,10 @@ export const firstSegmentEnd = headBytes + segmentBytes + tagBytes
 
 /** The key file does not open the object. */
 export class MissingKey extends RoundhouseError<'BACKUP'> {}
+
+/** Damage to the head of an object looks like a missing key. Both affect only what needs that object. */
+export const isUnreadable = (error: unknown): error is Error =>
+  isError(error, 'CORRUPT') || error instanceof MissingKey
 
 export const encryptedBytesOf = (bytes: number) =>
   headBytes + bytes + tagBytes * (Math.floor(bytes / segmentBytes) + 1)
@@ -98,15 +102,16 @@ export async function* decrypted(stored: ChunkReader, path: string, keys: Keys):
   if (id === null && keys.readsUnencrypted) return yield* stored.rest()
   const head = await stored.take(headBytes)
   if (head.length < headBytes) throw corrupt('it is truncated')
+  // No object starts like this, with or without a key.
+  if (head.every(byte => byte === 0)) throw corrupt('it starts with zeros')
   if (id === null)
     throw rejection(
       `it is not encrypted, or its start was altered; if it was written without a key, add the line "${unencrypted}" to the key file`,
     )
   if (head[magic.length] !== version)
-    throw new RoundhouseError('BACKUP', {
-      directory: path,
-      why: `it has encryption format ${head[magic.length]}, so it was altered or needs a newer release`,
-    })
+    throw rejection(
+      `it has encryption format ${head[magic.length]}, so it was altered or needs a newer release`,
+    )
   if (keys.all.length === 0) throw rejection(`it is encrypted with the key ${id}; pass --backup-key-file`)
   const key = keys.all.find(each => each.id === id)
   if (key === undefined)

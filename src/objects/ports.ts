@@ -63,3 +63,7 @@ export class StorageError extends RoundhouseError<'BACKUP'> {
     this.reason = reason
   }
 }
+
+/** A disk that cannot read the file at `path` has lost it. A bucket that fails may still have it. */
+export const isLostFile = (error: unknown, path: string): error is StorageError =>
+  error instanceof StorageError && error.facts.directory === path

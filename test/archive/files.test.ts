@@ -7,6 +7,7 @@ import { prune } from '../../src/archive/pruning.ts'
 import { periodsOf, rangesOf } from '../../src/archive/ranges.ts'
 import { readFiles } from '../../src/archive/read-files.ts'
 import { survey } from '../../src/archive/survey.ts'
+import { StorageError } from '../../src/objects/ports.ts'
 import type { Storage } from '../../src/objects/storage.ts'
 import { injected } from '../objects/memory-store.ts'
 import { clusterId, headerOf, positionsAt, sliceOf } from './fake-logs.ts'
@@ -106,6 +107,20 @@ describe('the files of an archive', () => {
     assert.deepEqual(names(), [])
   })
 
+  it('restore the times after a later backup if the disk has lost one, which stops the pruning', async () => {
+    const { store, storage, first, second, found } = await rounds()
+    store.before = (operation, name) => {
+      if (operation === 'read' && name.endsWith(merged[0]))
+        throw new StorageError(storage.pathOf(merged[0]), 'EIO', 'EIO')
+    }
+    const { spans, problems } = await found(false, [first, second])
+    assert.deepEqual(
+      [rangesOf(spans, [first, second]).map(({ base }) => base), problems.length],
+      [[second], 1],
+    )
+    await assert.rejects(prune(storage, clusterId, [second], first.run), { reason: 'EIO' })
+  })
+
   it('are all kept if a header cannot be read, and from a damaged one on', async () => {
     const { store, storage, first, second, names } = await rounds()
     const before = names()
@@ -157,21 +172,49 @@ describe('merging', () => {
     }
   })
 
-  it('deletes nothing for a merged file that is damaged, and merges around a damaged single one', async () => {
-    const { store, merge, merger, names } = await rounds(false)
+  it('repeats a merge whose result is damaged, and merges around a damaged single file', async () => {
+    const { store, merge, merger, names, found } = await rounds(false)
     const cut = (name: string) =>
       store.objects.set(folder + name, store.objects.get(folder + name)!.subarray(0, -1))
     cut(fileName(25))
     await merge()
     cut(merged[0])
-    for (const _ of ['creates', 'deletes']) await merge()
-    assert.deepEqual([...merger.damaged.keys()], [fileName(25), merged[0]])
-    const left = names()
-    assert.ok(
-      [fileName(2), fileName(21, 24), fileName(25)].every(name => left.includes(name)),
-      left.join(),
+    await merge()
+    assert.deepEqual(
+      [merged[0], fileName(2)].map(name => names().includes(name)),
+      [false, true],
     )
-    assert.ok(!left.includes(fileName(12)))
+    for (const _ of ['creates', 'deletes']) await merge()
+    assert.deepEqual([...merger.damaged.keys()], [fileName(25)])
+    assert.deepEqual(names().slice(0, 4), [merged[0], merged[1], fileName(21, 24), fileName(25)])
+    assert.equal((await found()).problems.length, 1)
+  })
+
+  it('keeps a damaged merged file, and the single ones, once some of those are gone', async () => {
+    const { store, merge, merger, names } = await rounds(false)
+    await merge()
+    store.objects.set(folder + merged[0], store.objects.get(folder + merged[0])!.subarray(0, -1))
+    store.objects.delete(folder + fileName(1))
+    await merge()
+    assert.deepEqual(
+      [[...merger.damaged.keys()], names().slice(0, 2)],
+      [[merged[0]], [merged[0], fileName(2)]],
+    )
+  })
+
+  it('continues past a file that cannot be deleted', async () => {
+    const { store, merge, names, write } = await setUp()
+    await write(25)
+    store.before = (operation, name) => {
+      if (operation === 'remove' && name.endsWith(fileName(1))) throw injected('EPERM')
+    }
+    await merge()
+    await write(10)
+    for (const _ of ['creates', 'deletes']) await assert.rejects(merge(), { reason: 'EPERM' })
+    assert.deepEqual(
+      [fileName(21, 30), fileName(21), fileName(11)].map(name => names().includes(name)),
+      [true, false, false],
+    )
   })
 })
 

@@ -60,6 +60,14 @@ describe('the copy of an image in an archive', () => {
     assert.deepEqual([total, store.names], [300, [name]])
   })
 
+  it('is not made again by a writer that has opened the archive again', async () => {
+    const store = new MemoryStore()
+    await startCopy(store).copied
+    const { copies } = startCopy(store, () => Promise.reject(new Error('it was read again')))
+    await nextTurn()
+    assert.equal(copies.request(slice), 'copied')
+  })
+
   it('is not stored if a node returns other bytes, and is lost after five attempts', async () => {
     const store = new MemoryStore()
     const { copies } = startCopy(store, async (...args) => (await readChunk(...args)).reverse())

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { backupName } from '../../src/archive/backup-list.ts'
 import type { BackupBase } from '../../src/archive/bases.ts'
 import type { ClusterArchive } from '../../src/archive/catalog.ts'
 import { chooseMoment, type MomentRequest, timeText } from '../../src/archive/moment.ts'
 import type { Manifest } from '../../src/backup/format/manifest.ts'
 import { Storage } from '../../src/objects/storage.ts'
-import { MemoryStore } from '../objects/memory-store.ts'
+import { injected, MemoryStore } from '../objects/memory-store.ts'
 
 const storage = new Storage(new MemoryStore())
 
@@ -32,6 +33,7 @@ function archiveOf(
     clusterId,
     storage,
     forksMs: [],
+    unreadable: [],
     backups,
     ranges,
     spans: ranges,
@@ -71,6 +73,12 @@ describe('the moment of a restore', () => {
     )
     const outdated = archiveOf('a', pairs, { backups: [...gapped.backups, backupAt(70, null)] })
     assert.throws(() => choose([outdated], 'latest'), /the backup backups\/70 is later than the archive/)
+    const failingAt = (ms: number) =>
+      archiveOf('a', pairs, {
+        unreadable: [{ name: backupName(ms), path: 'it', storage, error: injected('EIO') }],
+      })
+    assert.deepEqual([choose([failingAt(0)], 'latest')[2], choose([failingAt(1_000)], 60)[2]], [60, 60])
+    assert.throws(() => choose([failingAt(1_000)], 'latest'), /later than the archive, and cannot be read/)
   })
 
   it('is in the archive of the only cluster that can be meant', () => {
@@ -84,6 +92,8 @@ describe('the moment of a restore', () => {
       [choose([gapped, empty], 'latest', 'b')[0], choose([empty], 'latest', 'b')[0]],
       ['a', 'b'],
     )
+    const inArchive = { ...backupAt(80, 'r90'), name: 'audited', path: storage.pathOf('audited') }
+    assert.equal(choose([gapped, { ...empty, backups: [inArchive] }], 'latest', 'b')[0], 'a')
     for (const [other, at, destination] of [
       [replacing, 'latest', 'b'],
       [empty, 'latest', 'c'],

@@ -31,6 +31,7 @@ describe('an archive whose cluster has another history', () => {
     const [{ run }, clone] = [archiver, logs.clone()]
     await write(3)
     const second = startArchiver(clone)
+    assert.deepEqual([archiver.isUndecided, second.isUndecided], [false, true], 'no backup starts meanwhile')
     await write(6, 1_000, [logs, clone])
     assert.match(
       taken[0]!.message,

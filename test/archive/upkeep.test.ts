@@ -10,7 +10,13 @@ import type { Base } from '../../src/archive/ranges.ts'
 import { removeOldBackups } from '../../src/archive/retention.ts'
 import { survey } from '../../src/archive/survey.ts'
 import { Upkeep } from '../../src/archive/upkeep.ts'
-import { type Manifest, manifestName, writeManifest } from '../../src/backup/format/manifest.ts'
+import { checkShards } from '../../src/backup/format/checks.ts'
+import {
+  type Manifest,
+  manifestName,
+  type ShardEntry,
+  writeManifest,
+} from '../../src/backup/format/manifest.ts'
 import { writeNewFile } from '../../src/backup/format/new-file.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { parseKeys } from '../../src/objects/keys.ts'
@@ -127,6 +133,38 @@ describe('the upkeep of an archive', () => {
     store.before = () => {}
     await write(20)
     assert.deepEqual([logs.gaps.at(-1), requested()], [undefined, 0])
+  })
+
+  it('ignores an old folder that cannot be read, and so does a restore', async () => {
+    const { store, backups, upkeep, archiver, write } = await covered()
+    const old = `${backupName(0)}/${manifestName}`
+    store.objects.set(old, Buffer.alloc(0))
+    store.before = (_, name) => (name === old ? Promise.reject(injected('EACCES')) : undefined)
+    await write(3)
+    const { ranges, problems } = await readArchive(backups, clusterId, {
+      signal: new AbortController().signal,
+    })
+    assert.deepEqual([await upkeep.isRestorable(archiver.run!), ranges.length, problems.length], [true, 1, 1])
+  })
+
+  it('takes an altered head of an encrypted object for damage to that object alone', async () => {
+    const store = new MemoryStore()
+    const storage = new Storage(store, parseKeys(Buffer.from('ab'.repeat(32))))
+    const entry = await writeNewFile(storage, 'shard', out => out.write(Buffer.alloc(100)))
+    const intact = store.objects.get('shard')!
+    const options = { signal: new AbortController().signal }
+    for (const [from, to, message] of [
+      [0, 48, /starts with zeros/],
+      [0, 1, /start was altered/],
+      [7, 8, /encryption format 0/],
+      [8, 16, /key file has only/],
+    ] as const) {
+      store.objects.set('shard', Buffer.from(intact).fill(0, from, to))
+      assert.match(
+        (await checkShards(storage, [{ ...entry, shard: 0 } as ShardEntry], options)).get(0)!,
+        message,
+      )
+    }
   })
 
   it('needs no earlier key for the times after a backup with the new one', async () => {

@@ -1,9 +1,10 @@
 /** Compares the files of a backup with its manifest, and copies those that are intact. */
 import { createHash } from 'node:crypto'
-import { isError, RoundhouseError } from '../../errors.ts'
+import { RoundhouseError } from '../../errors.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
-import { StorageError, type Write } from '../../objects/ports.ts'
+import { isUnreadable } from '../../objects/encryption.ts'
+import { isLostFile, StorageError, type Write } from '../../objects/ports.ts'
 import type { Storage } from '../../objects/storage.ts'
 import { filesOf, type ShardEntry } from './manifest.ts'
 import { type FileEntry, TakenOver } from './new-file.ts'
@@ -21,7 +22,7 @@ function filesAtOnce({ store }: Storage, files: readonly FileEntry[]): number {
   return store.isRemote ? Math.min(32, Math.max(8, Math.floor(2 ** 25 / largestBytes))) : 2
 }
 
-/** Returns an error message for each shard that has a missing or damaged file. Throws if the storage fails or a key is missing. */
+/** Returns an error message for each shard that has a missing or unreadable file. Throws if the storage fails. */
 export async function checkShards(
   storage: Storage,
   shards: readonly ShardEntry[],
@@ -31,11 +32,9 @@ export async function checkShards(
   const found = await inParallel(files, filesAtOnce(storage, shards.flatMap(filesOf)), ({ shard, file }) =>
     checkFile(storage, file, options).then(
       () => [],
-      (error: Error) => {
-        // A disk that cannot read one file has lost it. A bucket that fails may still have it.
-        const isUnreadable =
-          error instanceof StorageError && error.facts.directory === storage.pathOf(file.file)
-        if (options.signal.aborted || !(isError(error, 'CORRUPT') || isUnreadable)) throw error
+      (error: unknown) => {
+        const isDamage = isUnreadable(error) || isLostFile(error, storage.pathOf(file.file))
+        if (options.signal.aborted || !isDamage) throw error
         return [[shard, error.message] as const]
       },
     ),
