@@ -311,9 +311,9 @@ const peerQueries: Family = {
   },
 }
 
-/** Whatever a shard accepts as a slice, it must be able to apply and to sweep. */
-const imageSlices: Family = {
-  name: 'image-slice',
+/** Whatever a shard accepts as a batch of an image, it must be able to apply and to sweep. */
+const imageBatches: Family = {
+  name: 'image-batch',
   rejects: 'INVALID_ARGUMENT',
   share: 1,
   open: async () => {
@@ -347,5 +347,5 @@ export const stateFamilies: readonly Family[] = [
   configurations,
   metaRequests,
   peerQueries,
-  imageSlices,
+  imageBatches,
 ]

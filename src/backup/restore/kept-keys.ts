@@ -23,13 +23,13 @@ export class KeptKeys {
     this.byType.get(type)!.push({ database, name: Buffer.from(name) })
   }
 
-  /** Adds the keys of a slice that exist. A shard only counts those, so the slice is halved until all of a part exist, or none. */
-  async addExisting(slice: Buffer, countExisting: (slice: Buffer) => Promise<number>): Promise<void> {
+  /** Adds the keys of a batch that exist. A shard only counts those, so the batch is halved until all of a part exist, or none. */
+  async addExisting(batch: Buffer, countExisting: (batch: Buffer) => Promise<number>): Promise<void> {
     const keys: (KeptKey & { type: Header['type']; row: Buffer })[] = []
-    for (const cursor = new RowCursor(slice, 'a slice'); cursor.next(); ) {
-      if (slice[cursor.namespaceAt] !== prefixes.header.charCodeAt(0)) continue
+    for (const cursor = new RowCursor(batch, 'a batch'); cursor.next(); ) {
+      if (batch[cursor.namespaceAt] !== prefixes.header.charCodeAt(0)) continue
       const { database, name, value, start, end } = cursor
-      keys.push({ database, name, type: decodeHeader(value, false).type, row: slice.subarray(start, end) })
+      keys.push({ database, name, type: decodeHeader(value, false).type, row: batch.subarray(start, end) })
     }
     const search = async (given: typeof keys): Promise<void> => {
       const part = given.filter(({ type }) => !this.isFull(type))

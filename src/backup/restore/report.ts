@@ -15,7 +15,7 @@ export const emptyReport = () => ({
   expired: 0,
   kept: 0,
   replaced: 0,
-  /** The shards that have taken their keys as a whole, and in slices. */
+  /** The shards that have taken their keys as a whole, and in batches. */
   loaded: 0,
   merged: 0,
   skipped: [] as Skipped[],

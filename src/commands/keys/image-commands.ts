@@ -1,6 +1,6 @@
 /**
  * The commands with which a restore adds keys and geo objects to a shard (docs/internals/images.md). The first argument of
- * each only selects the shard. A *slice* is a part of an image's packed rows, small enough for one entry.
+ * each only selects the shard. A *batch* is a part of an image's packed rows, small enough for one entry.
  */
 import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
@@ -21,7 +21,7 @@ import { type Reply, read, write } from '../command.ts'
 import type { Rights } from '../rights.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
-import { decodeSlice, type SliceRow } from './image-slice.ts'
+import { type BatchRow, decodeBatch } from './image-batch.ts'
 
 const common = {
   since: featureLevels.openImages,
@@ -55,8 +55,8 @@ const merge = write({
   ...common,
   name: 'IMAGE.MERGE',
   summary:
-    'Adds a slice of an open image to the shard, and returns the number of bytes that are left to send again',
-  usage: 'key revision KEEP | OVERWRITE slice',
+    'Adds a batch of an open image to the shard, and returns the number of bytes that are left to send again',
+  usage: 'key revision KEEP | OVERWRITE batch',
   events: 'restore',
   rights: args => rightsOf('write', args[3]!),
   sinceOf: args =>
@@ -68,13 +68,13 @@ const merge = write({
   touchesAnyKey: true,
   check(args) {
     overwrites(args[2]!)
-    decodeSlice(args[3]!, amountOf(args[1]!, 'revision'))
+    decodeBatch(args[3]!, amountOf(args[1]!, 'revision'))
   },
   run(keyspace, args) {
     const image = requireOpen(keyspace, args[1]!)
     const isOverwriting = overwrites(args[2]!)
     let left = args[3]!.length
-    for (const row of decodeSlice(args[3]!, image.revision)) {
+    for (const row of decodeBatch(args[3]!, image.revision)) {
       // The other half of the entry's budget covers the events of any one geo object.
       if (keyspace.fences.isAtLimit) break
       left = args[3]!.length - (row.value.byteOffset + row.value.length - args[3]!.byteOffset)
@@ -110,14 +110,14 @@ const close = write({
 const existing = read({
   ...common,
   name: 'IMAGE.EXISTING',
-  summary: 'Counts the keys and geo objects of a slice that the shard has',
-  usage: 'key slice',
+  summary: 'Counts the keys and geo objects of a batch that the shard has',
+  usage: 'key batch',
   rights: args => rightsOf('read', args[1]!),
   bundlesValues: true,
   touchesAnyKey: true,
   run: (keyspace, args) =>
     count(
-      decodeSlice(args[1]!, null).filter(
+      decodeBatch(args[1]!, null).filter(
         row => row.kind !== 'element' && exists(keyspace.inDatabase(row.database), row),
       ).length,
     ),
@@ -138,7 +138,7 @@ function overwrites(rule: Bytes): boolean {
   throw invalid('rule', 'KEEP or OVERWRITE')
 }
 
-type WholeRow = Exclude<SliceRow, { kind: 'element' }>
+type WholeRow = Exclude<BatchRow, { kind: 'element' }>
 
 /** A damaged key exists, and must not fail the restore that is to replace it. */
 function exists({ keys, geoObjects }: Keyspace, row: WholeRow): boolean {
@@ -147,7 +147,7 @@ function exists({ keys, geoObjects }: Keyspace, row: WholeRow): boolean {
   return header !== undefined && keys.isLive(header)
 }
 
-function addElement({ rows }: Keyspace, { name, value }: Extract<SliceRow, { kind: 'element' }>): void {
+function addElement({ rows }: Keyspace, { name, value }: Extract<BatchRow, { kind: 'element' }>): void {
   const garbage = prefixes.garbage + name.slice(1, 1 + generationBytes)
   if (rows.get(garbage) === undefined) rows.put(garbage, emptyRow)
   rows.put(name, value)
@@ -167,9 +167,9 @@ function addWhole({ keys, rows, geoObjects }: Keyspace, row: WholeRow, image: Op
   keys.store(name, keys.create(header))
 }
 
-function rowsIn(slice: Bytes): readonly SliceRow[] {
+function rowsIn(batch: Bytes): readonly BatchRow[] {
   try {
-    return decodeSlice(slice, null)
+    return decodeBatch(batch, null)
   } catch {
     // The command fails for the same reason, and changes nothing.
     return []
@@ -177,8 +177,8 @@ function rowsIn(slice: Bytes): readonly SliceRow[] {
 }
 
 /** These are the rights that writing the same data with other commands would need. */
-function rightsOf(action: 'read' | 'write', slice: Bytes): Rights {
-  const rows = rowsIn(slice)
+function rightsOf(action: 'read' | 'write', batch: Bytes): Rights {
+  const rows = rowsIn(batch)
   return {
     kind: 'image',
     action,

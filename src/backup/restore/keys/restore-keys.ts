@@ -53,8 +53,8 @@ const jobsAtOnce = 8
 const ratioMax = 256
 const sourcesAtOnce = 32
 const chunkBytes = 256 * 1024
-/** A client's write may wait for all slices that are in flight. A geo object can cause many events. */
-const slices = {
+/** A client's write may wait for all batches that are in flight. A geo object can cause many events. */
+const batches = {
   rowsMax: 1_000,
   geoObjectsMax: 200,
   bytesInFlightMax: 1024 * 1024,
@@ -129,7 +129,7 @@ class Job {
       const images = [...uploads.keys()]
       await pass([...this.readersFor(images)], 'keys', images)
       await inParallel(images, uploadsMax, async image => {
-        // Loading needs the right to write all keys, whereas each slice of a merge needs only those to its own.
+        // Loading needs the right to write all keys, whereas each batch of a merge needs only those to its own.
         const outcome = await uploads
           .get(image)!
           .install(image.shard, image.revision, 'keys')
@@ -142,20 +142,20 @@ class Job {
     await this.finish(loaded, 'loaded')
   }
 
-  /** Sends the images in slices, which the shards apply between the calls of their clients. */
+  /** Sends the images in batches, which the shards apply between the calls of their clients. */
   private async merge(): Promise<void> {
     const images = await inParallel([...this.left], uploadsMax, shard => this.open(shard))
     for (const reader of this.readersFor(images)) {
       // All elements of a collection must be applied before its header.
-      if (!this.options.isDryRun) await this.slice(reader, 'elements', images)
-      await this.slice(reader, 'headers', images)
+      if (!this.options.isDryRun) await this.sendInBatches(reader, 'elements', images)
+      await this.sendInBatches(reader, 'headers', images)
     }
     await this.finish(images, 'merged')
   }
 
   private async finish(images: readonly KeyImage[], way: 'loaded' | 'merged'): Promise<void> {
     for (const reader of this.options.filter.hasAllKeys ? this.readersFor(images, true) : [])
-      await this.slice(reader, 'geo objects', images)
+      await this.sendInBatches(reader, 'geo objects', images)
     await inParallel(images, uploadsMax, async image => {
       const taken = this.options.isDryRun ? this.predict(image) : await this.close(image)
       const { counts, skipped, shard } = image
@@ -218,32 +218,32 @@ class Job {
   }
 
   /** Returns once the shards have applied these rows. */
-  private async slice(reader: SourceRows, kind: RowKind, images: readonly KeyImage[]): Promise<void> {
+  private async sendInBatches(reader: SourceRows, kind: RowKind, images: readonly KeyImage[]): Promise<void> {
     const { overwrite, isDryRun, keptKeys } = this.options
-    const calls = new CallWindow(slices.bytesInFlightMax)
+    const calls = new CallWindow(batches.bytesInFlightMax)
     const rule = overwrite ? 'OVERWRITE' : 'KEEP'
     const isGeo = kind === 'geo objects'
     for (const image of images) {
-      const send = async (slice: Buffer) => {
+      const send = async (batch: Buffer) => {
         const { shard, revision } = image
         const countExisting = async (part: Buffer) => Number(await this.call('IMAGE.EXISTING', shard, part))
-        const found = isDryRun ? await countExisting(slice) : 0
+        const found = isDryRun ? await countExisting(batch) : 0
         image.existing[isGeo ? 'places' : 'keys'] += found
         // A key that appears after this, or that the user may write but not read, is counted without its name.
         if (kind === 'headers' && !overwrite)
           await keptKeys
-            ?.addExisting(slice, countExisting)
+            ?.addExisting(batch, countExisting)
             .catch((error: unknown) => hasCode(error, 'DENIED') || Promise.reject(error))
         // A shard stops early once its fences have emitted many events.
-        for (let left = isDryRun ? 0 : slice.length; left > 0; )
-          left = Number(await this.call('IMAGE.MERGE', shard, String(revision), rule, slice.subarray(-left)))
+        for (let left = isDryRun ? 0 : batch.length; left > 0; )
+          left = Number(await this.call('IMAGE.MERGE', shard, String(revision), rule, batch.subarray(-left)))
       }
       image.sink = {
-        rowsMax: isGeo ? slices.geoObjectsMax : slices.rowsMax,
-        bytesMax: Math.min(chunkBytes, slices.gatheredBytesMax / images.length),
+        rowsMax: isGeo ? batches.geoObjectsMax : batches.rowsMax,
+        bytesMax: Math.min(chunkBytes, batches.gatheredBytesMax / images.length),
         rows: async packed => {
-          const slice = Buffer.from(packed)
-          await calls.start(() => send(slice), slice.length, 0)
+          const batch = Buffer.from(packed)
+          await calls.start(() => send(batch), batch.length, 0)
           if (calls.failure !== null) throw calls.failure
         },
       }

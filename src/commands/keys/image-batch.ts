@@ -10,7 +10,7 @@ import { generationBytes, type Header, hasRows, numberKey, prefixes } from '../.
 import { soundHeader } from '../../keyspace/rows/sound-header.ts'
 import { type Bytes, latin1Of } from '../../lib/bytes.ts'
 
-export type SliceRow = { readonly row: string; readonly value: Bytes; readonly database: number } & (
+export type BatchRow = { readonly row: string; readonly value: Bytes; readonly database: number } & (
   | { readonly kind: 'element'; readonly name: string }
   | {
       readonly kind: 'key'
@@ -31,25 +31,25 @@ export type SliceRow = { readonly row: string; readonly value: Bytes; readonly d
 const rowKeyBytesMax = 1_900
 
 /** Every generation must belong to `revision`, unless that is null. Throws INVALID_ARGUMENT. */
-export function decodeSlice(slice: Bytes, revision: number | null): SliceRow[] {
-  const view = new DataView(slice.buffer, slice.byteOffset, slice.length)
+export function decodeBatch(batch: Bytes, revision: number | null): BatchRow[] {
+  const view = new DataView(batch.buffer, batch.byteOffset, batch.length)
   const own = revision === null ? '' : numberKey(revision)
-  const rows: SliceRow[] = []
-  for (let at = 0; at < slice.length; ) {
+  const rows: BatchRow[] = []
+  for (let at = 0; at < batch.length; ) {
     const keyAt = at + 8
-    const keyEnd = keyAt > slice.length ? keyAt : keyAt + view.getUint32(at, true)
-    const end = keyEnd > slice.length ? keyEnd : keyEnd + 4 + view.getUint32(at + 4, true)
-    const isComplete = end <= slice.length && keyEnd - keyAt <= rowKeyBytesMax
-    const row = isComplete && decodeRow(latin1Of(slice, keyAt, keyEnd), slice.subarray(keyEnd + 4, end), own)
+    const keyEnd = keyAt > batch.length ? keyAt : keyAt + view.getUint32(at, true)
+    const end = keyEnd > batch.length ? keyEnd : keyEnd + 4 + view.getUint32(at + 4, true)
+    const isComplete = end <= batch.length && keyEnd - keyAt <= rowKeyBytesMax
+    const row = isComplete && decodeRow(latin1Of(batch, keyAt, keyEnd), batch.subarray(keyEnd + 4, end), own)
     if (!row)
-      throw invalid(`row at byte ${at} of a slice`, 'a key, an element or a geo object of the open image')
+      throw invalid(`row at byte ${at} of a batch`, 'a key, an element or a geo object of the open image')
     rows.push(row)
     at = end
   }
   return rows
 }
 
-function decodeRow(row: string, value: Bytes, own: string): SliceRow | null {
+function decodeRow(row: string, value: Bytes, own: string): BatchRow | null {
   const database = databaseOfRow(row)
   const inDatabase = rowInDatabase(row)
   const name = inDatabase.slice(1)
@@ -69,7 +69,7 @@ function decodeRow(row: string, value: Bytes, own: string): SliceRow | null {
     : null
 }
 
-function decodeGeoObject(row: string, value: Bytes): SliceRow | null {
+function decodeGeoObject(row: string, value: Bytes): BatchRow | null {
   const idAt = 3 + (row.charCodeAt(1) << 8) + row.charCodeAt(2)
   if (
     !(idAt < row.length && row.length + 16 <= rowKeyBytesMax) ||
