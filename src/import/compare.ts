@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { KeyPart } from '../backup/restore/key-writer.ts'
 import { toLatin1 } from '../lib/bytes.ts'
 import { isReserved } from './follow/ledger.ts'
-import { itemsOf, type Strictness } from './items.ts'
+import { forEachItem, type Strictness } from './items.ts'
 import type { Difference, KeyReader, Retry } from './source.ts'
 
 /** Redis 6 reports only the remaining time of a key. */
@@ -99,10 +99,10 @@ async function summariesOf(
 
 function withPart(before: Summary | null, part: KeyPart, strictness: Strictness): Summary {
   let { elements, digest } = before ?? { elements: 0, digest: 0 }
-  for (const { name, value } of itemsOf(part, strictness)) {
+  forEachItem(part, strictness, (name, value) => {
     const text = `${part.type === 'list' ? elements++ : name.length} ${name}${value}`
     const hash = createHash('sha1').update(text, 'latin1').digest().readUIntBE(0, digestBytes)
     digest = (digest + hash) % 2 ** (8 * digestBytes)
-  }
+  })
   return { type: part.type, elements, digest, expiresAtMs: part.expiresAtMs }
 }

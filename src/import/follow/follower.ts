@@ -51,7 +51,7 @@ const batchPaceMs = 400
 const pollMs = 20
 const retryPauseMs = 500
 /** A large key that has changed during its copy makes its worker rest for a multiple of the time of the copy. */
-const rests = { patched: { factor: 1, msMax: 1_000 }, whole: { factor: 2, msMax: 10_000 } }
+const rests = { patched: { factor: 3, msMax: 1_000 }, whole: { factor: 2, msMax: 10_000 } }
 /** The rest lasts up to this much longer while small keys are further behind, since both lanes share one thread. */
 const yieldMs = 30_000
 const positionEveryMs = 1_000

@@ -3,6 +3,7 @@
  * is compared with an *image* of the destination's. An image is remembered with the key's revision, and otherwise read from
  * there. Each write is guarded by that revision, so a patch never applies to other contents, not even if it arrives late.
  */
+
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
@@ -12,16 +13,17 @@ import type { AtomicCommand } from '../../client/commands/atomic.ts'
 import { CallError } from '../../client/core/call-error.ts'
 import { isTransient } from '../../errors.ts'
 import { encodeWhole } from '../../keyspace/types/whole-value.ts'
-import { type Item, itemsOf } from '../items.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { forEachItem, stepOf } from '../items.ts'
 import type { KeyReader } from '../source.ts'
 import { idOf } from './backlog.ts'
 import { type Edit, listEdits, removalsOf } from './edits.ts'
 
 /** The estimated memory of all images. A key whose image is larger is always written whole. */
 const imageBytesMax = 192 * 1024 * 1024
-const itemBytes = 80
+const itemBytes = 112
 /** A longer value is remembered by its hash. */
-const valueLengthMax = 32
+const valueLengthMax = 128
 const patchBytesMax = 32 * 1024 * 1024
 /** The limits of one transaction. A larger patch takes several. */
 const call = { bytesMax: 1024 * 1024, itemsMax: 5_000 }
@@ -38,40 +40,65 @@ export interface PatchTarget {
   targetOf(database: number): Promise<{ readonly client: Pick<Client<Buffer>, 'run' | 'atomic'> }>
 }
 
+/** No Latin-1 text can be mistaken for it. */
+const hashOf = (text: string) => `\u0100${createHash('sha256').update(text, 'latin1').digest('base64')}`
+
+/** An item in the form of KEY.LOAD. */
+type Item = readonly Bytes[]
+
 class Image {
-  /** The values by name. A list has `elements` instead. */
-  readonly values = new Map<string, string>()
+  /** By name, with the number of the last read that has found it. A list has `elements` instead. */
+  readonly values = new Map<string, { print: string | number; read: number }>()
   readonly elements: string[] = []
   type: KeyPart['type'] | null = null
   expiresAtMs: number | null = null
   /** The item with a stream's IDs and counters. */
   state: Item | null = null
   revision = 0
+  /** The size of what the latest read has found. */
   bytes = 1
+  private read = 0
 
   get isComplete(): boolean {
     return this.bytes <= imageBytesMax
   }
 
-  /** Returns the items that differ from what it had so far, or else from `before`. A scan can repeat an item. */
-  add(part: KeyPart, before?: Image): Item[] {
+  /** Starts another read of the key, which updates the image in place. */
+  restart(): this {
+    this.read++
+    this.bytes = 1
+    return this
+  }
+
+  /** Returns the items that differ from what it had. A scan can repeat an item. */
+  add(part: KeyPart): Item[] {
+    const { type, elements } = part
     const changed: Item[] = []
-    this.type = part.type
+    this.type = type
     this.expiresAtMs = part.expiresAtMs
-    for (const item of this.isComplete ? itemsOf(part, 'exact') : []) {
-      const { name, value } = item
-      const isKept = part.type === 'list' || value.length <= valueLengthMax
-      const print = isKept ? value : createHash('sha256').update(value, 'latin1').digest('base64')
-      this.bytes += itemBytes + name.length + print.length
-      if (part.type === 'stream' && name === '["state"]')
-        this.state = { ...item, elements: item.elements.map(each => Buffer.from(each)) }
-      if (part.type === 'list') this.elements.push(value)
+    if (!this.isComplete) return changed
+    forEachItem(part, 'exact', (name, value, at) => {
+      const isLong = type !== 'list' && typeof value === 'string' && value.length > valueLengthMax
+      const print = isLong ? hashOf(value) : value
+      this.bytes += itemBytes + name.length + (typeof print === 'string' ? print.length : 0)
+      if (type === 'list') return void this.elements.push(value as string)
+      if (type === 'stream' && name === '["state"]') this.state = [Buffer.from(elements[at]!)]
+      const known = this.values.get(name)
+      if (known?.print === print) known.read = this.read
       else {
-        if (print !== (this.values.get(name) ?? before?.values.get(name))) changed.push(item)
-        this.values.set(name, print)
+        this.values.set(name, { print, read: this.read })
+        changed.push(elements.slice(at, at + stepOf(type)))
       }
-    }
+    })
     return changed
+  }
+
+  /** Forgets the names that the latest read has not found, and returns them. */
+  takeRemoved(): string[] {
+    const removed: string[] = []
+    this.values.forEach(({ read }, name) => void (read !== this.read && removed.push(name)))
+    for (const name of removed) this.values.delete(name)
+    return removed
   }
 }
 
@@ -99,20 +126,24 @@ export class Patches {
     const before = await this.imageOf(database, key, client).catch(() => null)
     if (before?.isComplete === false) this.unfit.set(id, 'always')
     if (before?.type !== type || !before.isComplete) return null
-    const after = new Image()
+    const { revision, expiresAtMs: expiryBefore } = before
+    const after = type === 'list' ? new Image() : before.restart()
+    // An image that is updated in place is that of the destination only once the whole patch is applied.
+    if (after === before) this.images.delete(id)
     const changed: Item[] = []
     let bytes = 0
     const apply = async (expiresAtMs: number | null) => {
-      const edits = after.isComplete && bytes <= patchBytesMax ? editsOf(before, after, changed) : null
+      const edits =
+        after.isComplete && bytes <= patchBytesMax ? editsOf(after, before.elements, changed) : null
       if (edits === null) return false
       const commands = transactionsOf(key, type, edits)
       // A key that an edit empties loses its expiry.
-      if (commands.length > 0 || expiresAtMs !== before.expiresAtMs)
+      if (commands.length > 0 || expiresAtMs !== expiryBefore)
         commands.push([
           ...(commands.pop() ?? []),
           expiresAtMs === null ? ['PERSIST', key] : ['PEXPIREAT', key, expiresAtMs],
         ])
-      after.revision = before.revision
+      after.revision = revision
       this.images.delete(id)
       for (const some of commands) {
         const { replies } = await client.atomic([
@@ -127,9 +158,9 @@ export class Patches {
     }
     return {
       add: part => {
-        for (const item of bytes <= patchBytesMax ? after.add(part, before) : []) {
+        for (const item of bytes <= patchBytesMax ? after.add(part) : []) {
           changed.push(item)
-          bytes += itemBytes + bytesOf(item.elements)
+          bytes += itemBytes + bytesOf(item)
         }
       },
       apply: async expiresAtMs => {
@@ -167,17 +198,16 @@ export class Patches {
 }
 
 /** Returns null if the key is better written whole. */
-function editsOf(before: Image, after: Image, changed: readonly Item[]): Edit[] | null {
+function editsOf(after: Image, listBefore: readonly string[], changed: readonly Item[]): Edit[] | null {
   const { type } = after
-  if (type === 'list') return listEdits(before.elements, after.elements)
-  const removed: string[] = []
-  for (const name of before.values.keys()) if (!after.values.has(name)) removed.push(name)
+  if (type === 'list') return listEdits(listBefore, after.elements)
+  const removed = after.takeRemoved()
   if (removed.length + changed.length > after.values.size) return null
-  const loads = changed.map(({ elements }): Edit => ['KEY.LOAD', [], elements])
+  const loads = changed.map((item): Edit => ['KEY.LOAD', [], item])
   // A stream exists without entries, and its state must follow their removal. Any other key must not become empty.
   if (type !== 'stream') return [...loads, ...removalsOf(type!, removed)]
   // XDEL raises the highest deleted ID, which the source does not do when it trims.
-  if (removed.length > 0) loads.push(['KEY.LOAD', [], after.state!.elements])
+  if (removed.length > 0) loads.push(['KEY.LOAD', [], after.state!])
   // Entries can only be appended. KEY.LOAD rejects any other, and the stream is then written whole.
   return [...removalsOf(type, removed), ...loads]
 }

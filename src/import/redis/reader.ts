@@ -3,7 +3,8 @@ import { parseItem, type StreamItem } from '../../keyspace/redis-streams/items.t
 import type { LoadedType } from '../../keyspace/types/whole-value.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
-import { pack } from '../../lib/packed.ts'
+import { packedLength, packInto } from '../../lib/packed.ts'
+import { stepOf } from '../items.ts'
 import type { KeySink } from '../source.ts'
 import type { RedisCommand, RedisConnection } from './connection.ts'
 import { ErrorReply, type RedisReply } from './replies.ts'
@@ -350,7 +351,11 @@ function packedItems(items: readonly StreamItem[]): Buffer[] | null {
     if (error instanceof Malformed) return null
     throw error
   }
-  return items.map(item => Buffer.from(pack(item).bytes))
+  return items.map(item => {
+    const bytes = Buffer.allocUnsafe(packedLength(item))
+    packInto(bytes, 0, item)
+    return bytes
+  })
 }
 
 const bytesIn = (page: readonly Buffer[]) => page.reduce((sum, { length }) => sum + length, 0)
@@ -387,7 +392,7 @@ function elementsOf(
 }
 
 function partsOf(type: LoadedType, elements: readonly Bytes[]): Part[] {
-  const step = type === 'hash' ? 3 : type === 'zset' ? 2 : 1
+  const step = stepOf(type)
   const parts: Part[] = []
   let from = 0
   let bytes = 0
