@@ -18,7 +18,7 @@ export interface Run {
   /** Ends with the step that failed. */
   readonly plan: Plan
   readonly fault: Fault | null
-  /** What the operator did. */
+  /** What the operator did, and after a fault the last warnings of the nodes. */
   readonly lines: readonly string[]
   /** How often each operation did something, and what became of the clients' writes. */
   readonly counts: Readonly<Record<string, number>>
@@ -28,12 +28,14 @@ export interface Run {
 export const worlds = new Set<World>()
 /** Retention and compaction run this often instead of every ten seconds. */
 const maintenanceMs = 250
+const warningsShown = 20
 const { retainMs } = Streams
 
 /** `onLine` receives the operator's actions and the nodes' logs as they happen. */
 export async function runPlan(plan: Plan, onLine: (line: string) => void = () => {}): Promise<Run> {
   const directory = await mkdtemp(join(tmpdir(), 'roundhouse-operations-'))
   const lines: string[] = []
+  const warnings: string[] = []
   const counts: Record<string, number> = {}
   const print = (line: string) => {
     lines.push(line)
@@ -43,7 +45,10 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
     plan.setup,
     directory,
     line => print(`    ${line}`),
-    line => onLine(line.trimEnd()),
+    line => {
+      if (/"level":"(warn|error)"/.test(line)) warnings.push(line.trimEnd())
+      onLine(line.trimEnd())
+    },
   )
   worlds.add(world)
   Object.assign(Streams, { retainMs: maintenanceMs })
@@ -77,6 +82,8 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
         ? error
         : new Fault('an unexpected error', (error as Error).stack ?? String(error))
   }
+  // A fault that depends on timing may never show again.
+  if (fault !== null) lines.push(...warnings.slice(-warningsShown))
   await world.stop()
   worlds.delete(world)
   // Other tests may follow in this process.

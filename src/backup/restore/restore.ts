@@ -1,7 +1,7 @@
 /** Decides whether a restore may start or resume, and runs its stages: keys, streams, fences. */
 import { join } from 'node:path'
 import { bytesOfJson } from '../../api/json/bytes.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { FenceLine } from '../format/lines.ts'
 import {
@@ -151,7 +151,14 @@ export async function restore(
   // The cluster ignores the names of streams that it does not have. The fences of a resumed restore may be its own.
   const isChecked = rule === 'overwrite' && !note.hasStreams && note.images?.areStreamsPublished !== true
   const replaced = isChecked ? manifest.streams.flatMap(({ name }) => filter.stream(name) ?? []) : []
-  do await save(replaced.splice(0, replacedPerCallMax))
+  // The earlier attempt may still hold off all clients.
+  const explainDenial = (error: unknown) => {
+    if (!isResumed || !hasCode(error, 'DENIED')) throw error
+    throw rejection(
+      `${error.message}; the restore is unfinished: --keep-existing completes it, and --give-up abandons it`,
+    )
+  }
+  do await save(replaced.splice(0, replacedPerCallMax)).catch(explainDenial)
   while (replaced.length > 0)
 
   // The lost cluster kept running after the backup, and issued more revisions and stream IDs.

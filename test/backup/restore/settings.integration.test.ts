@@ -3,6 +3,10 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { finishedManifest } from '../../../src/backup/format/unfinished.ts'
+import { newNote } from '../../../src/backup/restore/note.ts'
+import { AdminClient, RestoreRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { directoryStorage } from '../../../src/objects/storage.ts'
 import { eventually } from '../../operations/fault.ts'
 import { auditStream, passwordOf, type Setup } from '../../operations/setup.ts'
 import { Site } from '../../operations/site.ts'
@@ -75,6 +79,25 @@ describe('a cluster with users, an audit stream and --forbid', () => {
     await audited(cluster, /"what":"restore"/)
     await run(cluster, `restore ${directory}/physical --stream ${auditStream} --as old`)
     assert.match(await run(cluster, 'consume old'), /create stream orders/)
+  })
+
+  it('says how to end a restore whose repetition may not replace a stream', async () => {
+    const cluster = await start()
+    for (const line of ['stream create orders', `produce orders --file ${directory}/lines`])
+      await run(cluster, line)
+    const path = `${directory}/physical`
+    const manifest = await finishedManifest(directoryStorage(path))
+    const note = newNote(manifest, { prefixes: [], streams: [], as: null }, null)
+    const request = RestoreRequest.create({
+      note: JSON.stringify(note),
+      restoreId: note.nonce,
+      holdsClients: true,
+    })
+    await cluster.node(cluster.addresses[0]!).call('write', AdminClient, admin => admin.restore, request)
+    const { text } = await runSubcommand(['restore', path, '--overwrite'], cluster.addresses, login, 60_000)
+    assert.match(text, /--forbid delete-stream; the restore is unfinished: --keep-existing completes it/)
+    await run(cluster, `restore ${path} --keep-existing`)
+    await assertRestored(cluster)
   })
 
   for (const [command, file] of [

@@ -228,8 +228,10 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
         if (written !== undefined)
           throw new Fault('a cluster that awaits its restore accepts a write', JSON.stringify(written))
       }
+      const { interruptions } = world
       if (await restore(world, backup, everything, flag)) return
-      await world.check()
+      // An interrupted attempt still holds off the clients after its repetition is rejected.
+      if (world.interruptions === interruptions) await world.check()
       await restore(world, backup, everything, '--keep-existing')
     },
   },
