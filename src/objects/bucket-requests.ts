@@ -137,6 +137,8 @@ async function createClient({ silenceMsMax = 15_000 }: BucketOptions): Promise<S
         headers: Record<string, string>
       }
       if (body?.length) headers['content-md5'] = md5Of(body)
+      // The signature covers that header, and through it the body. A second hash would cost more CPU time than encryption.
+      if (body instanceof Uint8Array && body.length > 0) headers['x-amz-content-sha256'] = 'UNSIGNED-PAYLOAD'
       return next(args)
     },
     { step: 'build' },
