@@ -103,7 +103,7 @@ export class Archiver {
     return this.isDrained
   }
 
-  /** Whether it is still finding out if the archive is this cluster's. A failure ends that, so that backups go on without it. */
+  /** True until it knows that the archive belongs to this cluster. False after a failure, which must not stop scheduled backups. */
   get isUndecided(): boolean {
     return this.run === null && this.error === '' && this.isWanted
   }

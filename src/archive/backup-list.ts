@@ -49,7 +49,7 @@ export const backupName = (startedMs: number) =>
   new Date(startedMs).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
 
 /** Throws the first failure of the storage. Call it before concluding that there are no other backups. */
-export function requireAllRead({ unreadable }: BackupList): void {
+export function requireAllRead(unreadable: readonly UnreadableBackup[]): void {
   for (const { error } of unreadable) if (error instanceof StorageError) throw error
 }
 

@@ -51,13 +51,10 @@ export class Coverage {
   async problem(state: ArchiveState): Promise<string | null> {
     if (this.start?.base.run === state.run && (await this.problemFrom(this.start, state)) === null)
       return null
-    const listed = await listBackups(this.backups, this.clusterId)
-    const base = basesAmong(listed.backups).findLast(({ run }) => run === state.run)
-    // The folders in front of the base do not matter.
-    requireAllRead({
-      ...listed,
-      unreadable: listed.unreadable.filter(({ name }) => name > (base?.name ?? '')),
-    })
+    const { backups, unreadable } = await listBackups(this.backups, this.clusterId)
+    const base = basesAmong(backups).findLast(({ run }) => run === state.run)
+    // Only the newest base is checked, and an older folder cannot be that one.
+    requireAllRead(unreadable.filter(({ name }) => name > (base?.name ?? '')))
     if (base === undefined) return `${this.backups.path} has no intact backup from which it continues`
     const first = await this.firstFileOf(base, filesIn(state.listing))
     if (first === undefined) return `the files that follow the backup ${base.path} are missing or damaged`

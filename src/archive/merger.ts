@@ -74,7 +74,7 @@ export class Merger {
     for (const name of this.known.keys())
       if (!names.has(name) && name < (files.at(-1)?.name ?? '')) this.known.delete(name)
     const hidden = allFilesIn(listing).filter(({ name }) => !names.has(name))
-    // Storage that refuses deletions must not stop the merging. The newest go first, so one such file holds up no later ones.
+    // Storage that refuses deletions must not stop the merging. The newest go first, so an undeletable file delays no later one.
     try {
       for (const file of hidden.length === 0 ? [] : files.toReversed()) {
         const replaced = hidden.filter(({ sequence, last }) => sequence >= file.sequence && last <= file.last)

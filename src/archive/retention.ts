@@ -32,9 +32,8 @@ export interface NewBackup {
 
 export async function removeOldBackups(options: RetentionOptions, latest: NewBackup): Promise<void> {
   const { storage, keep, intervalMs, clock, log, onPruned, isOwn } = options
-  const listed = await listBackups(storage, latest.clusterId)
-  requireAllRead(listed)
-  const { backups, unfinished, unreadable } = listed
+  const { backups, unfinished, unreadable } = await listBackups(storage, latest.clusterId)
+  requireAllRead(unreadable)
   if (!backups.some(({ name }) => name === latest.name))
     throw new Error(`the new backup ${latest.name} is not listed`)
   const own = backups.filter(({ manifest }) => isOwn?.(manifest) ?? true)

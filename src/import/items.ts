@@ -27,7 +27,7 @@ const timeStepMs = 2_000
 /** The dense and the sparse header. */
 const hyperLogLogs = ['HYLL\0\0\0\0', 'HYLL\x01\0\0\0']
 
-/** A busy key passes through here whole every few seconds, so it creates no object per item. */
+/** A busy key passes through here whole every few seconds, so items are passed as arguments instead of objects. */
 export function forEachItem({ type, elements }: KeyPart, strictness: Strictness, onItem: OnItem): void {
   for (let at = 0, step = stepOf(type); at < elements.length; at += step) {
     if (type === 'stream') {

@@ -102,7 +102,8 @@ describe('scheduled backups', () => {
     nodes.close()
   })
 
-  it('delete a failed one before the next attempt, unless another process has taken it over', async () => {
+  /** `run` waits for this many backups, and then closes the schedule. */
+  async function inMemory(keep: number) {
     const nodes = new Nodes(cluster.addresses, 60_000, new AbortController().signal)
     const [source, store] = [await sourceOf(nodes), new MemoryStore()]
     const storage = new Storage(store)
@@ -111,7 +112,7 @@ describe('scheduled backups', () => {
     const schedule = new BackupSchedule({
       storage,
       intervalMs: 3_600_000,
-      keep: 2,
+      keep,
       clock: { ...systemClock, wall: () => wallMs },
       log: silentLogger,
       reserveBytes: 0,
@@ -123,54 +124,39 @@ describe('scheduled backups', () => {
       report: async () => {},
       note: async backup => void created.push(backup),
     })
+    const run = async (total: number, apartMs: number) => {
+      for (let count = 1; count <= total; count++, wallMs += apartMs)
+        await until('the backup has ended', () => {
+          if (created.length < count) schedule.check()
+          return created.length === count
+        })
+      await schedule.close()
+      nodes.close()
+    }
+    return { store, storage, created, run }
+  }
+
+  it('delete a failed one before the next attempt, unless another process has taken it over', async () => {
+    const { store, storage, created, run } = await inMemory(2)
     store.before = (operation, name) => {
       if (operation !== 'create') return
       if (created.length === 0 && name.endsWith('unfinished.json')) store.objects.set(name, Buffer.alloc(0))
       if (name.endsWith('manifest.json')) throw injected('EIO')
     }
-    for (let count = 1; count <= 4; count++, wallMs += 600_000)
-      await until('the backup has failed', () => {
-        if (created.length < count) schedule.check()
-        return created.length === count
-      })
+    await run(4, 600_000)
     assert.deepEqual(
       (await storage.list()).folders.map(name => storage.pathOf(name)),
       [created[0]!.directory, created[3]!.directory],
     )
-    await schedule.close()
-    nodes.close()
   })
 
   it('count as complete if an old one cannot be deleted, and report that', async () => {
-    const nodes = new Nodes(cluster.addresses, 60_000, new AbortController().signal)
-    const [source, store] = [await sourceOf(nodes), new MemoryStore()]
-    const storage = new Storage(store)
-    const created: Parameters<ScheduleOptions['note']>[0][] = []
-    let wallMs = Date.now()
-    const schedule = new BackupSchedule({
-      storage,
-      intervalMs: 3_600_000,
-      keep: 1,
-      clock: { ...systemClock, wall: () => wallMs },
-      log: silentLogger,
-      reserveBytes: 0,
-      isResponsible: () => true,
-      backups: () => created.toReversed(),
-      restoresEnded: () => 0,
-      isEmpty: async () => false,
-      source: () => source,
-      report: async () => {},
-      note: async backup => void created.push(backup),
-    })
+    const { store, storage, created, run } = await inMemory(1)
     store.before = (operation, name) => {
       const isOld = created.length === 1 && storage.pathOf(name).startsWith(created[0]!.directory)
       if (operation === 'remove' && isOld) throw injected('EACCES')
     }
-    for (let count = 1; count <= 3; count++, wallMs += 3_600_000)
-      await until('the backup has ended', () => {
-        if (created.length < count) schedule.check()
-        return created.length === count
-      })
+    await run(3, 3_600_000)
     assert.deepEqual(
       created.map(({ error, retentionError }) => [error, retentionError?.includes('EACCES')]),
       [
@@ -180,8 +166,6 @@ describe('scheduled backups', () => {
       ],
     )
     assert.equal((await storage.list()).folders.length, 1)
-    await schedule.close()
-    nodes.close()
   })
 
   it('give each run of an archive a backup, without shortening the time that can be restored', async () => {
