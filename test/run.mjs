@@ -9,6 +9,7 @@ import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { bundle } from './bundle.mjs'
 import { needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
+import { killHungExits } from './runner/hung-exits.mjs'
 import { Report } from './runner/report.mjs'
 import { filesOf, tiers } from './runner/tiers.mjs'
 import { shortRunFlags, unitFlags } from './runner/v8-flags.mjs'
@@ -76,10 +77,12 @@ const isUnitTier = values.tier === 'unit' && !hasNamedFiles
 process.execArgv.push(...v8Flags, ...(isUnitTier ? unitFlags : []), '--import', preload)
 
 const batches = writeBatches(compiled)
+const isExiting = batch =>
+  readTimes(compiled).some(({ file, exitCode }) => exitCode === 0 && file === batches.get(batch)?.at(-1))
 const report = new Report({
   title: hasNamedFiles ? 'tests' : values.tier,
   batches,
-  exitCodeOf: source => readTimes(compiled).find(({ file }) => file === source)?.exitCode,
+  hungExits: killHungExits(isExiting),
   isVerbose: values.verbose,
   showsOutput: hasNamedFiles || values.verbose,
   isStrict: process.env.TEST_STRICT === '1',

@@ -72,6 +72,7 @@ export function writeBatches(compiled) {
 /** Returns `{ file, wallMs, cpuMs }` for each file that has finished. The last one of a process also has its `exitCode`. */
 export function readTimes(compiled) {
   if (!existsSync(timesPath(compiled))) return []
-  const lines = readFileSync(timesPath(compiled), 'utf8').trimEnd().split('\n')
+  // A running process may not have finished the last line.
+  const lines = readFileSync(timesPath(compiled), 'utf8').split('\n').slice(0, -1)
   return lines.map(line => JSON.parse(line))
 }

@@ -92,12 +92,7 @@ export class Report {
     const { error } = data.details
     if (error?.failureType === 'subtestsFailed' && this.#failures.length > 0) return
     const sources = this.#options.batches.get(data.name)
-    // Node.js can deadlock after its `exit` event (nodejs/node#54918). A leaked timer or socket prevents that event, and still fails.
-    if (
-      error?.failureType === 'testTimeoutFailure' &&
-      sources &&
-      this.#options.exitCodeOf(sources.at(-1)) === 0
-    )
+    if (this.#options.hungExits.has(data.name))
       return this.#print(
         `the process of ${relative('.', sources.at(-1))} has passed, and hung while it exited`,
       )
