@@ -8,9 +8,15 @@ import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
 import { Puller } from '../../backup/dump/pull.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
-import { isPhysical, kafkaConfigsField, type StreamEntry } from '../../backup/format/manifest.ts'
+import {
+  isPhysical,
+  kafkaConfigsField,
+  requireKnownLevel,
+  type StreamEntry,
+} from '../../backup/format/manifest.ts'
 import { BackupReader } from '../../backup/restore/backup-reader.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
 import { exitCodes, type Input, type Output, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import type { OpenCopies } from './backup.ts'
@@ -86,6 +92,9 @@ interface ExportSource {
 }
 
 async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<ExportSource> {
+  // This process decodes the shards' rows, and would report a later release's keys as damaged.
+  const { featureLevel } = await fetchStatus(nodes)
+  requireKnownLevel(nodes.address!, featureLevel)
   const source = await sourceOf(nodes)
   const work = await mkdtemp(join(tmpdir(), 'roundhouse-export-'))
   const puller = new Puller(await openState(work), work)
