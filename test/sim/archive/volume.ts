@@ -6,16 +6,21 @@ import { injected, MemoryStore } from '../../objects/memory-store.ts'
 import type { ProcessClock, World } from '../world.ts'
 
 const faultMsMax = 5_000
+/** The share of uploads that time out between the first fault and `heal`, if the storage stores late. */
+const timeoutRate = 0.2
 
 export class Volume {
   private readonly world: World
   private readonly random: Prng
   private readonly store = new MemoryStore()
   private readonly storesLate: boolean
+  /** By name: the last request to create it that has timed out and has not arrived yet. */
+  private readonly inTransit = new Map<string, () => Promise<boolean>>()
   private delayMs = 2
   private hungUntilMs = 0
   private fullUntilMs = 0
   private flakyUntilMs = 0
+  private timesOut = false
 
   constructor(world: World, random: Prng, storesLate: boolean) {
     this.world = world
@@ -28,6 +33,7 @@ export class Volume {
     const { random } = this
     const untilMs = this.world.nowMs + random.next() * faultMsMax
     const draw = random.next()
+    this.timesOut = this.storesLate
     if (draw < 0.25) this.hungUntilMs = untilMs
     else if (draw < 0.5) this.fullUntilMs = untilMs
     else if (draw < 0.75) this.delayMs = random.next() * 300
@@ -36,12 +42,25 @@ export class Volume {
 
   heal(): void {
     this.delayMs = 2
+    this.timesOut = false
     this.hungUntilMs = this.fullUntilMs = this.flakyUntilMs = 0
   }
 
   /** The objects as they are now. */
   copy(): Storage {
     return new Storage(this.store.copy())
+  }
+
+  /** A request that has timed out can still arrive, also after its process has ended. */
+  private delayRequest(name: string, create: () => Promise<boolean>): void {
+    let result: Promise<boolean> | undefined
+    const arrive = () => {
+      if (this.inTransit.get(name) === arrive) this.inTransit.delete(name)
+      result ??= create()
+      return result
+    }
+    this.inTransit.set(name, arrive)
+    this.world.at(this.random.next() * faultMsMax, () => void arrive())
   }
 
   /** The operations of one process, which end with it. */
@@ -70,9 +89,12 @@ export class Volume {
         await fill(async bytes => void chunks.push(Buffer.from(bytes)))
         const create = () => store.create(name, write => write(Buffer.concat(chunks)))
         const isCreated = await later(async () => {
-          if (world.nowMs >= this.fullUntilMs) return await create()
-          // A request that has timed out can still arrive, also after its process has ended.
-          if (this.storesLate) world.at(random.next() * faultMsMax, () => void create())
+          if (world.nowMs >= this.fullUntilMs && !(this.timesOut && random.next() < timeoutRate)) {
+            // The worst moment for a late request: the writer has seen that the name is free.
+            if (this.inTransit.has(name) && random.next() < 0.5) await this.inTransit.get(name)!()
+            return await create()
+          }
+          if (this.storesLate) this.delayRequest(name, create)
           throw injected(this.storesLate ? 'ETIMEDOUT' : 'ENOSPC')
         })
         await delay()
