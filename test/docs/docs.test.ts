@@ -110,7 +110,7 @@ describe('the documentation', () => {
       read('docs/operations/upgrading.md'),
     )!
     assert.deepEqual([reported, Number(level)], [version, supportedLevel])
-    assert.equal(/^## (.+)$/m.exec(read('CHANGELOG.md'))![1], version)
+    assert.equal(/^## (?!Unreleased$)(.+)$/m.exec(read('CHANGELOG.md'))![1], version)
   })
 
   it('names only files that exist', () => {
