@@ -4,7 +4,7 @@
  * The size of a reply is known only once its read has run. A large reply that does not fit is therefore dropped at once. The
  * read waits for a reservation of that size, and runs again. Until then it holds no memory.
  *
- * A write cannot run again, so its reply is kept. Instead, its shard applies no further entry until another such reply fits.
+ * A write cannot run again, so its reply is kept.
  *
  * A client that does not read must not stop the others. If little is sent for a while, the unsent bytes are written
  * off, and others continue with a small allowance. The limits of its connection deal with that client (wire/shared/connections.ts).
@@ -64,13 +64,12 @@ export class ReplyBudget {
     return 0
   }
 
-  /** Counts the reply of a write. Returns null, or if another one would not fit, a promise that resolves once it does. */
-  keep(reply: Reply): Promise<void> | null {
+  /** Counts the reply of a write. */
+  keep(reply: Reply): void {
     const bytes = bytesOfReply(reply)
-    if (bytes < replyLimits.largeBytes) return null
+    if (bytes < replyLimits.largeBytes) return
     this.promisedBytes += bytes
     this.release(bytes)
-    return this.fits(bytes) ? null : this.reserve(bytes).then(() => this.release(bytes))
   }
 
   /** Resolves in the order of the calls. The caller must `release` the bytes when its read has ended. */

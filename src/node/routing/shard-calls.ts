@@ -528,10 +528,7 @@ export class ShardCalls {
     const settle = (result: Settled) => {
       if (!result.ok) this.countProposal(command, result.error)
       else if (command.access === 'write' && trace !== undefined)
-        for (const reply of result.replies) {
-          const hasSpace = this.replies.keep(reply)
-          if (hasSpace !== null) replica.holdApply(hasSpace)
-        }
+        for (const reply of result.replies) this.replies.keep(reply)
       done(
         result.ok
           ? this.fitted(located, applied(resultOf(command, result, isStamped ? replica : null)))

@@ -42,8 +42,6 @@ export class ApplyQueue {
   isAtBackground = false
   /** Total size of the entries queued since the queue was last empty. */
   gatheredBytes = 0
-  /** See `Replica.holdApply`. */
-  holds = 0
   private readonly queue: Committed[] = []
   private readonly replica: QueueOwner
   private readonly options: ApplyQueueOptions
@@ -112,7 +110,7 @@ export class ApplyQueue {
         if (replica.appliedIndex > firstIndex && (wasPartial || clock.now() > untilMs)) return false
         const entry = committed.entries[committed.next]!
         // To Raft this is a slow state machine.
-        if (!replica.isPartial && (this.holds > 0 || this.loadingEntries.holds(entry))) return true
+        if (!replica.isPartial && this.loadingEntries.holds(entry)) return true
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.options.apply(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
         else {

@@ -426,15 +426,6 @@ export class Replica {
     return this.applyQueue.hasEntries
   }
 
-  /** Applies no further entry until `ended` resolves, which it must. Requests do not time out meanwhile. */
-  holdApply(ended: Promise<void>): void {
-    this.applyQueue.holds++
-    void ended.then(() => {
-      this.noteBusy()
-      if (--this.applyQueue.holds === 0 && this.closed === null) this.options.touch(this)
-    })
-  }
-
   get isLoadingEntries(): boolean {
     return this.applyQueue.isLoading
   }
@@ -532,7 +523,7 @@ export class Replica {
 
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
-    if (this.phase.kind === 'running' || this.applyQueue.holds > 0) this.noteBusy()
+    if (this.phase.kind === 'running') this.noteBusy()
     const dueMs = this.suspendsDeadlines ? Number.NEGATIVE_INFINITY : nowMs - this.backlogMs
     this.writes.expire(dueMs)
     this.reads.tick(dueMs)

@@ -901,23 +901,6 @@ describe('a node under load', () => {
       assert.deepEqual([(await running).reply, runs], [large.reply, 2])
     })
 
-  it('holds a shard after a write whose large reply does not fit, until responses have left', async () => {
-    const bench = new Bench()
-    const holds: Promise<void>[] = []
-    bench.level = 3
-    let size = 1
-    bench.hold(1, { isLeader: true, holdApply: ended => void holds.push(ended) }, () =>
-      responded('v'.repeat(size)),
-    )
-    bench.clock.after = () => () => {}
-    const { replies } = bench.router.shards
-    replies.charge(replyLimits.bytesMax)
-    for (size of [1, replyLimits.largeBytes]) await bench.run('GETEX', [keyOn(1)], { trace: new Trace() })
-    assert.deepEqual([holds.length, replies.hasWaiting], [1, true])
-    replies.charge(-replyLimits.bytesMax)
-    await holds[0]
-  })
-
   it('rejects calls beyond its limit at once, and accepts them again as others complete', async () => {
     const bench = new Bench().lead(0, () => null)
     const key = keyOn(0)

@@ -5,12 +5,8 @@ import { commands } from '../../../src/commands/table.ts'
 import { encodePrepare } from '../../../src/commands/transactions/messages.ts'
 import { noLocks, transactionIdBytes } from '../../../src/keyspace/transactions/rows.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import type { RaftLimits } from '../../../src/shard/replica/replica-options.ts'
-import { entryLimits } from '../../../src/shard/writes/entry-writer.ts'
 import type { Settled } from '../../../src/shard/writes/proposal.ts'
-import { leader, op } from '../leader.ts'
-import { defaultRaftSettings } from '../raft-settings.ts'
 import { SingleHost } from '../single-host.ts'
 
 const slowMs = 20
@@ -75,23 +71,6 @@ describe('a shard with a backlog', () => {
       await host.run(1_000)
     }
     assert.equal(outcomes[0]?.ok, false)
-  })
-
-  it('builds few replies of writes while the node has no memory for them, and lets none time out', async () => {
-    const { host, replica } = await leader(each => {
-      each.raft = defaultRaftSettings
-    })
-    const freed = deferred<void>()
-    const outcomes: boolean[] = []
-    const settle = ({ ok }: Settled) => outcomes.push(ok) === 1 && replica().holdApply(freed.promise)
-    const write = { operations: [op('GETEX', 'k')], session: null, level: host.level, settle }
-    for (let i = 0; i < 100; i++) replica().enqueueWrite({ ...write, deadline: host.world.nowMs + 5_000 })
-    host.host.touch(replica())
-    await host.run(10_000)
-    assert.equal(outcomes.length, entryLimits.returningWritesMax)
-    freed.resolve()
-    await host.run(100)
-    assert.deepEqual(outcomes, new Array(100).fill(true))
   })
 
   it('takes turns with the others that have one', async () => {
