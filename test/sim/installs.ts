@@ -2,7 +2,9 @@
  * Makes the sync of a downloaded snapshot, its install, or the journal write that follows so slow that another leader offers a
  * later snapshot meanwhile. The invariants check that the replica ends with the rows and the log of one of them.
  */
+import { sum } from '../../src/lib/lists.ts'
 import type { Prng } from '../../src/lib/prng.ts'
+import type { StagedSnapshot } from '../../src/shard/ports.ts'
 import type { Replica } from '../../src/shard/replica/replica.ts'
 import type { FaultInjector } from './fault-injector.ts'
 import type { Mix } from './mix.ts'
@@ -17,19 +19,24 @@ const abandonMsMax = 60_000
 
 /** The private members of a snapshot receiver. */
 interface ReceiverInside {
-  readonly incoming: ReadonlyMap<number, unknown>
+  readonly incoming: ReadonlyMap<number, { readonly staged: StagedSnapshot }>
   download(replica: Replica, node: string, incoming: { readonly isCanceled: boolean }): Promise<void>
 }
 
 /** Call it when the run is over. An offer that is never released would block the next one. Returns what is wrong, or null. */
-export async function wrongOffers({ machines, world }: SimCluster): Promise<string | null> {
-  const holder = () =>
-    machines.find(({ node }) => {
-      const ids =
-        node === null ? [] : (node.host.snapshotReceiver as unknown as ReceiverInside).incoming.keys()
-      return [...ids].some(id => node!.host.replica(id)?.halted === null)
-    })
-  if (holder() !== undefined) await world.run(world.nowMs + abandonMsMax, () => holder() === undefined)
+export async function wrongOffers({ machines, world, settings }: SimCluster): Promise<string | null> {
+  const offersOf = ({ node }: SimMachine) =>
+    node === null
+      ? []
+      : [...(node.host.snapshotReceiver as unknown as ReceiverInside).incoming]
+          .filter(([id]) => node.host.replica(id)?.halted === null)
+          .map(([, { staged }]) => staged.manifest)
+  const holder = () => machines.find(machine => offersOf(machine).length > 0)
+  // A replica may have fallen behind during the last calls, and its download is no faster than the bandwidth.
+  const parts = machines.flatMap(offersOf).flatMap(manifest => manifest.parts)
+  const pullMs = (1_000 * sum(parts.map(({ bytes }) => bytes))) / settings.rebalanceBytesPerSecond
+  if (holder() !== undefined)
+    await world.run(world.nowMs + abandonMsMax + pullMs, () => holder() === undefined)
   const machine = holder()
   return machine === undefined ? null : `${machine.nodeId} still holds the offer of a snapshot at the end`
 }
