@@ -148,4 +148,6 @@ export const featureLevels = {
   mergedArchives: 8,
   /** The record of a backup says why older ones could not be deleted. */
   retentionErrors: 8,
+  /** META.SPEED. */
+  fullSpeedMoves: 9,
 } as const

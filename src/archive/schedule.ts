@@ -29,6 +29,8 @@ export interface ScheduleOptions extends RetentionOptions {
   readonly restoresEnded: () => number
   readonly isEmpty: () => Promise<boolean>
   readonly source: () => BackupSource
+  /** In a node, its share for bulk work (transfer/bulk-share.ts). */
+  readonly share?: () => number
   /** Shows the progress in the web UI. */
   readonly report: (job: Job) => Promise<void>
   /** Records a backup in the cluster metadata. */
@@ -176,7 +178,7 @@ export class BackupSchedule {
         openState: null,
         signal: this.stop.signal,
         hasBarrier: false,
-        pace: sharingThread(),
+        pace: sharingThread(this.options.share),
         onProgress: meter.set,
         // A bucket has no links, and a copy through this process would cost more than the cluster's.
         since: storage.store.isRemote ? null : (previous?.storage ?? null),

@@ -66,6 +66,20 @@ export interface MoveProgress {
   readonly bytesPerSecond: number
 }
 
+/** Where most of the replicas that move to a node are waiting. Gossip carries the position in this list. */
+export const pullStages = ['offer', 'bandwidth', 'network', 'install'] as const
+export type PullStage = (typeof pullStages)[number]
+
+/** How far a node's bulk work yields to clients (node/cluster/move-pace.ts). */
+export interface PaceReport {
+  /** From 1 to 100. */
+  readonly sharePercent: number
+  /** Whether the disk, and not the CPU, is what lowers the share. */
+  readonly waitsForDisk: boolean
+  /** Null unless replicas are moving to the node. */
+  readonly stage: PullStage | null
+}
+
 /** The details that a node reports about itself. They may change while it runs. */
 export interface MemberDetails {
   /** The host:port for peers. `clientAddress` is the one advertised to clients. */
@@ -103,6 +117,8 @@ export interface MemberDetails {
   readonly lags?: readonly ReplicaLag[]
   /** Null or absent while nothing moves. Releases before 0.6 neither send nor relay it. */
   readonly moves?: MoveProgress | null
+  /** Null or absent at the full share, unless the node receives replicas. Releases before 0.9 neither send nor relay it. */
+  readonly pace?: PaceReport | null
 }
 
 export interface MemberRecord extends MemberDetails {
@@ -145,6 +161,11 @@ export function isSuspected(state: MemberState): boolean {
   return state === 'suspect' || state === 'dead'
 }
 
+/** The last record of such a node says nothing about the present. */
+export function isGone(state: MemberState): boolean {
+  return state === 'dead' || state === 'left'
+}
+
 export function isWellFormed(record: MemberRecord): boolean {
   const { load, leads, overdueLocks = [], lags = [] } = record
   return (
@@ -171,6 +192,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     overdueLocks.length <= leadsMax &&
     overdueLocks.every(({ shard, keys, primary }) => [shard, keys, primary].every(isUint32)) &&
     movesCells(record).every(isCount) &&
+    isPercent(record.pace?.sharePercent ?? 100) &&
     lags.length <= lagsMax &&
     lags.every(isWellFormedLag) &&
     leads.length <= leadsMax &&
@@ -186,6 +208,10 @@ export function isWellFormedLag({ shard, node, state, bytes, secondsLeft }: Repl
     isCount(bytes) &&
     isUint32(secondsLeft ?? 0)
   )
+}
+
+export function isPercent(value: number): boolean {
+  return Number.isInteger(value) && value >= 1 && value <= 100
 }
 
 export function isUint32(value: number): boolean {
@@ -218,6 +244,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     compareTexts(locksText(a), locksText(b)) ||
     compareTexts(lagsText(a), lagsText(b)) ||
     compareTexts(movesCells(a).join(), movesCells(b).join()) ||
+    compareTexts(paceCells(a).join(), paceCells(b).join()) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.failedReloads ?? '', b.failedReloads ?? '') ||
     compareTexts(a.rules ?? '', b.rules ?? '') ||
@@ -227,6 +254,15 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
 
 export function movesCells({ moves }: MemberRecord): number[] {
   return moves == null ? [] : [moves.doneBytes, moves.leftBytes, moves.bytesPerSecond]
+}
+
+export function paceCells({ pace }: MemberRecord): number[] {
+  if (pace == null) return []
+  return [
+    pace.sharePercent,
+    Number(pace.waitsForDisk),
+    pace.stage === null ? 0 : 1 + pullStages.indexOf(pace.stage),
+  ]
 }
 
 function locksText({ overdueLocks = [] }: MemberRecord): string {

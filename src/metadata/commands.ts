@@ -497,6 +497,16 @@ const pause = defineGuarded<{ isPaused: boolean }>(
   },
 )
 
+const setSpeed: Command = {
+  ...define<{ isFullSpeed: boolean }>('META.SPEED', { isFullSpeed: flag }, (keyspace, { isFullSpeed }) => {
+    const { isFullSpeed: wasFullSpeed = false, ...cluster } = loadCluster(keyspace)
+    if (wasFullSpeed !== isFullSpeed)
+      storeCluster(keyspace, { ...cluster, ...(isFullSpeed && { isFullSpeed }) })
+    return json({})
+  }),
+  since: featureLevels.fullSpeedMoves,
+}
+
 /**
  * Raises the cluster's feature level to the highest that all members support when the entry is applied. If a node
  * registers an older release concurrently, either that node is rejected or this command changes nothing.
@@ -526,7 +536,7 @@ const read: Command = {
 
 export const metaCommands: CommandTable = new Map(
   [
-    ...[bootstrap, join, setState, stay, open, close, report, unfit, replace, pause, raiseLevel],
+    ...[bootstrap, join, setState, stay, open, close, report, unfit, replace, pause, setSpeed, raiseLevel],
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read, settle],
     ...placementCommands,
     ...sizeCommands,

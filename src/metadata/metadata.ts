@@ -127,6 +127,8 @@ export interface ClusterMetadata {
   /** Increases with every change. */
   readonly epoch: number
   readonly isPaused: boolean
+  /** Present while moves must not yield to clients. */
+  readonly isFullSpeed?: true
   /** The cluster's feature level (feature-level.ts). It never falls. */
   readonly level: number
   readonly nextReplica: number

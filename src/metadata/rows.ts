@@ -18,6 +18,7 @@ export interface ClusterRow {
   readonly hasFactorChanged?: true
   readonly epoch: number
   readonly isPaused: boolean
+  readonly isFullSpeed?: true
   /** The cluster's feature level. The default is 1. */
   readonly level?: number
   readonly nextReplica: number

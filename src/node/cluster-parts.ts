@@ -11,6 +11,7 @@ import { Controller } from './cluster/controller.ts'
 import { Heartbeats } from './cluster/heartbeats.ts'
 import { Membership } from './cluster/membership.ts'
 import { MetaRequests } from './cluster/meta-requests.ts'
+import { MovePace } from './cluster/move-pace.ts'
 import { NodeTable } from './cluster/node-table.ts'
 import { ProcessGuard } from './cluster/process-guard.ts'
 import { SizeSurvey } from './cluster/size-survey.ts'
@@ -57,6 +58,7 @@ export abstract class ClusterParts {
   protected readonly heartbeats: Heartbeats
   readonly metaRequests: MetaRequests
   readonly pauses: Pauses
+  readonly pace: MovePace
   readonly sizes: SizeSurvey
   readonly verifier: Verifier
   protected readonly sessionPressure: SessionPressure
@@ -129,6 +131,12 @@ export abstract class ClusterParts {
       leaderOf: shard => this.view.leaderOf(shard),
       downCause: node => this.observer.downCause(node),
     })
+    this.pace = new MovePace({
+      view: this.detector.view,
+      metadata: () => this.controller.metadata,
+      plan: () => this.controller.plan(),
+      downloads: () => this.host.snapshotReceiver.stages,
+    })
     this.ticker = new Ticker({
       clock,
       tickMs: options.tickMs,
@@ -137,6 +145,7 @@ export abstract class ClusterParts {
       restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
       host: () => this.host,
       hasWork: () => this.hasCalls() || this.controller.hasOpenWork,
+      onTick: (nowMs, lateMs) => this.pace.own.sample(nowMs, lateMs, this.host.syncMs),
       onPause: ms => this.isReady && this.observer.paused(ms),
     })
     this.pauses = this.ticker.pauses
@@ -182,7 +191,7 @@ export abstract class ClusterParts {
       fetch: async (node, request) =>
         peers.fetchChunk(requireAddress(node, nodes.addressOf(node)), request, requestTimeoutMs * 3),
       fetchBytesPerSecond: options.rebalanceBytesPerSecond,
-      yieldsToClients: () => this.view.yieldsToClients(),
+      pace: this.pace,
       isHurried: group => this.view.isHurried(group),
       reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
       freeSpace: {
@@ -283,7 +292,7 @@ export abstract class ClusterParts {
       level: () => this.controller.metadata?.level ?? 1,
       log,
     })
-    this.view = new ClusterView(host, this.controller, this.detector, clock, this.clusterClock)
+    this.view = new ClusterView(host, this.controller, this.detector, clock, this.clusterClock, this.pace)
     this.heartbeats = new Heartbeats({
       processGuard: this.processGuard,
       node: options,
@@ -294,6 +303,7 @@ export abstract class ClusterParts {
       membership: this.membership,
       clusterClock: this.clusterClock,
       view: this.view,
+      pace: this.pace,
       operations: () => this.operations(),
       storedBytes: () => this.sizes.storedBytes(),
       overdueLocks: () => this.overdueLocks(),

@@ -31,8 +31,6 @@ import { Transactions } from './transactions/transactions.ts'
 import { Watches } from './watch/watches.ts'
 
 const pollIntervalMs = 50
-/** The longest delay of a snapshot chunk while the journal is slow. */
-const chunkPauseMsMax = 100
 /** Time limits of a graceful stop: for leadership transfer, and in total, including the final checkpoints. */
 const handOverMsMax = 2_000
 const stopMsMax = 3_500
@@ -215,14 +213,10 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     return this.heartbeats.heartbeat()
   }
 
-  /** Waits as long as a journal write takes now, so that receivers pull more slowly from a busy disk (shard/catch-up/pull-pace.ts). */
   async readChunk(transfer: Transfer): Promise<Bytes> {
     const { shard, snapshot, part, position, length } = transfer
     const image = this.host.images.read(shard, snapshot, part, position, length)
     if (image !== null) return image
-    const { syncMs } = this.host
-    if (syncMs > 0 && this.view.yieldsToClients() && !this.host.catchUp.isHurried(shard))
-      await sleep(this.options.clock, Math.min(syncMs, chunkPauseMsMax))
     if (this.copies.held.get(snapshot) !== undefined) return this.copies.readLocally(transfer)
     await this.host.snapshotter.snapshotOf(snapshot).load?.(part, position, length)
     return this.host.snapshotter.read(snapshot, part, position, length)

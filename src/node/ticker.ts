@@ -22,6 +22,8 @@ export interface TickerOptions {
   readonly hasWork: () => boolean
   /** Called once after each time for which the process did not run its timers. */
   readonly onPause?: (ms: number) => void
+  /** Called with the time for which each tick has waited for the event loop. */
+  readonly onTick?: (nowMs: number, lateMs: number) => void
 }
 
 export class Ticker implements TickSource {
@@ -44,9 +46,11 @@ export class Ticker implements TickSource {
       this.pauses.check()
       const pausedMs = this.notePause()
       if (pausedMs > 0) this.options.onPause?.(pausedMs)
+      const { dueMs } = this
       this.catchUp()
       this.ticksToSkip = 0
       const nowMs = clock.now()
+      this.options.onTick?.(nowMs, Math.max(0, nowMs - dueMs))
       host().tick(Math.floor((nowMs - this.tickedMs) / tickMs) - 1)
       this.tickedMs = nowMs
     })

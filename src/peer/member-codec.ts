@@ -8,6 +8,7 @@
  *    "unloaded":the kinds of credential files that it could not reload,
  *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
  *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing),
+ *    "pace":[share in percent, 1 if the disk lowers it or else 0, stage + 1 or 0],
  *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
  *
  * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
@@ -16,6 +17,7 @@
 import type { Node } from '../gen/clusterpb/cluster.ts'
 import {
   diskStates,
+  isPercent,
   isUint32,
   isWellFormedLag,
   type Leadership,
@@ -28,6 +30,8 @@ import {
   movesCells,
   noLoad,
   type OverdueLocks,
+  paceCells,
+  pullStages,
   type ReplicaLag,
   rulesCharsMax,
   textCharsMax,
@@ -80,6 +84,7 @@ function nodeOf(record: MemberRecord): Node {
         : undefined,
       lags: record.lags?.length ? writeLags(record.lags) : undefined,
       moves: record.moves ? movesCells(record) : undefined,
+      pace: record.pace ? paceCells(record) : undefined,
     }),
   }
 }
@@ -193,6 +198,7 @@ function readHints(text: string): Hints {
     ...readLocks(hints?.locks),
     ...readLags(hints?.lags),
     ...readMoves(hints?.moves),
+    ...readPace(hints?.pace),
   }
 }
 
@@ -200,6 +206,12 @@ function readMoves(value: unknown): Pick<MemberDetails, 'moves'> {
   const cells = numbers(value, 3, 3)
   if (cells === null || !cells.every(Number.isSafeInteger)) return {}
   return { moves: { doneBytes: cells[0]!, leftBytes: cells[1]!, bytesPerSecond: cells[2]! } }
+}
+
+function readPace(value: unknown): Pick<MemberDetails, 'pace'> {
+  const [sharePercent = 0, disk, stage = 0] = numbers(value, 3, 3) ?? []
+  if (!isPercent(sharePercent)) return {}
+  return { pace: { sharePercent, waitsForDisk: disk === 1, stage: pullStages[stage - 1] ?? null } }
 }
 
 function readLocks(value: unknown): Pick<MemberDetails, 'overdueLocks'> {

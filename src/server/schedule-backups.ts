@@ -85,6 +85,7 @@ function serviceOf(
       return node.copies.note(isReported ? { ...created, retentionError } : created)
     },
     source: () => backupSourceOf(settings, node),
+    share: () => node.pace.shareOf(),
     continuous: settings.backupContinuous
       ? {
           id: archiveId,
@@ -134,8 +135,9 @@ function backupSourceOf(settings: Settings, node: Node): BackupSource {
     shardCount,
     takeBarrier: () => copies.takeBarrier(),
     copy: (shard, barrier) => copies.create(shard, barrier),
-    read: paced(({ node: at, id }, part, position, length) =>
-      copies.read(at, { snapshot: id, part, position, length }),
+    read: paced(
+      ({ node: at, id }, part, position, length) => copies.read(at, { snapshot: id, part, position, length }),
+      sender => node.pace.shareOf(sender),
     ),
     featureLevel: async () => node.status().level,
     drop: ({ node: at, id }) => copies.drop(at, id),

@@ -103,8 +103,8 @@ export interface StateStore {
   open(replica: number): ReplicaState
   /** Durable when it resolves. */
   destroy(replica: number): Promise<void>
-  /** While true, snapshots are made and installed without the pauses that favor clients. */
-  hurry(isHurried: boolean): void
+  /** Sets the share of the time in which snapshots are made and installed (transfer/bulk-share.ts). It starts at 1. */
+  setBulkShare(share: number): void
   close(): Promise<void>
 }
 

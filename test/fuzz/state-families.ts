@@ -183,6 +183,7 @@ const requests: readonly (readonly [command: string, request: unknown])[] = [
   ['META.UNFIT', { group: metaGroup, replica: 1 }],
   ['META.REPLACE', { nodeId: 'node2' }],
   ['META.PAUSE', { isPaused: true }],
+  ['META.SPEED', { isFullSpeed: true }],
 ]
 
 const isId = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0

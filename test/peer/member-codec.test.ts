@@ -52,6 +52,8 @@ describe('an encoded member', () => {
       { ...plain, leads: [] },
       { ...plain, isSentinelQueried: true },
       { ...plain, moves: { doneBytes: 5e12, leftBytes: 0, bytesPerSecond: 7 } },
+      { ...plain, pace: { sharePercent: 25, waitsForDisk: true, stage: null } },
+      { ...plain, pace: { sharePercent: 100, waitsForDisk: false, stage: 'offer' } } as const,
       {
         ...plain,
         lags: [lag, { ...lag, shard: 9, secondsLeft: 0 }, { ...lag, node: '__proto__', isThrottled: true }],
@@ -64,7 +66,7 @@ describe('an encoded member', () => {
     const written = {
       ...writeMember(plain),
       hints:
-        '{"load":[1],"leads":7,"disk":"gone","stops":1,"moves":[1,0.5,0],"lags":[["n",[0,9,0,1,0]]],"expires":9e15,"version":"\\n"}',
+        '{"load":[1],"leads":7,"disk":"gone","stops":1,"moves":[1,0.5,0],"pace":[0,0,0],"lags":[["n",[0,9,0,1,0]]],"expires":9e15,"version":"\\n"}',
     }
     assert.deepEqual(readMember(written), {
       ...plain,

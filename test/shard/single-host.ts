@@ -118,7 +118,7 @@ export class SingleHost {
       fetch: () => Promise.reject(new Error('there is nobody to fetch from')),
       fetchBytesPerSecond: 1e9,
       isHurried: () => false,
-      yieldsToClients: () => true,
+      pace: { yieldsToClients: true, shareOf: () => 1 },
       reportFailure: () => {},
       ...(this.freeSpace === null ? {} : { freeSpace: this.freeSpace }),
       onFatal: error => void fatal.push(error),

@@ -143,6 +143,10 @@ describe("a late duplicate of an operator's request", () => {
   const unpin: Step = node => node.placement.unpin(null)
   const pause: Step = node => node.administration.pauseRebalance(true)
   const resume: Step = node => node.administration.pauseRebalance(false)
+  const speed =
+    (isFullSpeed: boolean): Step =>
+    node =>
+      node.administration.setRebalanceSpeed(isFullSpeed)
   const leave: Step = node => node.administration.leave('node3', true)
   const stay: Step = node => node.administration.cancelLeave('node3')
 
@@ -150,14 +154,15 @@ describe("a late duplicate of an operator's request", () => {
     ['bring back a pin', 'META.PINS', [pin, unpin]],
     ['remove a later pin', 'META.UNPIN', [unpin, pin]],
     ['pause rebalancing again', 'META.PAUSE', [pause, resume]],
+    ['return to full speed', 'META.SPEED', [speed(true), speed(false)]],
     ['cancel a later leave', 'META.STAY', [pause, stay, leave]],
   ] as const)
     it(`does not ${outcome}`, async () => {
       const cluster = await boot(3, 3)
       const node = cluster.machines[1]!.node!
       const recorded = () => {
-        const { pins, isPaused, nodes } = node.controller.metadata!
-        return { pins, isPaused, states: nodes.map(({ state }) => state) }
+        const { pins, isPaused, isFullSpeed, nodes } = node.controller.metadata!
+        return { pins, isPaused, isFullSpeed, states: nodes.map(({ state }) => state) }
       }
       const deliver = duplicate(cluster.machines[1]!, command)
       for (const step of steps) await finish(cluster, step(node))

@@ -43,6 +43,8 @@ export interface ClusterPart {
     readonly bytesPerSecond: number
     readonly etaSeconds: number | null
     readonly blockedBy: string | null
+    readonly limitedBy?: string
+    readonly isFullSpeed?: boolean
   }
   /** The nodes with replicas that are not in sync. */
   readonly lagging: readonly NodeLag[]

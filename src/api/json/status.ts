@@ -93,5 +93,7 @@ export function rebalanceJson(rebalance: RebalanceStatus): Record<string, unknow
     moves_blocked: rebalance.movesBlocked ?? 0,
     eta_s: rebalance.etaS ?? null,
     blocked_by: rebalance.blockedBy || null,
+    limited_by: rebalance.limitedBy ?? null,
+    full_speed: rebalance.fullSpeed ?? false,
   }
 }

@@ -14,11 +14,14 @@ export const fullSpeed: Pace = () => nextTurn()
 export const processorShare = 0.2
 
 /** The pace for a thread that also serves clients. The increments of all shards share one queue. */
-export function sharingThread(machine: Pick<Machine, 'now' | 'pause'> = thisMachine): Pace {
+export function sharingThread(
+  share = () => processorShare,
+  machine: Pick<Machine, 'now' | 'pause'> = thisMachine,
+): Pace {
   let untilMs = 0
   return workedMs => {
     const nowMs = machine.now()
-    untilMs = Math.max(untilMs, nowMs - workedMs) + workedMs / processorShare
+    untilMs = Math.max(untilMs, nowMs - workedMs) + workedMs / share()
     return machine.pause(untilMs - nowMs)
   }
 }

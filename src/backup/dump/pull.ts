@@ -28,18 +28,20 @@ export function sourceOf(shard: number, copy: CopyOfShard, read: ReadCopy): Sour
 
 const bytesPerSecondMax = 1024 ** 3
 
-/** Slows the reads down while the cluster is busy, as a new replica does. */
-export function paced(read: ReadCopy): ReadCopy {
+/** A separate process does not know how long the calls of a node wait. The time of a chunk still grows with the load. */
+const blindShare = 1 / 12
+
+/** Slows the reads down while the cluster is busy, as a new replica does. `shareOf` returns the share for data from a node. */
+export function paced(read: ReadCopy, shareOf: (node: string) => number = () => blindShare): ReadCopy {
   const pace = new PullPace(systemClock, bytesPerSecondMax)
-  return async (copy, part, position, length) => {
+  return (copy, part, position, length) => {
     // The clock's timers do not keep the process alive.
     const alive = setInterval(() => {}, 60_000)
-    await pace.turn(length)
-    clearInterval(alive)
-    const startedMs = systemClock.now()
-    const bytes = await read(copy, part, position, length)
-    pace.note(systemClock.now() - startedMs)
-    return bytes
+    const share = () => shareOf(copy.node)
+    return pace.pull(length, share, () => {
+      clearInterval(alive)
+      return read(copy, part, position, length)
+    })
   }
 }
 

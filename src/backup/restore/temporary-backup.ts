@@ -102,7 +102,6 @@ async function buildIn(
   const path = join(directory, 'shards')
   await mkdir(path)
   const store = new LmdbStateStore({ directory: path, isTemporary: true, replicasMax, keyIndexBytesMax: 0 })
-  store.hurry(true)
   // The store's workers do not keep the process alive.
   const alive = setInterval(() => {}, 60_000)
   const save = async (shard: number, streams: readonly StreamEntry[]) => {

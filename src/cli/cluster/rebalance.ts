@@ -14,11 +14,12 @@ import { isJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { planOptions, showPlan } from './plan.ts'
-import { nodesTable, rebalanceText, verdictText } from './status-view.ts'
+import { fullSpeedText, nodesTable, rebalanceText, verdictText } from './status-view.ts'
 import { nodeCountOf, pollMs, WaitingNotes } from './waiting.ts'
 
 /** A new node is a member before the plan includes it, so an uneven cluster must stay idle this long to count as balanced. */
 const settledMs = 4_000
+const steadyMs = 2_500
 
 export const rebalanceSubcommand: Subcommand = {
   path: ['rebalance'],
@@ -37,6 +38,10 @@ export const rebalanceSubcommand: Subcommand = {
       kind: 'text',
       describe: 'With --watch: wait until this many nodes are up, and end with a summary',
     },
+    'full-speed': {
+      kind: 'boolean',
+      describe: 'Do not slow moves down for clients, until --full-speed=false',
+    },
     ...planOptions,
     ...outputOption,
     ...connectionOptions,
@@ -50,12 +55,15 @@ export const rebalanceSubcommand: Subcommand = {
     withNodes(input, shell, async nodes => {
       const nodeCount = nodeCountOf(input, 'watch')
       const action = (input.positionals[0] ?? 'show') as 'show' | 'plan' | 'pause' | 'resume'
-      const foreign = (action === 'plan' ? ['watch'] : Object.keys(planOptions)).find(
+      const foreign = (action === 'plan' ? ['watch', 'full-speed'] : Object.keys(planOptions)).find(
         option => option in input.options,
       )
       if (foreign !== undefined)
         throw new UsageError([`--${foreign} does not apply to "rebalance ${action}"`])
       if (action === 'plan') return await showPlan(nodes, input, shell)
+      const isFullSpeed = input.options['full-speed']
+      if (isFullSpeed !== undefined)
+        await nodes.admin('rebalance', { action: isFullSpeed ? 'full-speed' : 'yield' })
       if (action !== 'show' || input.options.watch !== true) {
         const state = (await nodes.admin('rebalance', { action })).rebalance ?? RebalanceStatus.create()
         const text = rebalanceText(colorsFor(shell.stdout, shell.env), state)
@@ -145,6 +153,7 @@ async function follow(
   let idleSince: number | null = null
   let total = 0
   let last = ''
+  const limit = new SteadyLimit()
   try {
     while (!shell.signal.aborted) {
       const status = await fetch()
@@ -163,11 +172,18 @@ async function follow(
       idleSince = isIdle ? (idleSince ?? performance.now()) : null
       if (!isJson && !hasNothing) {
         total = state.movesTotal
+        // A terminal cuts off the end of the bar's line, so the limit also gets a line of its own.
+        if (shell.stdout.isTerminal && limit.isNew(state.limitedBy)) {
+          progress.stop()
+          shell.stdout.write(`limited by ${state.limitedBy}\n`)
+        }
         progress.show({ done: state.movesDone, total, detail: detailOf(state) })
       }
       if (idleSince !== null && (isEven(status) || performance.now() - idleSince >= settledMs)) {
         // The last moves finish between two polls; do not leave the bar short of its end.
         if (total > 0 && shell.stdout.isTerminal) progress.show({ done: total, total, detail: '' })
+        progress.stop()
+        if (state.fullSpeed) shell.stderr.write(`${fullSpeedText}\n`)
         return status
       }
       await pause(pollMs, shell.signal)
@@ -175,6 +191,22 @@ async function follow(
     return null
   } finally {
     progress.stop()
+  }
+}
+
+/** The limit of a move changes often. This notices one that has lasted for `steadyMs`. */
+class SteadyLimit {
+  private shown: string | undefined
+  private seen: string | undefined
+  private sinceMs = 0
+
+  isNew(limit: string | undefined): boolean {
+    if (limit !== this.seen) this.sinceMs = performance.now()
+    this.seen = limit
+    if (limit === undefined || limit === this.shown || performance.now() - this.sinceMs < steadyMs)
+      return false
+    this.shown = limit
+    return true
   }
 }
 

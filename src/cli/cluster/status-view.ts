@@ -179,10 +179,12 @@ function metaText(colors: Colors, meta: ShardStatus): string {
   return `${leader}; voters ${meta.voters.join(', ')}${meta.learners.length > 0 ? `; learners ${meta.learners.join(', ')}` : ''}`
 }
 
+export const fullSpeedText = 'moves run at full speed until "roundhouse rebalance --full-speed=false"'
+
 /** One line: `running: 12 of 48 replicas moved, 3.1 of 12.0 MiB, 1.2 MiB/s, 8s left`. */
 export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): string {
   const { state, movesDone, movesTotal } = rebalance
-  if (state === 'idle') return 'idle: nothing to move'
+  if (state === 'idle') return `idle: nothing to move${rebalance.fullSpeed ? `; ${fullSpeedText}` : ''}`
   const moved = `${movesDone} of ${movesTotal} replicas moved`
   if (state === 'paused') {
     const description = movesTotal === 0 ? 'nothing to move now' : moved

@@ -7,7 +7,7 @@ import type { Output } from './shell.ts'
 export interface Step {
   readonly done: number
   readonly total: number
-  /** The text after the bar: bytes, rate, time left and any blocker. */
+  /** The text after the bar: bytes, rate, time left, and what limits or blocks them. */
   readonly detail: string
 }
 
@@ -68,6 +68,8 @@ export function detailOf(rebalance: RebalanceStatus): string {
   if (rebalance.state === 'running') {
     if (hasBytes) parts.push(`${bytesText(rebalance.bytesPerSecond)}/s`)
     if (rebalance.etaS !== undefined) parts.push(`${secondsText(rebalance.etaS)} left`)
+    if (rebalance.fullSpeed) parts.push('at full speed')
+    if (rebalance.limitedBy !== undefined) parts.push(`limited by ${rebalance.limitedBy}`)
   }
   if (rebalance.blockedBy !== '') parts.push(`waiting for: ${rebalance.blockedBy}`)
   return parts.join(', ')

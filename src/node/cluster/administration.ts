@@ -137,13 +137,25 @@ export class Administration {
     return this.parts.metaRequests.retry(() => this.parts.verifier.verify(shard))
   }
 
-  /** Resolves when the local metadata shows the change, or at most one second after the change was committed. */
   async pauseRebalance(isPaused: boolean, session: Session | null = null): Promise<void> {
-    const { clock } = this.parts.options
     await this.parts.metaRequests.decide(session, () => ({ command: 'META.PAUSE', request: { isPaused } }))
-    const untilMs = clock.now() + 1_000
-    while (this.parts.controller.metadata?.isPaused !== isPaused && clock.now() < untilMs)
-      await sleep(clock, 10)
+    await this.awaitLocally(metadata => metadata.isPaused === isPaused)
+  }
+
+  /** At full speed, moves do not yield to clients. */
+  async setRebalanceSpeed(isFullSpeed: boolean, session: Session | null = null): Promise<void> {
+    const { controller, metaRequests } = this.parts
+    requireLevel(controller.metadata, 'rebalance --full-speed', featureLevels.fullSpeedMoves)
+    await metaRequests.decide(session, () => ({ command: 'META.SPEED', request: { isFullSpeed } }))
+    await this.awaitLocally(metadata => (metadata.isFullSpeed ?? false) === isFullSpeed)
+  }
+
+  /** Resolves when the local metadata shows a change that has been committed, or after one second. */
+  private async awaitLocally(isShown: (metadata: ClusterMetadata) => boolean): Promise<void> {
+    const { controller, options } = this.parts
+    const untilMs = options.clock.now() + 1_000
+    while (!(controller.metadata !== null && isShown(controller.metadata)) && options.clock.now() < untilMs)
+      await sleep(options.clock, 10)
   }
 }
 

@@ -15,6 +15,7 @@ import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { Membership } from './membership.ts'
 import { MoveMeter } from './move-meter.ts'
+import type { MovePace } from './move-pace.ts'
 import type { NodeTable } from './node-table.ts'
 import type { ProcessGuard } from './process-guard.ts'
 import type { ClusterView } from './status.ts'
@@ -32,6 +33,7 @@ interface HeartbeatsOptions {
   readonly processGuard: ProcessGuard
   readonly clusterClock: ClusterClock
   readonly view: ClusterView
+  readonly pace: MovePace
   /** The calls and reads of records that this node has served since it started. */
   readonly operations: () => number
   readonly storedBytes: () => number
@@ -72,6 +74,7 @@ export class Heartbeats {
         overdueLocks: this.options.overdueLocks(),
         lags: this.options.host.catchUp.lags.slice(0, lagsMax),
         moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
+        pace: this.options.pace.report(),
         ...tls,
         ...this.accidents(),
       }),

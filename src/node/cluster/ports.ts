@@ -154,6 +154,10 @@ export interface RebalanceStatus {
   readonly bytesPerSecond: number
   readonly etaSeconds: number | null
   readonly blockedBy: string | null
+  /** What the moves in progress mostly wait for. Absent if that is not known. */
+  readonly limitedBy?: string
+  /** Whether an operator has stopped moves from yielding to clients. */
+  readonly isFullSpeed?: boolean
 }
 
 /** Keeps the data of diverged replicas for the operator. */

@@ -9,7 +9,7 @@ import { sum } from '../../lib/lists.ts'
 import type { ClusterMetadata, NodeRecord } from '../../metadata/metadata.ts'
 import { checkFactor } from '../../metadata/placement.ts'
 import { membersMax } from '../../ring/placement.ts'
-import { gapMsMax, wholeChunkBytes } from '../../shard/catch-up/pull-pace.ts'
+import { shareMin } from '../../transfer/bulk-share.ts'
 import { nextSizes, type Survey } from './next-sizes.ts'
 import { brokenRules } from './placement-rules.ts'
 import type { ClusterChange } from './ports.ts'
@@ -23,7 +23,7 @@ export interface PreviewInput extends RebalanceInput {
 
 /** About what a node of two cores receives without clients (docs/reference/benchmarks.md). */
 const typicalBytesPerSecond = 32 * 1024 * 1024
-const pacedBytesPerSecond = (1_000 * wholeChunkBytes) / gapMsMax
+const pacedBytesPerSecond = shareMin * typicalBytesPerSecond
 /** The time that even empty replicas take for their configuration changes. */
 const overheadSeconds = 2
 const namePattern = /^[A-Za-z0-9._-]{0,64}$/

@@ -1,7 +1,7 @@
 import { slotsOfShard } from '../../api/slot.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Detector } from '../../gossip/detector.ts'
-import type { MemberRecord, MemberState, MoveProgress, ReplicaLag } from '../../gossip/member.ts'
+import { isGone, type MemberRecord, type MoveProgress, type ReplicaLag } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { awaitsRestore } from '../../metadata/backups.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
@@ -17,6 +17,7 @@ import type { Host } from '../../shard/loop/host.ts'
 import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
+import type { MovePace } from './move-pace.ts'
 import { pinStatus } from './pins.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from './ports.ts'
 
@@ -27,8 +28,6 @@ const releaseOfLevel: Readonly<Record<number, string>> = { 2: '0.2', 3: '0.3', 4
 const silentHeartbeatsMax = 3
 /** Heartbeats of a stopped node that gossip may still deliver through other nodes. */
 const lateHeartbeatsMax = 3
-/** A node that serves no more than this has only probes and idle consumers as clients. */
-const quietOperationsPerSecondMax = 10
 /** The limit of the fields that carry durations. */
 const uint32Max = 2 ** 32 - 1
 
@@ -39,6 +38,7 @@ export class ClusterView {
   private readonly detector: Detector
   private readonly clock: Clock
   private readonly clusterClock: ClusterClock
+  private readonly pace: MovePace
   /** For each group without a known leader, when that was first observed. */
   private readonly leaderlessSince = new Map<number, number>()
   /** For each node that refused a connection, its gossip record at that time. */
@@ -53,12 +53,14 @@ export class ClusterView {
     detector: Detector,
     clock: Clock,
     clusterClock: ClusterClock,
+    pace: MovePace,
   ) {
     this.host = host
     this.controller = controller
     this.detector = detector
     this.clock = clock
     this.clusterClock = clusterClock
+    this.pace = pace
   }
 
   /** Called once per heartbeat, so that the status can tell an election from an outage. */
@@ -169,20 +171,6 @@ export class ClusterView {
     return lagging.sort((a, b) => a.shard - b.shard)
   }
 
-  /**
-   * Whether snapshots pause in favor of clients. A new node has none itself, but the senders may. While a lost replica is
-   * rebuilt, no snapshot pauses, because the rebuild may be waiting for the slots of other moves.
-   */
-  yieldsToClients(): boolean {
-    if (this.controller.plan()?.isRebuilding === true) return false
-    const isBusy = ({ state, load }: MemberRecord) =>
-      !isGone(state) && load.operationsPerSecond > quietOperationsPerSecondMax
-    return (
-      (this.controller.metadata?.level ?? 0) < featureLevels.operationCounts ||
-      this.detector.view.records().some(isBusy)
-    )
-  }
-
   /** Whether the group's leader has reported that this node's snapshot must not be paced. */
   isHurried(group: number): boolean {
     const { view } = this.detector
@@ -286,9 +274,10 @@ export class ClusterView {
     const isOpen = [...metadata.shards.values()].some(record => record.operation !== null)
     const isDraining = metadata.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
     const isMoving = plan.moves.length > 0 || isOpen || plan.operations.length > 0 || isDraining
+    const speed = metadata.isFullSpeed && { isFullSpeed: true }
     if (!isMoving) {
       this.run = null
-      return { ...idle, state: metadata.isPaused ? 'paused' : 'idle' }
+      return { ...idle, ...speed, state: metadata.isPaused ? 'paused' : 'idle' }
     }
     this.run ??= { startedMs: this.clock.now(), doneBefore: metadata.movesDone, epoch: metadata.epoch }
     const movesDone = metadata.movesDone - this.run.doneBefore
@@ -300,7 +289,10 @@ export class ClusterView {
       leftBytes > 0 && bytesPerSecond > 0
         ? leftBytes / bytesPerSecond
         : (seconds * plan.moves.length) / movesDone
+    const limitedBy = this.pace.limit()
     return {
+      ...speed,
+      ...(limitedBy !== null && { limitedBy }),
       state: metadata.isPaused ? 'paused' : plan.blockedBy !== null ? 'blocked' : 'running',
       movesDone,
       movesTotal,
@@ -335,11 +327,6 @@ function failuresTolerated(record: ShardRecord | undefined, voters: readonly str
   const spare = (count: number) => Math.floor((count - 1) / 2)
   const unfit = record.voters.filter(({ replica }) => record.unfit.includes(replica)).length
   return Math.max(0, Math.min(spare(record.voters.length) - unfit, spare(voters.length)))
-}
-
-/** The last record of such a node says nothing about the present. */
-function isGone(state: MemberState): boolean {
-  return state === 'dead' || state === 'left'
 }
 
 const idle: RebalanceStatus = {

@@ -21,18 +21,9 @@ import { PullPace } from './pull-pace.ts'
 interface SnapshotReceiverOptions
   extends Pick<
     HostOptions,
-    | 'clock'
-    | 'log'
-    | 'fetch'
-    | 'fetchBytesPerSecond'
-    | 'isHurried'
-    | 'yieldsToClients'
-    | 'reportFailure'
-    | 'onNotice'
+    'clock' | 'log' | 'fetch' | 'fetchBytesPerSecond' | 'isHurried' | 'pace' | 'reportFailure' | 'onNotice'
   > {
   readonly durations: Durations
-  /** Returns the current journal write latency. */
-  readonly syncMs: () => number
   readonly touch: (replica: Replica) => void
 }
 
@@ -62,6 +53,8 @@ export class SnapshotReceiver {
   private readonly pace: PullPace
   /** Replicas that may have leftovers, and the index from which they no longer need them. */
   private readonly leftovers = new Map<Replica, number>()
+  /** The chunks that have been asked for, including those that wait for their turn. Each download has at most one. */
+  private pulling = 0
   readonly counters = { received: 0, bytesReceived: 0, bytesReused: 0 }
 
   constructor(options: SnapshotReceiverOptions, complete: (work: () => void) => void) {
@@ -72,6 +65,12 @@ export class SnapshotReceiver {
 
   get isHurried(): boolean {
     return [...this.incoming.values()].some(({ group }) => this.options.isHurried(group))
+  }
+
+  /** The number of snapshots that wait for each stage. */
+  get stages(): { readonly bandwidth: number; readonly network: number; readonly install: number } {
+    const bandwidth = this.pace.overBandwidth
+    return { bandwidth, network: this.pulling - bandwidth, install: this.incoming.size - this.pulling }
   }
 
   /** The previous process may have been receiving a snapshot for the replica. */
@@ -186,19 +185,25 @@ export class SnapshotReceiver {
   }
 
   private download({ group }: Replica, node: string, incoming: Incoming): Promise<void> {
-    const { clock, log, fetch, isHurried, yieldsToClients, syncMs } = this.options
+    const { clock, log, fetch, isHurried, pace } = this.options
     const { id } = incoming.staged.manifest
     const checkWanted = () => {
       if (incoming.isCanceled) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
     }
     const read = async (chunk: Chunk) => {
-      if (!isHurried(group)) await this.pace.turn(chunk.length)
-      checkWanted()
-      const sentMs = clock.now()
-      const bytes = await fetch(node, { shard: group, snapshot: id, ...chunk })
-      this.counters.bytesReceived += bytes.length
-      this.pace.note(yieldsToClients() ? Math.max(clock.now() - sentMs, syncMs()) : 0)
-      return bytes
+      const request = () => {
+        checkWanted()
+        return fetch(node, { shard: group, snapshot: id, ...chunk })
+      }
+      const share = pace.yieldsToClients ? () => pace.shareOf(node) : null
+      this.pulling++
+      try {
+        const bytes = await (isHurried(group) ? request() : this.pace.pull(chunk.length, share, request))
+        this.counters.bytesReceived += bytes.length
+        return bytes
+      } finally {
+        this.pulling--
+      }
     }
     const chunkBytesMax = () => (isHurried(group) ? Number.POSITIVE_INFINITY : this.pace.chunkBytesMax)
     const source = { description: 'of a snapshot', read, clock, checkWanted, chunkBytesMax }

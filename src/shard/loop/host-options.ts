@@ -31,8 +31,12 @@ export interface HostOptions extends SharedOptions {
   ) => Promise<Bytes>
   /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
-  /** Whether snapshots pause in favor of clients. */
-  readonly yieldsToClients: () => boolean
+  readonly pace: {
+    /** Whether snapshots pause in favor of clients. */
+    readonly yieldsToClients: boolean
+    /** The share of the time that they then get (transfer/bulk-share.ts): on this node, or also on their sender. */
+    shareOf(sender?: string): number
+  }
   /** Whether the group's leader has reported that this node's snapshot must not be paced (write-throttle.ts). */
   readonly isHurried: (group: number) => boolean
   /** Notifies the node that offered a snapshot that the download failed. */

@@ -101,10 +101,7 @@ export class Host implements Loop {
     const touch = (replica: Replica) => this.touch(replica)
     const durations = this.snapshotDurations
     this.snapshotter = new Snapshotter({ ...options, touch, durations }, complete)
-    this.snapshotReceiver = new SnapshotReceiver(
-      { ...options, touch, durations, syncMs: () => this.syncMs },
-      complete,
-    )
+    this.snapshotReceiver = new SnapshotReceiver({ ...options, touch, durations }, complete)
     const { snapshotter } = this
     const journal = new JournalWriter(options, this, batch => this.ready.written(batch))
     const onProgress = (replica: Replica) => void this.progressed.add(replica)
@@ -414,7 +411,9 @@ export class Host implements Loop {
     this.snapshotReceiver.discardLeftovers()
     this.images.review()
     const isSending = this.catchUp.lags.some(({ state, isHurried }) => state === 'snapshot' && isHurried)
-    this.options.state.hurry(isSending || this.snapshotReceiver.isHurried || !this.options.yieldsToClients())
+    const { state, pace } = this.options
+    const isHurried = isSending || this.snapshotReceiver.isHurried || !pace.yieldsToClients
+    state.setBulkShare(isHurried ? 1 : pace.shareOf())
   }
 
   /** The number of following ticks that would only advance timers, if no replica gets any work meanwhile. */

@@ -89,7 +89,7 @@ export interface StateBase {
   load(replica: number, load: BaseLoad, flipped: () => void): Promise<void>
   /** Rejects with CORRUPT unless the image's files have all records of these partitions. */
   checkRecords(image: Image, partitions: PartitionRows): Promise<void>
-  hurry?(isHurried: boolean): void
+  setBulkShare?(share: number): void
   close(): Promise<void>
 }
 
@@ -581,8 +581,8 @@ export class LayeredStateStore implements StateStore {
     return state
   }
 
-  hurry(isHurried: boolean): void {
-    this.base.hurry?.(isHurried)
+  setBulkShare(share: number): void {
+    this.base.setBulkShare?.(share)
   }
 
   protected layersOf(replica: number): Layers {

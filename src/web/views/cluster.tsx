@@ -218,6 +218,7 @@ function Lagging({ overview: { cluster } }: { readonly overview: Overview }) {
 function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
   const { state, movesDone, movesTotal, bytesDone, bytesTotal, bytesPerSecond, etaSeconds, blockedBy } =
     cluster.rebalance
+  const { isFullSpeed, limitedBy } = cluster.rebalance
   const isPaused = state === 'paused'
   const [turn, problem] = useAction(() =>
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
@@ -227,6 +228,8 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
     bytesTotal > 0 && `${bytesText(bytesDone)} of ${bytesText(bytesTotal)}`,
     bytesPerSecond > 0 && `${bytesText(Math.round(bytesPerSecond))}/s`,
     etaSeconds !== null && `about ${durationText(etaSeconds * 1_000)} left`,
+    isFullSpeed && 'at full speed',
+    limitedBy !== undefined && `limited by ${limitedBy}`,
   ]
   const description = {
     idle: 'No replicas are moving.',

@@ -1,4 +1,4 @@
-/** The calls that show the cluster's state, and those that remove nodes, verify replicas and pause rebalancing. */
+/** The calls that show the cluster's state, and those that remove nodes, verify replicas and control rebalancing. */
 import { nodeJson, pinJson, rebalanceJson, shardJson, statusJson } from '../../api/json/status.ts'
 import { adminChange } from '../../auth/operation.ts'
 import { invalid } from '../../errors.ts'
@@ -15,7 +15,14 @@ const leaver = nodeIdParameter('node', 'The node ID, as in /nodes')
 const isLeaving = ({ nodes }: ClusterStatus, node: string) =>
   nodes.some(({ nodeId, leaving }) => nodeId === node && leaving)
 
-const rebalanceActions = ['show', 'pause', 'resume']
+/** The actions of the call `rebalance` that change something. */
+const rebalanceChanges = new Map([
+  ['pause', { summary: 'Pauses rebalancing', event: 'rebalancing was paused' }],
+  ['resume', { summary: 'Resumes rebalancing', event: 'rebalancing was resumed' }],
+  ['full-speed', { summary: 'Stops moves from yielding to clients', event: 'moves were set to full speed' }],
+  ['yield', { summary: 'Makes moves yield to clients again', event: 'moves were set to yield to clients' }],
+])
+const rebalanceActions = ['show', ...rebalanceChanges.keys()]
 
 export const clusterCalls = {
   status: {
@@ -139,19 +146,23 @@ export const clusterCalls = {
     need: 'admin',
     audit: ({ action }) => (action === 'show' ? null : `rebalance ${action}`),
     event({ action }, node) {
-      const isChange = action === (node.status().rebalance.state === 'paused' ? 'resume' : 'pause')
-      return isChange ? adminChange(`rebalancing was ${action}d`) : null
+      const { state, isFullSpeed } = node.status().rebalance
+      const possible = [state === 'paused' ? 'resume' : 'pause', isFullSpeed ? 'yield' : 'full-speed']
+      return possible.includes(action) ? adminChange(rebalanceChanges.get(action)!.event) : null
     },
-    routes: ['pause', 'resume'].map(action => ({
+    routes: [...rebalanceChanges].map(([action, { summary }]) => ({
       method: 'POST',
       path: `/rebalance/${action}`,
-      summary: action === 'pause' ? 'Pauses rebalancing' : 'Resumes rebalancing',
+      summary,
       fixed: { action },
       json: ({ rebalance }) => rebalanceJson(rebalance!),
     })),
     async run({ action }, node, { session }) {
       if (!rebalanceActions.includes(action)) throw invalid(`action '${action}'`, rebalanceActions.join(', '))
-      if (action !== 'show') await node.administration.pauseRebalance(action === 'pause', session)
+      const { administration } = node
+      if (action === 'pause' || action === 'resume')
+        await administration.pauseRebalance(action === 'pause', session)
+      else if (action !== 'show') await administration.setRebalanceSpeed(action === 'full-speed', session)
       return { rebalance: rebalanceMessage(node.status().rebalance) }
     },
   },

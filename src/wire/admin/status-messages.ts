@@ -127,5 +127,7 @@ export function rebalanceMessage(status: RebalanceStatus): ProtoRebalance {
     bytesPerSecond: status.bytesPerSecond,
     etaS: status.etaSeconds === null ? undefined : Math.ceil(status.etaSeconds),
     blockedBy: status.blockedBy ?? '',
+    limitedBy: status.limitedBy,
+    fullSpeed: status.isFullSpeed,
   }
 }

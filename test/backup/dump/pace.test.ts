@@ -60,8 +60,9 @@ describe('the pace of a backup', () => {
       assertNear(await machine.shareOf(sharingMachine(machine)), 1)
   })
 
-  it('is always the small share on a thread that serves clients', async () => {
+  it('is the share that it is given on a thread that serves clients', async () => {
     const machine = new FakeMachine(16, 0)
-    assertNear(await machine.shareOf(sharingThread(machine)), processorShare)
+    for (const share of [0.25, 1])
+      assertNear(await machine.shareOf(sharingThread(() => share, machine)), share)
   })
 })

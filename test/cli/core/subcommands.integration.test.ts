@@ -473,6 +473,8 @@ describe('status', () => {
         bytes_per_second: 0,
         eta_s: 3,
         blocked_by: null,
+        limited_by: null,
+        full_speed: false,
       },
       restoring: false,
       backups: [],
@@ -518,6 +520,19 @@ describe('status', () => {
 })
 
 describe('rebalance', () => {
+  it('shows what limits the moves, and that they run at full speed', async () => {
+    let state = 'running'
+    const node = await start({
+      rebalance: () => rebalanceOf({ state, movesTotal: 2, fullSpeed: true, limitedBy: 'the network to n4' }),
+    })
+    assert.match((await roundhouse([node], 'rebalance')).out, /at full speed, limited by the network to n4\n/)
+    state = 'idle'
+    assert.match(
+      (await roundhouse([node], 'rebalance')).out,
+      /^idle: .* until "roundhouse rebalance --full-speed=false"/,
+    )
+  })
+
   it('forwards pause and resume, and shows the state', async () => {
     const actions: string[] = []
     const node = await start({
@@ -529,6 +544,9 @@ describe('rebalance', () => {
     assert.match((await roundhouse([node], 'rebalance', 'pause')).out, /paused: 1 of 2 replicas moved/)
     assert.equal((await roundhouse([node], 'rebalance', '-o', 'json')).json().state, 'paused')
     assert.deepEqual(actions, ['pause', 'show'])
+    actions.length = 0
+    for (const flag of ['--full-speed', '--full-speed=false']) await roundhouse([node], 'rebalance', flag)
+    assert.deepEqual(actions, ['full-speed', 'show', 'yield', 'show'])
   })
 
   it('starts by explaining how to end a pause', async () => {

@@ -57,7 +57,7 @@ describe('a preview', () => {
       bytesBefore: 0,
       bytesAfter: 768 * mebibyte,
     })
-    assert.deepEqual([plan.bytes, plan.seconds, plan.busySeconds], [768 * mebibyte, 2 + 24, 2 + 231])
+    assert.deepEqual([plan.bytes, plan.seconds, plan.busySeconds], [768 * mebibyte, 2 + 24, 2 + 96])
     const slow = preview(cluster, adding('n4'), mebibyte)
     assert.deepEqual([slow.seconds, slow.busySeconds], [770, 770])
     assert.deepEqual([preview(cluster, {}).moves, preview(cluster, {}).seconds], [[], 0])

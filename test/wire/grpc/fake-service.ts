@@ -198,6 +198,7 @@ export class FakeService implements NodeService {
       return { shard, index: 9, verdict: 'equal', replicas }
     },
     pauseRebalance: async isPaused => void this.actions.push(isPaused ? 'pause' : 'resume'),
+    setRebalanceSpeed: async isFullSpeed => void this.actions.push(isFullSpeed ? 'full-speed' : 'yield'),
   }
 
   isHealthy(): boolean {

@@ -207,7 +207,15 @@ export interface RebalanceStatus {
   blockedBy: string;
   bytesPerSecond: number;
   /** The remaining moves to nodes that are down or full. */
-  movesBlocked?: number | undefined;
+  movesBlocked?:
+    | number
+    | undefined;
+  /** What the moves in progress mostly wait for, as text for an operator. Absent if that is not known. */
+  limitedBy?:
+    | string
+    | undefined;
+  /** True while moves do not yield to clients, after the action full-speed. */
+  fullSpeed?: boolean | undefined;
 }
 
 export interface MapRequest {
@@ -368,7 +376,7 @@ export interface ReplicaDigest {
 }
 
 export interface RebalanceRequest {
-  /** show | pause | resume */
+  /** show | pause | resume | full-speed | yield */
   action: string;
 }
 
@@ -2119,6 +2127,8 @@ function createBaseRebalanceStatus(): RebalanceStatus {
     blockedBy: "",
     bytesPerSecond: 0,
     movesBlocked: undefined,
+    limitedBy: undefined,
+    fullSpeed: undefined,
   };
 }
 
@@ -2156,6 +2166,12 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     }
     if (message.movesBlocked !== undefined) {
       writer.uint32(72).uint32(message.movesBlocked);
+    }
+    if (message.limitedBy !== undefined) {
+      writer.uint32(82).string(message.limitedBy);
+    }
+    if (message.fullSpeed !== undefined) {
+      writer.uint32(88).bool(message.fullSpeed);
     }
     return writer;
   },
@@ -2245,6 +2261,22 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
             message.movesBlocked = reader.uint32();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.limitedBy = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.fullSpeed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2273,6 +2305,8 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     message.blockedBy = object.blockedBy ?? "";
     message.bytesPerSecond = object.bytesPerSecond ?? 0;
     message.movesBlocked = object.movesBlocked ?? undefined;
+    message.limitedBy = object.limitedBy ?? undefined;
+    message.fullSpeed = object.fullSpeed ?? undefined;
     return message;
   },
 };

@@ -218,8 +218,8 @@ class LmdbBase extends LmdbReader implements StateBase {
     this.snapshots.discard(replica)
   }
 
-  hurry(isHurried: boolean): void {
-    this.work.bulk.hurry(isHurried)
+  setBulkShare(share: number): void {
+    this.work.bulk.setShare(share)
   }
 
   async load(replica: number, { rows: own, ...load }: BaseLoad, flipped: () => void): Promise<void> {

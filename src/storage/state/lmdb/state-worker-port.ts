@@ -8,6 +8,7 @@ import type { Part } from '../../../transfer/parts.ts'
 import type { PartitionRows } from '../../images/image-partitions.ts'
 import type { SourceFiles } from '../../records/record-reuse.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
+import { newShareCell, storeShare } from './throttle.ts'
 
 /** A request from the main thread to a state worker (state-worker.ts). */
 export type WorkerRequest =
@@ -86,7 +87,7 @@ export class StateWorker {
   private readonly environment: Environment
   /** A bulk worker throttles itself (throttle.ts) until the store closes. */
   private readonly isBulk: boolean
-  private readonly urgentFlag = new Int32Array(new SharedArrayBuffer(4))
+  private readonly shareCell = newShareCell()
   private readonly onFatal: (reason: string) => Error
   private worker: Worker | null = null
   private closed = false
@@ -113,14 +114,12 @@ export class StateWorker {
 
   /** Turns off throttling for good. */
   stopThrottling(): void {
-    this.hurry(true)
+    this.setShare(1)
     this.mayThrottle = false
   }
 
-  hurry(isHurried: boolean): void {
-    if (!this.mayThrottle) return
-    Atomics.store(this.urgentFlag, 0, Number(isHurried))
-    if (isHurried) Atomics.notify(this.urgentFlag, 0)
+  setShare(share: number): void {
+    if (this.mayThrottle) storeShare(this.shareCell, share)
   }
 
   async close(): Promise<void> {
@@ -136,8 +135,8 @@ export class StateWorker {
   }
 
   private start(): Worker {
-    const { environment, isBulk, urgentFlag } = this
-    const workerData: WorkerData = { ...environment, isBulk, urgentFlag }
+    const { environment, isBulk, shareCell } = this
+    const workerData: WorkerData = { ...environment, isBulk, shareCell }
     const worker = startThread(new URL('./state-worker', import.meta.url), { workerData })
     worker.unref()
     worker.on('message', (reply: WorkerReply) => this.settle(reply))
@@ -179,5 +178,5 @@ export interface Environment {
 
 export interface WorkerData extends Environment {
   readonly isBulk: boolean
-  readonly urgentFlag: Int32Array
+  readonly shareCell: Int32Array
 }

@@ -611,8 +611,8 @@ const fullBytes = 1024 * 1024
 
 if (parentPort !== null) {
   const port = parentPort
-  const { path, isBulk, urgentFlag } = workerData as WorkerData
-  const rests = new Throttle(urgentFlag)
+  const { path, isBulk, shareCell } = workerData as WorkerData
+  const rests = new Throttle(shareCell)
   if (isBulk) stepBack()
   const writer = new Writer(workerData as WorkerData, rests)
   const mark = workerMarks(path, isBulk)

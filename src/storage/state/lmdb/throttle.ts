@@ -1,24 +1,30 @@
 import { constants, setPriority } from 'node:os'
+import { restMsAfter } from '../../../transfer/bulk-share.ts'
 
 /**
  * Throttles the thread that creates and installs snapshots, in favor of client requests. The thread runs at a lower
- * priority, and after each unit of work it pauses for `restFactor` times that unit's duration. On an idle machine both
- * are short. Under load both grow, and the thread's share stays bounded. Priority alone is not enough: Linux applies it
- * only within one session or container, and not to the disk.
+ * priority, and after each unit of work it pauses for as long as the node's share for bulk work requires. Priority alone is not
+ * enough: Linux applies it only within one session or container, and not to the disk.
  *
- * Each pause is capped, which bounds the duration of a request. Closing the store or hurrying a snapshot ends all pauses.
+ * Each pause is capped, which bounds the duration of a request. The full share ends a pause at once.
  */
-export const restFactor = 2
 export const restMsMax = 200
 
+/** Holds the share in percent. The main thread writes it, and the throttled thread reads it. */
+export const newShareCell = () => new Int32Array(new SharedArrayBuffer(4)).fill(100)
+
+export function storeShare(cell: Int32Array, share: number): void {
+  const percent = Math.round(100 * share)
+  if (Atomics.exchange(cell, 0, percent) < 100 && percent === 100) Atomics.notify(cell, 0)
+}
+
 export class Throttle {
-  /** A 32-bit flag shared with the main thread, which sets it to 1 to stop throttling. */
-  private readonly urgentFlag: Int32Array
+  private readonly shareCell: Int32Array
   private readonly now: () => number
   private sinceMs = 0
 
-  constructor(urgentFlag: Int32Array, now = () => performance.now()) {
-    this.urgentFlag = urgentFlag
+  constructor(shareCell: Int32Array, now = () => performance.now()) {
+    this.shareCell = shareCell
     this.now = now
   }
 
@@ -29,8 +35,9 @@ export class Throttle {
 
   /** Pauses after a unit of work, and returns the planned pause in ms. The caller must not hold a contended lock. */
   rest(): number {
-    const ms = Math.min(restMsMax, (this.now() - this.sinceMs) * restFactor)
-    Atomics.wait(this.urgentFlag, 0, 0, ms)
+    const percent = Atomics.load(this.shareCell, 0)
+    const ms = Math.min(restMsMax, restMsAfter(this.now() - this.sinceMs, percent / 100))
+    if (ms > 0) Atomics.wait(this.shareCell, 0, percent, ms)
     this.start()
     return ms
   }

@@ -1,15 +1,17 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { restFactor, restMsMax, Throttle } from '../../../../src/storage/state/lmdb/throttle.ts'
+import { newShareCell, restMsMax, storeShare, Throttle } from '../../../../src/storage/state/lmdb/throttle.ts'
 
-function urgentFlag(): Int32Array {
-  return new Int32Array(new SharedArrayBuffer(4)).fill(1)
+function cellOf(share: number): Int32Array {
+  const cell = newShareCell()
+  storeShare(cell, share)
+  return cell
 }
 
-/** The pauses of a thread after steps of these durations, in milliseconds. The test records them without waiting. */
-function restsAfter(...workMs: readonly number[]): number[] {
+/** The pauses of a thread after steps of these durations, in milliseconds. */
+function restsAfter(share: number, ...workMs: readonly number[]): number[] {
   let nowMs = 1_000
-  const rests = new Throttle(urgentFlag(), () => nowMs)
+  const rests = new Throttle(cellOf(share), () => nowMs)
   rests.start()
   return workMs.map(ms => {
     nowMs += ms
@@ -18,30 +20,21 @@ function restsAfter(...workMs: readonly number[]): number[] {
 }
 
 describe('the pauses of a thread', () => {
-  it('are a multiple of the preceding work', () => {
-    assert.deepEqual(
-      restsAfter(1, 0, 10, 3),
-      [1, 0, 10, 3].map(ms => ms * restFactor),
-    )
+  it('leave it its share of the time', () => {
+    assert.deepEqual(restsAfter(0.25, 1, 0, 10, 3), [3, 0, 30, 9])
+    assert.deepEqual(restsAfter(0.5, 4), [4])
+    assert.deepEqual(restsAfter(1, 60_000), [0])
   })
 
   it('have a maximum', () => {
-    assert.deepEqual(restsAfter(60_000), [restMsMax])
+    assert.deepEqual(restsAfter(0.25, 60_000), [restMsMax])
   })
 
   it('do not count the time before a request', () => {
     let nowMs = 0
-    const rests = new Throttle(urgentFlag(), () => nowMs)
+    const rests = new Throttle(cellOf(0.25), () => nowMs)
     nowMs = 60_000
     rests.start()
     assert.equal(rests.rest(), 0)
-  })
-
-  it('end when the work becomes urgent', () => {
-    const rests = new Throttle(urgentFlag(), () => performance.now() * 1_000)
-    rests.start()
-    const startedMs = performance.now()
-    for (let i = 0; i < 50; i++) rests.rest()
-    assert.ok(performance.now() - startedMs < restMsMax, 'it rested')
   })
 })
