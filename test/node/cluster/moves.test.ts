@@ -73,21 +73,39 @@ describe('a move', () => {
     assertFullSpeed(transferMs)
   })
 
-  it('pauses for clients', async () => {
+  const slowJournal = ({ node }: SimMachine) => Object.defineProperty(node!.host, 'syncMs', { value: 100 })
+
+  async function transferMsWithClients({ areDelayed = false, isFullSpeed = false }): Promise<number> {
     const { cluster, node, run, startClient, join } = await loaded(1, 4 * mebibyte, oneShard)
     startClient()
-    await run(2_000)
+    if (areDelayed) slowJournal(cluster.machines[0]!)
+    if (isFullSpeed) void node.administration.setRebalanceSpeed(true)
+    await run(3_000)
     // The new node learns of the clients by gossip, whose next round could come after this short transfer.
     const { transferMs } = await join(() => {
       const { node: joiner, clock } = cluster.machines[1]!
       joiner!.detector.receive(node.detector.payload(), clock.now())
     })
-    assert.ok(transferMs > 600, `${transferMs} ms`)
+    return transferMs
+  }
+
+  it('does not pause for clients that it does not delay', async () => {
+    assertFullSpeed(await transferMsWithClients({}))
+  })
+
+  it('pauses for clients that wait on the sender', async () => {
+    const transferMs = await transferMsWithClients({ areDelayed: true })
+    assert.ok(transferMs > 900, `${transferMs} ms`)
+  })
+
+  it('does not pause for them at full speed', async () => {
+    assertFullSpeed(await transferMsWithClients({ areDelayed: true, isFullSpeed: true }))
   })
 
   it('does not pause for clients if it rebuilds a lost replica', async () => {
     const { cluster, node, startClient, follow } = await loaded(4, 4 * mebibyte, oneShard)
     startClient()
+    cluster.machines.forEach(slowJournal)
     const votes = ({ nodeId }: SimMachine) => node.status().shards[0]!.voters.includes(nodeId)
     const spare = cluster.machines.find(each => !votes(each))!
     cluster.machines.findLast(votes)!.crash()
