@@ -151,7 +151,7 @@ const shell: Shell = {
 }
 
 const args = process.argv.slice(2)
-const code = await runCli(args, shell, await subcommandsFor(args[0], parts))
+const code = await runCli(args, shell, await subcommandsFor(args, parts))
 await Promise.all([drained(process.stdout), drained(process.stderr)])
 // Exit explicitly, so that an open socket cannot keep a finished command alive.
 process.exit(code)

@@ -77,7 +77,7 @@ async function bench(
   }
   const small = ['-d', '60s', '--warm-up', '0', '--keys', '300', '-c', '4']
   const code = await runCli(['bench', ...args, ...small], shell, [subcommand])
-  assert.equal(shell.stderr.text(), '')
+  assert.equal(shell.stderr.text(), code === 130 ? 'interrupted\n' : '')
   return { code, out: shell.stdout.text() }
 }
 
@@ -95,7 +95,7 @@ describe('the bench', () => {
     it(`sends each command to the leader of its key, ${calls}`, async () => {
       await withCluster(async nodes => {
         const { code, out } = await bench(nodes[0], ['set', '--calls', calls, '-o', 'json'])
-        assert.equal(code, 0)
+        assert.equal(code, 130)
         const [found] = JSON.parse(out).cases
         assert.deepEqual([found.workload, found.calls, found.in_flight], ['set', calls, 4])
         nodes.forEach((node, index) => {
@@ -185,7 +185,7 @@ describe('the bench', () => {
       }
       try {
         const args = ['bench', 'set', '-d', '20s', '--warm-up', '0', '--keys', '300', '--rate', '200']
-        assert.equal(await runCli([...args, '-o', 'json'], shell, [subcommand]), 0)
+        assert.equal(await runCli([...args, '-o', 'json'], shell, [subcommand]), 130)
         const { duration_s: seconds } = JSON.parse(shell.stdout.text()).cases[0]
         assert.ok(seconds < 19, 'it went on asking the old leader')
       } finally {

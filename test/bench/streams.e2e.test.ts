@@ -35,7 +35,7 @@ async function bench(
     try {
       const given = ['-d', '20s', '--warm-up', '0', '--keys', '300', '-n', streams.addresses[0]!]
       const code = await runCli(['bench', ...args, ...given], shell, [subcommand])
-      assert.equal(shell.stderr.text(), '')
+      assert.equal(shell.stderr.text(), code === 130 ? 'interrupted\n' : '')
       found = { ...streams, code, out: shell.stdout.text() }
     } finally {
       clearInterval(poller)
@@ -51,7 +51,7 @@ describe('produce', () => {
     it(`sends batches round-robin to the partition leaders, ${calls}`, async () => {
       const args = ['produce', '--calls', calls, '--batch', '7', '--partitions', '8', '-c', '4', '-o', 'json']
       const { code, out, created, deleted, produced } = await bench(args, requests(200))
-      assert.equal(code, 0)
+      assert.equal(code, 130)
       assert.equal(created.length, 1)
       const { name, partitions } = created[0]!
       assert.match(name, /^bench-[0-9a-f]{8}$/)
@@ -118,7 +118,7 @@ describe('consume', () => {
   it('fills a stream, then repeatedly reads each partition from the start with its own consumer', async () => {
     const args = ['consume', '--partitions', '3', '--calls', 'unary,pipelined', '-o', 'json']
     const { code, out, records, consumed, produced } = await bench(args, passes(30), { responseRecords: 40 })
-    assert.equal(code, 0)
+    assert.equal(code, 130)
     const lengths = [...records.values()].map(each => each.length)
     assert.deepEqual([lengths.length, lengths.reduce((a, b) => a + b, 0)], [3, 300])
     assert.ok(produced.flat().every(({ records: { length } }) => length === 100))
@@ -176,7 +176,7 @@ describe('end-to-end', () => {
       deliver,
       responseRecords: 4,
     })
-    assert.equal(code, 0)
+    assert.equal(code, 130)
     const [found] = JSON.parse(out).cases
     assert.deepEqual([found.calls, found.rate, found.failures], ['unary', 100, []])
     assert.ok(found.operations > 50, `${found.operations}`)

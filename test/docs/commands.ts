@@ -1,5 +1,5 @@
 /** The list of all commands that users can call: those of the command table, and those of the Redis protocol itself. */
-import { familyOf } from '../../src/cli/core/help.ts'
+import { familyOf } from '../../src/cli/core/command-help.ts'
 import { isServed } from '../../src/commands/redis/call.ts'
 import { userCommands } from '../../src/commands/user-commands.ts'
 import { groupBy } from '../../src/lib/lists.ts'

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { familyOf } from '../../src/cli/core/help.ts'
+import { familyOf } from '../../src/cli/core/command-help.ts'
 import { commands as clientMethods } from '../../src/client/commands/table.ts'
 import { commands } from '../../src/commands/table.ts'
 import type { Form } from '../../src/config/forms.ts'

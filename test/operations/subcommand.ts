@@ -44,7 +44,7 @@ export async function runSubcommand(
     ROUNDHOUSE_FROM_USER: user,
     ROUNDHOUSE_FROM_PASSWORD: password,
   })
-  const subcommands = await subcommandsFor(args[0], parts)
+  const subcommands = await subcommandsFor(args, parts)
   const timer = setTimeout(() => shell.controller.abort(new Interrupted(sigint)), interruptMs)
   const status = await runCli(args, shell, subcommands)
   clearTimeout(timer)

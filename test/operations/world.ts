@@ -146,12 +146,12 @@ export class World {
       if (status === exitCodes.done && args.includes('--at')) this.rollForwards++
       if (stackTrace.test(text)) throw new Fault('a subcommand printed a stack trace', text)
       if (wasInterrupted && !isCutShort) throw new Fault('a subcommand does not end', text)
-      if (status === exitCodes.done && !(wasInterrupted && endsWithoutError.includes(args[0]!))) return result
+      if (status === exitCodes.done) return result
       if (status === exitCodes.failed && attempt > 1 && ifRepeated?.test(text))
         return { ...result, status: 0 }
       if (status === exitCodes.failed && mayFail?.test(text)) return result
       const isTemporary = status === exitCodes.tryAgain && performance.now() < deadline
-      const isStopped = wasInterrupted && (status === 0 || status > 128)
+      const isStopped = wasInterrupted && status > 128
       if (!isStopped && !isTemporary) throw new Fault(`${args[0]} failed`, `exit status ${status}: ${text}`)
       if (wasInterrupted) this.interruptions++
       else await sleep(repeatMs)
@@ -208,6 +208,3 @@ export class World {
     await this.releaseBucket?.()
   }
 }
-
-/** These subcommands exit with status 0 when they are interrupted, and say what continues or what they have done. */
-const endsWithoutError = ['mirror', 'leave', 'move', 'replication-factor']

@@ -40,6 +40,7 @@ const stepMs = 300_000
 export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['backup'],
   whenOutputCloses: ({ positionals }) => (positionals[0] === '-' ? 'fail' : 'continue'),
+  maySucceedAfterSignal: ({ positionals }) => positionals[0] !== 'verify',
   summary: 'Back up the keys, streams and consumer groups of a running cluster',
   positionals: [
     {

@@ -19,6 +19,7 @@ const noQuorum = 'the responding node has no quorum, so it may lack events'
 export const eventsSubcommand: Subcommand = {
   path: ['events'],
   whenOutputCloses: () => 'stop',
+  maySucceedAfterSignal: ({ options }) => options.follow === true,
   summary: 'List what has happened in the cluster and why: failures, moves, backups and changes',
   options: {
     since: {

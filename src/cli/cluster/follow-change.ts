@@ -4,7 +4,7 @@ import { fetchStatus } from '../core/calls.ts'
 import type { Nodes } from '../core/connection.ts'
 import { isJson } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
-import type { Input, Shell } from '../core/shell.ts'
+import { exitCodes, type Input, interrupted, type Shell } from '../core/shell.ts'
 import { pollMs } from './waiting.ts'
 
 export interface Change {
@@ -48,4 +48,10 @@ export async function followChange(
   } finally {
     bar.stop()
   }
+}
+
+/** The exit status for a result of `followChange`. */
+export function exitCodeAfter(unfinished: string | null, { signal }: Shell): number {
+  if (unfinished === null) return exitCodes.done
+  return signal.aborted ? interrupted(signal).exitCode : exitCodes.tryAgain
 }

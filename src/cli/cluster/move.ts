@@ -6,7 +6,7 @@ import { connectionOptions, outputOption, withNodes } from '../core/connection.t
 import { printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
-import { followChange } from './follow-change.ts'
+import { exitCodeAfter, followChange } from './follow-change.ts'
 
 const shardOf = (text: string) => integerOf(text, 'shard', 0, shardCountMax - 1)
 
@@ -55,7 +55,7 @@ export const moveSubcommand: Subcommand = {
         { shard_id: shardId, pins, complete: unfinished === null },
         unfinished ?? `${outcome}; "roundhouse unpin ${shardId}" returns the shard to balancing`,
       )
-      return exitCodes.done
+      return exitCodeAfter(unfinished, shell)
     }),
 }
 

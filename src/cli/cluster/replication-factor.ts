@@ -8,7 +8,7 @@ import { connectionOptions, outputOption, withNodes } from '../core/connection.t
 import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
-import { followChange } from './follow-change.ts'
+import { exitCodeAfter, followChange } from './follow-change.ts'
 
 export const replicationFactorSubcommand: Subcommand = {
   path: ['replication-factor'],
@@ -63,7 +63,7 @@ export const replicationFactorSubcommand: Subcommand = {
       printResult(input, shell, result, unfinished ?? factorText(status, wanted))
       if (wanted !== current && !isJson(input))
         shell.stdout.write(`If the settings of a node name replication_factor, change it to ${wanted}.\n`)
-      return exitCodes.done
+      return exitCodeAfter(unfinished, shell)
     }),
 }
 

@@ -13,6 +13,7 @@ const clearScreen = '\x1b[H\x1b[2J'
 export const statusSubcommand: Subcommand = {
   path: ['status'],
   whenOutputCloses: () => 'stop',
+  maySucceedAfterSignal: ({ options }) => options.watch === true,
   summary: 'Show the health of the cluster, its nodes, shards and rebalancing',
   options: {
     shards: { kind: 'boolean', describe: 'List every shard' },

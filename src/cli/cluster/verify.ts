@@ -9,7 +9,7 @@ import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
 import { ProgressBar } from '../core/progress.ts'
-import { exitCodes, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { exitCodes, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { type Damage, findDamage, type ReadPage } from './find-damage.ts'
 
@@ -50,7 +50,7 @@ export const verifySubcommand: Subcommand = {
       const all = wanted.length > 0 ? wanted : [...shards.map(each => each.shardId), metaShard]
       const found: Verified[] = []
       for (const shardId of all) {
-        if (shell.signal.aborted) break
+        if (shell.signal.aborted) throw interrupted(shell.signal)
         if (!isJson && shell.stdout.isTerminal)
           progress.show({ done: found.length, total: all.length, detail: '' })
         const compared = await nodes.admin('verify', { shardId })

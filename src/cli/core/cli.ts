@@ -4,12 +4,13 @@
  */
 import { runWatchingOutput } from './closed-output.ts'
 import { type Colors, colorsFor } from './colors.ts'
-import { type ParsedLine, plainLine } from './plain-line.ts'
+import { type ParsedLine, plainHelp, plainLine } from './plain-line.ts'
 import {
   exitCodeOf,
   exitCodes,
   type Input,
   Interrupted,
+  interrupted,
   type OptionSpec,
   type Positional,
   reportOf,
@@ -17,7 +18,7 @@ import {
   type Subcommand,
   UsageError,
 } from './shell.ts'
-import { pageColumns, programName, suggest, usageOf } from './usage.ts'
+import { isVersionFlag, pageColumns, programName, suggest, usageOf } from './usage.ts'
 
 /** Runs `roundhouse ...args`. It never throws: errors go to stderr, or to stdout with `-o json`. */
 export async function runCli(
@@ -36,7 +37,13 @@ export async function runCli(
     }
     subcommand = found.subcommand
     json = found.parsed.output === 'json'
-    return await runWatchingOutput(subcommand, inputOf(subcommand, found.parsed), shell)
+    const input = inputOf(subcommand, found.parsed)
+    const code = await runWatchingOutput(subcommand, input, shell)
+    // Status 0 means that the whole job was done, and a subcommand may have stopped early to report what it has.
+    if (code !== exitCodes.done || !shell.signal.aborted || subcommand.maySucceedAfterSignal?.(input))
+      return code
+    shell.stderr.write('interrupted\n')
+    return interrupted(shell.signal).exitCode
   } catch (thrown) {
     // Node.js reports an aborted file or timer with an error of its own, instead of the signal's reason.
     const error = thrown instanceof Error && thrown.cause instanceof Interrupted ? thrown.cause : thrown
@@ -48,8 +55,11 @@ export async function runCli(
 }
 
 async function parseLine(line: readonly string[], shell: Shell, subcommands: readonly Subcommand[]) {
+  const columns = pageColumns(shell.stdout.columns)
+  const help = await plainHelp(line, subcommands, columns)
+  if (help !== null) return { help }
   const { yargsLine } = await import('./yargs-line.ts')
-  return yargsLine(line, subcommands, pageColumns(shell.stdout.columns))
+  return yargsLine(line, subcommands, columns)
 }
 
 /** Without arguments, opens the prompt if stdin is a terminal or a pipe, and shows the help otherwise. */
@@ -58,7 +68,7 @@ function withDefaultSubcommand(
   shell: Shell,
   subcommands: readonly Subcommand[],
 ): readonly string[] {
-  if (args.length === 1 && (args[0] === '--version' || args[0] === '-v')) return ['version']
+  if (args.length === 1 && isVersionFlag(args[0])) return ['version']
   const { stdin, stdout } = shell
   const hasLines = stdin.isTerminal ? stdout.isTerminal : stdin.isPiped === true
   const hasPrompt = subcommands.some(subcommand => subcommand.path[0] === 'prompt')

@@ -1,4 +1,4 @@
-import { topicHelp } from './help.ts'
+import { topicHelp } from './command-help.ts'
 import { exitCodes, type Subcommand } from './shell.ts'
 import { pageColumns } from './usage.ts'
 

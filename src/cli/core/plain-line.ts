@@ -4,6 +4,7 @@
  * two agree.
  */
 import type { OptionSpec, Subcommand } from './shell.ts'
+import { isHelpFlag, takesCommands } from './usage.ts'
 
 /** Values by option name. `_` holds the words of the subcommand, followed by its arguments. */
 export type ParsedLine = Record<string, unknown> & { readonly _: readonly unknown[] }
@@ -43,6 +44,23 @@ export function plainLine(
     at += 1
   }
   return { subcommand, parsed: { ...options, _: words } }
+}
+
+/** Returns the page for `--help`, alone or after the words of a subcommand. Null if that needs the full parser. */
+export async function plainHelp(
+  args: readonly string[],
+  subcommands: readonly Subcommand[],
+  columns: number,
+): Promise<string | null> {
+  if (!isHelpFlag(args.at(-1))) return null
+  const { groupHelp, overview, subcommandHelp } = await import('./help.ts')
+  if (args.length === 1) return overview(subcommands, columns)
+  const words = args.slice(0, -1)
+  const found = subcommands.find(({ path }) => words.every((word, index) => path[index] === word))
+  if (found === undefined || takesCommands(found)) return null
+  return found.path.length === words.length
+    ? subcommandHelp(found, columns)
+    : groupHelp(words[0]!, subcommands, columns)
 }
 
 /** Matches `-33.4`. No short option is a digit, so this is unambiguous. */

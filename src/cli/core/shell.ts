@@ -76,6 +76,11 @@ export interface Subcommand {
    * time. `fail` is for output that must be complete, and exits with status 1. See closed-output.ts.
    */
   whenOutputCloses?(input: Input): 'continue' | 'stop' | 'fail'
+  /**
+   * True if a signal is its normal end, or if it throws whenever a signal leaves work undone. Any other subcommand that has
+   * received a signal never exits with status 0.
+   */
+  maySucceedAfterSignal?(input: Input): boolean
   /** Returns the exit status. */
   run(input: Input, shell: Shell): Promise<number>
 }

@@ -1,12 +1,13 @@
 /**
  * All subcommands, in the order of the help. Each one is imported only when it is invoked, so that client subcommands
- * start quickly. Help, completion and the prompt load all of them.
+ * start quickly. `help`, completion and the prompt load all of them, but `--help` reads a generated list.
  */
 import type { RunBench, RunVerify } from '../../bench/ports.ts'
 import type { OpenCopies } from '../backup/backup.ts'
 import type { OpenSurvivors } from '../cluster/recover.ts'
 import type { StartNode } from '../server/serve.ts'
 import type { Subcommand } from './shell.ts'
+import { isHelpFlag, isVersionFlag } from './usage.ts'
 
 /** Dependencies from the layers above the CLI, loaded on demand. */
 export interface Parts {
@@ -84,8 +85,13 @@ const loaders: Readonly<Record<string, Loader>> = {
 /** These subcommands describe or run the others. */
 const wantsAll = ['prompt', 'completion', 'help']
 
-/** Loads the subcommands that a command line starting with `word` may need. */
-export async function subcommandsFor(word: string | undefined, parts: Parts): Promise<readonly Subcommand[]> {
+/** Loads the subcommands that a command line may need. */
+export async function subcommandsFor(args: readonly string[], parts: Parts): Promise<readonly Subcommand[]> {
+  if (args.length === 1 && isHelpFlag(args[0])) {
+    const { summaries } = await import('./generated/summaries.ts')
+    return summaries.map(each => ({ ...each, run: () => Promise.reject(new Error('it is only listed')) }))
+  }
+  const word = args.length === 1 && isVersionFlag(args[0]) ? 'version' : args[0]
   const isOne = word !== undefined && Object.hasOwn(loaders, word) && !wantsAll.includes(word)
   if (isOne) return await loaders[word]!(parts, () => [])
   const all: Subcommand[] = []

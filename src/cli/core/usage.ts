@@ -1,4 +1,4 @@
-/** The help functions that every invocation needs. They are separate from the help pages, which import all commands. */
+/** The help functions that every invocation needs. */
 import { nearest } from '../../lib/nearest.ts'
 import type { Positional, Subcommand } from './shell.ts'
 
@@ -34,3 +34,9 @@ export function label({ name, kind, choices }: Positional): string {
   const words = choices?.join('|') ?? name
   return kind === 'required' ? words : `[${words}]`
 }
+
+export const takesCommands = ({ positionals = [] }: Subcommand) =>
+  positionals.some(each => each.offers === 'commands')
+
+export const isHelpFlag = (word: string | undefined) => word === '--help' || word === '-h'
+export const isVersionFlag = (word: string | undefined) => word === '--version' || word === '-v'

@@ -5,7 +5,8 @@
 import yargs, { type Argv, type Options } from 'yargs'
 import { commands } from '../../commands/table.ts'
 import { boolean } from '../../config/forms.ts'
-import { groupHelp, overview, subcommandHelp, topicHelp } from './help.ts'
+import { helpWithCommands, topicHelp } from './command-help.ts'
+import { groupHelp, overview } from './help.ts'
 import { isNumberList, type ParsedLine } from './plain-line.ts'
 import { type OptionSpec, type Subcommand, UsageError } from './shell.ts'
 import { programName, suggest } from './usage.ts'
@@ -115,7 +116,7 @@ export function yargsLine(
   if (topic.length > 0 && offers === 'commands')
     return { help: topicHelp([topic[0]!.toUpperCase()], subcommands, columns) }
   if (topic.length > 0 && offers === 'topics') return { help: topicHelp(topic, subcommands, columns) }
-  return { help: subcommandHelp(subcommand, columns) }
+  return { help: helpWithCommands(subcommand, columns) }
 }
 
 /** True for dashes without a name, or for the name of an Object.prototype property. */

@@ -32,6 +32,7 @@ export const dataOption: Readonly<Record<string, OptionSpec>> = {
 
 export const devStartSubcommand: Subcommand = {
   path: ['dev', 'start'],
+  maySucceedAfterSignal: () => true,
   summary: 'Run a cluster on this machine until Ctrl-C (npm start)',
   group: 'node',
   options: {

@@ -11,6 +11,7 @@ import { areaOf, areaOptions, idText } from './text.ts'
 export const watch: Subcommand = {
   path: ['geo', 'watch'],
   whenOutputCloses: () => 'stop',
+  maySucceedAfterSignal: ({ options }) => options.max === undefined,
   summary: 'Print objects as they enter, leave or move within an area',
   group: 'data',
   positionals: [{ name: 'namespace', kind: 'required', describe: 'Namespace of the objects' }],

@@ -28,6 +28,7 @@ export const publishSubcommand: Subcommand = {
 export const subscribeSubcommand: Subcommand = {
   path: ['subscribe'],
   whenOutputCloses: () => 'stop',
+  maySucceedAfterSignal: ({ options }) => options.max === undefined,
   summary: 'Print the messages that are published to channels',
   group: 'data',
   positionals: [{ name: 'channels', kind: 'many', describe: 'One or more channels' }],

@@ -41,6 +41,7 @@ export function serveSubcommand(
 ): Subcommand {
   return {
     path: ['serve'],
+    maySucceedAfterSignal: () => true,
     summary: 'Run a node in the foreground',
     group: 'node',
     collectsErrors: true,

@@ -15,6 +15,7 @@ const unseenBytesMax = 64 * 1024
 
 export const consumeSubcommand: Subcommand = {
   path: ['consume'],
+  maySucceedAfterSignal: ({ options }) => options.follow === true && options.max === undefined,
   summary: 'Print the records of a stream, and optionally follow it',
   group: 'streams',
   positionals: [{ name: 'stream', kind: 'required', describe: 'Stream name' }],

@@ -15,6 +15,7 @@ import { integerOf, timeText } from '../streams/streams.ts'
 export const watchSubcommand: Subcommand = {
   path: ['watch'],
   whenOutputCloses: () => 'stop',
+  maySucceedAfterSignal: ({ options }) => options.max === undefined,
   summary: 'Print changes to a key, or to all keys with a prefix, as they happen',
   group: 'data',
   positionals: [{ name: 'key', kind: 'optional', describe: 'The key to watch' }],

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { commandList } from '../../../src/cli/core/help.ts'
+import { commandList } from '../../../src/cli/core/command-help.ts'
 import { helpSubcommand } from '../../../src/cli/core/help-subcommand.ts'
 import type { Subcommand } from '../../../src/cli/core/shell.ts'
 import { runSubcommand } from '../../../src/cli/keys/run.ts'

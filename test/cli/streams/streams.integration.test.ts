@@ -193,7 +193,7 @@ describe('the stream subcommands', () => {
     input.push('whole\nhal')
     await until('the first is there', () => h.service.streams.batches.at(-1)?.stream === 'cut')
     shell.controller.abort()
-    assert.equal(await running, 0)
+    assert.equal(await running, 130)
     assert.equal(shell.stdout.text(), '1 record in cut/0, offset 0\n')
     assert.equal((await run('consume cut')).out, 'whole\n')
   })
