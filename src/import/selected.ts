@@ -4,7 +4,7 @@ import { limits } from '../keyspace/limits.ts'
 import type { ChangeSource, KeyReader } from './source.ts'
 
 export function selectedSource(source: ChangeSource, filter: Filter): ChangeSource {
-  if (filter.hasAllKeys) return source
+  if (filter.isAll) return source
   return {
     databases: source.databases,
     subscribe: async (changes, position, signal) => {
@@ -32,7 +32,7 @@ export function selectedSource(source: ChangeSource, filter: Filter): ChangeSour
 
 /** A name that the filter cannot produce is never `missing`, so it is neither deleted nor reported. */
 export function selectedKeys(keys: KeyReader, filter: Filter): KeyReader {
-  if (filter.hasAllKeys) return keys
+  if (filter.isAll) return keys
   const originals = (database: number, names: readonly Buffer[]) =>
     names.flatMap(name => filter.original(name, database) ?? [])
   return {

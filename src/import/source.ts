@@ -47,7 +47,7 @@ export interface Subscription extends KeyReader {
    * After a temporary error it is called again, in the same subscription.
    */
   sync(isDraining: boolean): Promise<string | null>
-  /** For each server, IDs of which any one proves that its data continues that of an earlier server with the same ID. */
+  /** For each server, its own ID and those of the servers from which its data descends. */
   lineage?(): readonly (readonly string[])[]
   /** Runs at the end of a drain, when everything is copied. After a temporary error, the drain is repeated. */
   finish?(): Promise<void>
@@ -76,16 +76,21 @@ export interface ChangeSource {
 export interface Source extends ChangeSource {
   /** Identifies the source in messages and across restarts. It contains no secret. */
   readonly name: string
-  /** The other names that it has, such as those through the other nodes of a Redis Cluster. */
-  readonly aliases?: readonly string[]
   /** Null unless the source is a Roundhouse cluster. */
   readonly clusterId: string | null
+  /** Returns the IDs of its processes, and of the data that those replicate which are replicas. Absent if `name` is an ID. */
+  identify?(): Promise<{ readonly processes: readonly string[]; readonly replicated: readonly string[] }>
   /** Opens the source for a comparison. */
   open(signal: AbortSignal): Promise<KeyReader>
   /** Describes the destination's data other than keys that the source could replace, such as "2 streams". */
   otherData?(): Promise<string[]>
   /** Removes from the ledger what the source no longer has besides keys, so that it is never deleted. */
   release?(): Promise<void>
+  /** Returns the names of all its streams. */
+  streamNames?(): Promise<string[]>
+  hasGeoObjects?(): Promise<boolean>
+  /** Says why the database that its URL selects has no keys, or returns null. */
+  whyEmpty?(): string | null
   /** Compares everything other than keys. */
   otherDifferences?(): AsyncIterable<Difference>
   /** Describes what was not copied besides keys. Anything in `failures` makes the exit status 1. */

@@ -16,6 +16,8 @@ export interface Choice {
   readonly excluded?: readonly string[]
   /** Leaves out single keys of the databases other than 0. */
   readonly omits?: (database: number, name: Buffer) => boolean
+  /** Sees the keys of the source that the filter decides on. */
+  readonly onKey?: (name: Buffer, database: number) => void
   /** The cluster's audit stream. Only its nodes may write to it, so "everything" does not include it. */
   readonly auditStream?: string | undefined
 }
@@ -60,6 +62,11 @@ export class Filter {
 
   /** Returns the key's name in the cluster, or null if it is not selected. */
   key(name: Buffer, database: number): Buffer | null {
+    this.choice.onKey?.(name, database)
+    return this.renamed(name, database)
+  }
+
+  private renamed(name: Buffer, database: number): Buffer | null {
     if (!this.hasKeysIn(database) || this.choice.omits?.(database, name)) return null
     for (const prefix of this.excluded) if (startsWith(name, prefix)) return null
     for (const prefix of this.prefixes)
@@ -75,7 +82,7 @@ export class Filter {
     const as = this.renamesKeys ? Buffer.from(this.choice.as!) : null
     if (as !== null && !startsWith(name, as)) return null
     const original = as === null ? name : Buffer.concat([this.prefixes[0]!, name.subarray(as.length)])
-    return this.key(original, database) === null ? null : original
+    return this.renamed(original, database) === null ? null : original
   }
 
   stream(name: string): string | null {

@@ -22,6 +22,7 @@ import { exitCodes, type Input, type Output, type Shell, type Subcommand, UsageE
 import type { OpenCopies } from './backup.ts'
 import { sourceOf } from './backup-source.ts'
 import { ExportFile } from './export-file.ts'
+import { Matches, reportMatches } from './matches.ts'
 import { atOf, atOptions, type Source, withSource } from './source.ts'
 import { keyFileOption } from './storage.ts'
 
@@ -30,6 +31,7 @@ const blockChars = 256 * 1024
 export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['export'],
   whenOutputCloses: () => 'fail',
+  maySucceedAfterSignal: () => true,
   summary: 'Print all or selected keys and records as JSON lines',
   group: 'data',
   options: {
@@ -151,11 +153,14 @@ async function exportFrom(source: ExportSource, input: Input, shell: Shell): Pro
     const databases = list('database').map(each => parseDatabase(each, '--database'))
     const isAll = prefixes.length + names.length + databases.length === 0
     const hasPrefix = (key: Uint8Array) => prefixes.some(each => each.equals(key.subarray(0, each.length)))
+    const matches = new Matches({ prefixes: list('prefix'), streams: names, databases })
     const choice: DumpChoice = {
-      hasKey: (key, database) =>
-        databases.length === 0
+      hasKey: (key, database) => {
+        matches.onKey(key, database)
+        return databases.length === 0
           ? isAll || hasPrefix(key)
-          : databases.includes(database) && (prefixes.length === 0 || hasPrefix(key)),
+          : databases.includes(database) && (prefixes.length === 0 || hasPrefix(key))
+      },
       keyStart: commonStartOf(prefixes),
       hasOthers: isAll,
       onDamaged: ({ message }) => {
@@ -167,7 +172,10 @@ async function exportFrom(source: ExportSource, input: Input, shell: Shell): Pro
     if (input.options.file !== undefined) file = await ExportFile.open(String(input.options.file), subject)
     const output = file ?? shell.stdout
     const reported = new Set(file?.started.streams)
+    for (const name of reported) matches.onStream(name)
+    if (file?.started.shard) matches.skipKeys()
     const select = async (all: readonly StreamEntry[]) => {
+      for (const { name } of all) matches.onStream(name)
       const streams = all.filter(({ name }) => isAll || names.includes(name))
       const fresh = streams.filter(({ name }) => reported.size < reported.add(name).size)
       await write(output, fresh.map(streamLine), shell.signal)
@@ -179,7 +187,7 @@ async function exportFrom(source: ExportSource, input: Input, shell: Shell): Pro
       await file?.reached({ shard: shard + 1, streams: [...reported] })
     }
     await file?.finish()
-    return exitCode
+    return reportMatches(matches, shell.stderr, exitCode)
   } finally {
     await file?.close()
     await source.close()

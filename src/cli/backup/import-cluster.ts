@@ -2,6 +2,7 @@
 import { setMaxListeners } from 'node:events'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { ClusterSource } from '../../import/cluster/source.ts'
+import type { VanishedRule } from '../../import/follow/vanished.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { Nodes, parseNodes } from '../core/connection.ts'
 import { type Input, type Shell, UsageError } from '../core/shell.ts'
@@ -9,6 +10,7 @@ import { sourceOf } from './backup-source.ts'
 import { followOrCompare, keysOf } from './import-follow.ts'
 import { restoreTargetOf } from './restore-target.ts'
 
+const uptimeWaitMs = 2_000
 const scheme = /^roundhouse:\/\//i
 
 export const isClusterUrl = (source: string | undefined): source is string =>
@@ -36,13 +38,26 @@ export async function importCluster(url: string, input: Input, shell: Shell): Pr
         if (!hasCode(error, 'UNREACHABLE')) throw error
         throw new RoundhouseError('UNREACHABLE', { address: `the source ${hosts}`, why: 'no node responds' })
       })
-      nodes.also(members.flatMap(({ clientAddress }) => clientAddress || []))
+      const others = members.flatMap(({ clientAddress }) => clientAddress || [])
+      nodes.also(others)
+      const uptimeMsOf = async (node: Nodes) => (await node.admin('stats', {})).uptimeS * 1_000
+      async function* uptimesMs() {
+        yield await uptimeMsOf(nodes)
+        for (const address of others) {
+          const node = Nodes.ofSource([address], input, { ...shell, signal }, uptimeWaitMs)
+          yield await uptimeMsOf(node)
+            .catch(() => 0)
+            .finally(() => node.close())
+        }
+      }
       await Promise.all([nodes.connected(), target.connected()])
       return new ClusterSource({
         source: nodes,
         target,
         clusterId,
         overwrites: input.options.overwrite === true,
+        vanished: (input.options.vanished ?? 'stop') as VanishedRule,
+        uptimesMs,
         ledgerOf,
         log,
         filter,

@@ -9,6 +9,13 @@ import { CallError } from '../../client/core/call-error.ts'
 import { hasCode, RemoteError, RoundhouseError } from '../../errors.ts'
 import { keyDifferences } from '../../import/compare.ts'
 import { isDenied } from '../../import/denied.ts'
+import {
+  isSameSource,
+  ledgerFor,
+  otherServerError,
+  unfinishedText,
+  urlOf,
+} from '../../import/follow/continuation.ts'
 import type { Destination } from '../../import/follow/copy-keys.ts'
 import { Follower, type LeftOut } from '../../import/follow/follower.ts'
 import { isReserved, Ledger, ledgerDatabase } from '../../import/follow/ledger.ts'
@@ -26,6 +33,7 @@ import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, exitCodes, type Input, type Shell, UsageError } from '../core/shell.ts'
 import { requestFinish, serveFinish } from './import-finish.ts'
 import { Lag, statusText } from './import-status.ts'
+import { type Unmatched, unmatchedText } from './matches.ts'
 import { choiceOf } from './selection.ts'
 import { keepHeapSmall } from './small-heap.ts'
 import { targetOf } from './write-target.ts'
@@ -40,26 +48,43 @@ const rejections: Readonly<Record<string, string>> = {
   TOO_LARGE: 'that exceed a limit of the destination',
 }
 
+/** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
+export function rejectionOf(error: unknown): string | null {
+  // The errors of a source are not those of a call.
+  if (error instanceof CallError)
+    return isDenied(error) ? "that the destination's user may not write" : (rejections[error.code] ?? null)
+  if (hasCode(error, 'REPLY_TOO_LARGE')) return 'that do not fit in one reply of the source'
+  return hasCode(error, 'DAMAGED_KEY') ? 'that are damaged in the source' : null
+}
+
 export interface SourceContext {
   /** The destination. */
   readonly nodes: Nodes
-  /** Aborts when the command is interrupted. A copy drains instead, unless its caller is gone. */
+  /** Aborts when the command is interrupted. With --follow it drains instead, unless its caller is gone. */
   readonly signal: AbortSignal
   readonly filter: Filter
   ledgerOf(name: string): Ledger
   log(line: string): void
 }
 
-/** Returns the exit status. Without --follow or --compare, it copies once. */
+interface Selection {
+  readonly filter: Filter
+  /** Call it after the source was read. */
+  unmatched(): Promise<Unmatched[]>
+  skipKeys(): void
+}
+
+/** Returns the exit status. Without --follow or --compare, it copies once. `continued` is the name from --continue. */
 export async function followOrCompare(
   input: Input,
   shell: Shell,
   sourceOf: (context: SourceContext) => Promise<Source>,
+  continued: string | null = null,
 ): Promise<number> {
   const isComparing = input.options.compare === true
   const isFinishing = input.options.finish === true
   const [mode, ...others] = isComparing
-    ? ['--compare', 'follow', 'finish', 'overwrite', 'vanished']
+    ? ['--compare', 'follow', 'finish', 'overwrite', 'vanished', 'continue']
     : isFinishing
       ? ['--finish', 'follow']
       : ['this import, which resumes by itself']
@@ -67,7 +92,8 @@ export async function followOrCompare(
     throw new UsageError([`--${flag} does not apply to ${mode}`])
   const choice = choiceOf(input)
   const filter = new Filter(choice)
-  const signal = isComparing || isFinishing ? shell.signal : (shell.abandoned ?? new AbortController().signal)
+  const signal =
+    input.options.follow === true ? (shell.abandoned ?? new AbortController().signal) : shell.signal
   // The connection to each database listens.
   setMaxListeners(0, signal)
   const log = (line: string) => shell.stderr.write(`${shell.stderr.isTerminal ? '\r\x1b[K' : ''}${line}\n`)
@@ -75,34 +101,48 @@ export async function followOrCompare(
     // A comparison needs no ledger.
     const client = await (isComparing ? nodes : await nodes.inDatabase(ledgerDatabase)).connected()
     // Imports of different selections are independent.
-    const ledgerOf = (name: string, aliases: readonly string[] = []) =>
-      new Ledger(
-        client,
-        name + suffixOf(choice),
-        aliases.map(alias => alias + suffixOf(choice)),
-      )
+    const ledgerOf = (name: string) => new Ledger(client, name + suffixOf(choice))
     const source = await sourceOf({ nodes, signal, filter, ledgerOf, log })
     if (source.clusterId !== null && source.clusterId === (await fetchStatus(nodes)).clusterId)
       throw new RoundhouseError('IMPORT', {
         source: source.name,
         why: 'the source is the destination; select the destination with --node',
       })
-    if (isComparing) return await compare(source, filter, nodes, input, shell, log)
-    const ledger = await ledgerOf(source.name, source.aliases)
-      .orEarlier()
-      .catch(error => {
-        if (!isDenied(error)) throw error
-        const why = `the destination's user needs read and write on key@${ledgerDatabase}:roundhouse:import:*, where the import keeps its state`
-        throw new RoundhouseError('IMPORT', { source: source.name, why })
-      })
-    if (isFinishing)
-      return printOutcome(
-        JSON.parse(await requestFinish(ledger, source.name, nodes.timeoutMs, signal)),
-        input,
-        shell,
+    const unmatched = async (): Promise<Unmatched[]> => {
+      // The result of the copy does not depend on these calls.
+      const names =
+        choice.streams.length === 0 ? [] : await source.streamNames?.().catch(() => choice.streams)
+      for (const name of names ?? []) choice.matches.onStream(name)
+      if (choice.hasKeys && filter.hasAllKeys && (await source.hasGeoObjects?.().catch(() => true)))
+        choice.matches.skipKeys()
+      const text = source.whyEmpty?.() ?? null
+      return text === null ? choice.matches.unmatched() : [{ text, isError: false }]
+    }
+    const selection = { filter, unmatched, skipKeys: () => choice.matches.skipKeys() }
+    if (isComparing) return await compare(source, selection, nodes, input, shell, log)
+    const reject = (why: string) => new RoundhouseError('IMPORT', { source: source.name, why })
+    const own = ledgerOf(continued ?? source.name)
+    const isStarted = await own.get('owner').then(Boolean, error => {
+      if (!isDenied(error)) throw error
+      throw reject(
+        `the destination's user needs read and write on key@${ledgerDatabase}:roundhouse:import:*, where the import keeps its state`,
       )
+    })
+    if (continued !== null && !isStarted)
+      throw reject(`there is no import of ${urlOf(own)} with this --database and selection to continue`)
+    if (isFinishing) {
+      // This needs no access to the source if the URL is that of the first run.
+      const ledger = isStarted ? own : await ledgerFor(source, own).catch(() => own)
+      const result = await requestFinish(ledger, source.name, nodes.timeoutMs, signal)
+      return printOutcome(JSON.parse(result), input, shell)
+    }
+    const ledger = continued === null ? await ledgerFor(source, own) : own
+    const isSame = continued !== null || (await isSameSource(source, ledger))
+    if (!isSame && input.options.vanished === undefined && (await ledger.state()) === 'interrupted')
+      throw otherServerError(source, ledger)
     if (input.options.overwrite !== true) await requireUnused(source, filter, ledger, nodes)
-    return await follow(source, filter, ledger, nodes, input, shell, log)
+    if (ledger !== own) log(`continuing the import of ${urlOf(ledger)}, which has read the same processes`)
+    return await follow(source, isSame, selection, ledger, nodes, input, shell, log)
   }
   return await withNodes(input, { ...shell, signal }, work, stepMs)
 }
@@ -169,7 +209,7 @@ async function requireUnused(source: Source, filter: Filter, ledger: Ledger, nod
   const why =
     state === 'drained'
       ? 'this import was completed, and clients may have written to the destination since; to resume it and replace their changes, use --overwrite'
-      : `the destination has ${listText(data)}; empty it, or use --overwrite to replace what has the same name and keep the rest`
+      : `the destination has ${listText(data)}; empty it, or use --overwrite to replace what has the same name and keep the rest${await unfinishedText(ledger)}`
   throw new RoundhouseError('IMPORT', { source: source.name, why })
 }
 
@@ -183,7 +223,8 @@ function temporaryOf(thrown: unknown, signal: AbortSignal, hasWorked = false): s
 
 async function follow(
   source: Source,
-  filter: Filter,
+  isSame: boolean,
+  { filter, unmatched, skipKeys }: Selection,
   ledger: Ledger,
   nodes: Nodes,
   input: Input,
@@ -193,13 +234,14 @@ async function follow(
   // The data of a completed import belongs to the application. Deleting it takes proof that this is the same source, and
   // also the flag, since the source may have been emptied and reused.
   const { vanished } = input.options
-  const lineage = (await ledger.get('lineage'))?.match(/\w+/g) ?? []
-  const isSame =
-    source.clusterId !== null || lineage.some(id => source.aliases?.some(alias => alias.includes(id)))
   const isReleased = !(isSame && vanished === 'delete') && (await ledger.state()) === 'drained'
   // This precedes the claim, after which the import no longer counts as completed.
   if (isReleased || vanished === 'keep') await source.release?.()
-  const position = await ledger.claim(isReleased ? source.databases : [])
+  // An import that has copied nothing starts over, so that it sees again what its selection matches.
+  const resumes = filter.isAll || (await ledger.state()) === 'interrupted'
+  const stored = await ledger.claim(isReleased ? source.databases : [])
+  const position = resumes ? stored : null
+  if (position !== null) skipKeys()
   if (isReleased) log('the data of the completed import stays, also what the source no longer has')
   const [finish, ended] = [new AbortController(), new AbortController()]
   const stop = AbortSignal.any([shell.signal, finish.signal])
@@ -210,11 +252,7 @@ async function follow(
     retryMs: nodes.timeoutMs,
     vanished: (vanished ?? 'stop') as VanishedRule,
     temporary: (error, hasCopied) => temporaryOf(error, nodes.signal, hasCopied),
-    rejection: error => {
-      // The errors of Redis are not those of a call.
-      if (!(error instanceof CallError)) return null
-      return isDenied(error) ? "that the destination's user may not write" : (rejections[error.code] ?? null)
-    },
+    rejection: rejectionOf,
     log,
   })
   // A call would otherwise be retried for --timeout, and could be applied long after the import seems to have ended.
@@ -222,9 +260,15 @@ async function follow(
   const serving = serveFinish(ledger, () => finish.abort(), ended.signal)
   const lag = new Lag()
   let shown = { phase: '', atMs: 0 }
+  let isWarningDue = input.options.follow === true
   const timer = setInterval(() => {
     keepHeapSmall()
     if (nodes.signal.aborted) return
+    // The operator must learn this before the switch.
+    if (isWarningDue && follower.progress.behindMs !== null && !stop.aborted) {
+      isWarningDue = false
+      void unmatched().then(all => all.length > 0 && log(unmatchedText(all).trimEnd()))
+    }
     const phase = stop.aborted ? 'draining' : lag.phaseAt(performance.now(), follower.progress.behindMs)
     if (phase !== shown.phase && phase === 'draining') log('copying the rest; a second signal aborts')
     // A line that wraps could not be redrawn.
@@ -250,7 +294,8 @@ async function follow(
     })
   } catch (thrown) {
     if (nodes.signal.aborted) {
-      log('the import has lost its terminal or launcher, and is NOT complete; run the same command to resume')
+      const cause = shell.abandoned?.aborted ? 'has lost its terminal or launcher' : 'was interrupted'
+      log(`the import ${cause}, and is NOT complete; run the same command to resume`)
       throw nodes.signal.reason
     }
     const error = shellError(thrown, nodes.signal)
@@ -258,7 +303,7 @@ async function follow(
       await publish({ failure: String((error as Error).message), status: exitCodeOf(error) })
     throw thrown
   }
-  const outcome = outcomeOf(follower, source)
+  const outcome = outcomeOf(follower, source, await unmatched())
   if (finish.signal.aborted) await publish(outcome)
   else if (shell.env.npm_lifecycle_event === 'npx' && shell.signal.aborted)
     log('npx may now exit with status 130, whatever the result; use --finish for a reliable status')
@@ -279,10 +324,10 @@ export const leftOutText = (leftOut: ReadonlyMap<string, LeftOut>, indent = '') 
       `${indent}not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
   ).join('')
 
-function outcomeOf(follower: Follower, source: Source): Outcome {
+function outcomeOf(follower: Follower, source: Source, unmatched: readonly Unmatched[]): Outcome {
   const leftOut = follower.leftOutByReason()
   const { notes = [], failures = [] } = source.remarks?.() ?? {}
-  const complete = leftOut.size + failures.length === 0
+  const complete = leftOut.size + failures.length === 0 && !unmatched.some(({ isError }) => isError)
   const { written, deleted } = follower.progress
   const json = {
     complete,
@@ -290,13 +335,17 @@ function outcomeOf(follower: Follower, source: Source): Outcome {
     deleted,
     left_out: leftOutJson(leftOut),
     not_imported: [...failures, ...notes],
+    ...(unmatched.length > 0 && { unmatched: unmatched.map(({ text }) => text) }),
   }
   const counts = `${amount(written, 'write')} and ${amount(deleted, 'deletion')} of keys`
   const text = `${complete ? 'up to date' : 'incomplete'} after ${counts}`
   return {
     json,
     text,
-    notes: leftOutText(leftOut) + json.not_imported.map(each => `not imported: ${each}\n`).join(''),
+    notes:
+      leftOutText(leftOut) +
+      json.not_imported.map(each => `not imported: ${each}\n`).join('') +
+      unmatchedText(unmatched),
   }
 }
 
@@ -314,7 +363,7 @@ function printOutcome(outcome: Outcome, input: Input, shell: Shell): number {
 /** Prints one line per difference, and a summary. */
 async function compare(
   source: Source,
-  filter: Filter,
+  { filter, unmatched }: Selection,
   nodes: Nodes,
   input: Input,
   shell: Shell,
@@ -363,7 +412,15 @@ async function compare(
   }
   const failures = source.remarks?.().failures ?? []
   for (const text of failures) shell.stderr.write(`not compared: ${text}\n`)
-  const found = counts.differences === 0 ? 'no differences' : amount(counts.differences, 'difference')
+  const misses = await unmatched()
+  shell.stderr.write(unmatchedText(misses))
+  const hasStreams =
+    misses.length > 0 && (await source.streamNames?.())?.some(name => filter.stream(name) !== null)
+  // A comparison of nothing confirms nothing.
+  const hasMissed =
+    misses.some(({ isError }) => isError) || (misses.length > 0 && counts.keys === 0 && !hasStreams)
+  const verdict = hasMissed ? 'check the selection' : 'no differences'
+  const found = counts.differences === 0 ? verdict : amount(counts.differences, 'difference')
   printResult(input, shell, counts, `compared ${amount(counts.keys, 'key')}: ${found}`)
-  return counts.differences + failures.length === 0 ? exitCodes.done : exitCodes.failed
+  return counts.differences + failures.length === 0 && !hasMissed ? exitCodes.done : exitCodes.failed
 }

@@ -17,11 +17,14 @@ import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
-import { destinationOf, followOrCompare, leftOutJson, leftOutText } from './import-follow.ts'
-import { choiceOf } from './selection.ts'
+import { destinationOf, followOrCompare, leftOutJson, leftOutText, rejectionOf } from './import-follow.ts'
+import { reportMatches } from './matches.ts'
+import { choiceOf, type Selected } from './selection.ts'
 
 const scheme = /^(redis|valkey)(s?):\/\//i
 const portDefault = 6379
+/** After this many rejected calls without an accepted key, the destination is taken to reject all keys. */
+const rejectionsMax = 2_000
 
 export const isRedisUrl = (source: string | undefined): source is string =>
   source !== undefined && scheme.test(source)
@@ -41,7 +44,7 @@ interface Imported {
   readonly source: RedisImport
 }
 
-/** An import of all databases skips one for these reasons, as earlier releases did, instead of failing. */
+/** An import of all databases skips one for these reasons, and copies the others. */
 const skippable: readonly string[] = ['LEVEL_TOO_LOW', 'DENIED']
 
 export function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
@@ -50,10 +53,10 @@ export function importRedis(url: string, nodes: Nodes, input: Input, shell: Shel
 }
 
 /** Throws UsageError. */
-function keyFilterOf(input: Input): Filter {
+function keyChoiceOf(input: Input): Selected {
   if (input.options.stream !== undefined)
     throw new UsageError(['--stream does not apply to Redis, whose streams are keys; use --prefix'])
-  return new Filter(choiceOf(input))
+  return choiceOf(input)
 }
 
 const isAllDatabases = (url: string, { options }: Input) =>
@@ -61,13 +64,18 @@ const isAllDatabases = (url: string, { options }: Input) =>
 
 export function followOrCompareRedis(url: string, input: Input, shell: Shell): Promise<number> {
   const endpoint = endpointOf(url, input, shell)
-  keyFilterOf(input)
+  keyChoiceOf(input)
   const into = parseDatabase(String(input.options.database ?? 0), '--database')
   const source = new RedisSource(endpoint, isAllDatabases(url, input) ? null : into)
-  return followOrCompare(input, shell, async () => {
+  const named = input.options.continue
+  if (named !== undefined && !isRedisUrl(String(named)))
+    throw new UsageError(['--continue: expected the URL of the earlier import, such as redis://HOST:6379'])
+  const continued = named === undefined ? null : source.nameAt(endpointOf(String(named), input, shell))
+  const checked = async () => {
     if (input.options.follow === true) await source.check()
     return source
-  })
+  }
+  return followOrCompare(input, shell, checked, continued)
 }
 
 /**
@@ -82,6 +90,9 @@ export async function importServer(
   shell: Shell,
 ): Promise<number> {
   const { database: into, 'from-cursor': given } = input.options
+  const choice = keyChoiceOf(input)
+  const filter = new Filter(choice)
+  if (given !== undefined) choice.matches.skipKeys()
   const isFile = endpoint.local !== undefined
   const from = given === undefined ? null : String(given)
   const resumed = isAll ? /^(\d+)\/(.+)$/.exec(from ?? '') : null
@@ -91,6 +102,7 @@ export async function importServer(
       database,
       cursor === 'start' ? null : cursor,
       `${database}/`,
+      filter,
       nodes,
       input,
       shell,
@@ -103,6 +115,7 @@ export async function importServer(
           parseDatabase(String(into ?? 0), '--database'),
           from,
           '',
+          filter,
           nodes,
           input,
           shell,
@@ -134,7 +147,8 @@ export async function importServer(
       `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
     )
   const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
-  return isComplete && !(isFile && skipped.size > 0) ? exitCodes.done : exitCodes.failed
+  const status = isComplete && skipped.size === 0 ? exitCodes.done : exitCodes.failed
+  return reportMatches(choice.matches, shell.stderr, status)
 }
 
 /** `cursorPrefix` precedes the cursor that is printed after an interruption. */
@@ -143,6 +157,7 @@ async function importDatabase(
   into: number,
   from: string | null,
   cursorPrefix: string,
+  filter: Filter,
   nodes: Nodes,
   input: Input,
   shell: Shell,
@@ -159,12 +174,17 @@ async function importDatabase(
     const left = perSecond > 0 ? `, ${secondsText((total - done) / perSecond)} left` : ''
     progress.show({ done, total, detail: `${Math.round(perSecond)}/s${left}` })
   })
-  // After any error, the caller resumes with the cursor.
-  const follower = new Follower(selectedSource(source, keyFilterOf(input)), destination, {
+  let rejections = 0
+  // After any other error, the caller resumes with the cursor.
+  const follower: Follower = new Follower(selectedSource(source, filter), destination, {
     stop: source.ended.signal,
     abort: shell.signal,
     retryMs: 0,
     temporary: () => null,
+    rejection: error => {
+      const { written, kept } = follower.progress
+      return written + kept === 0 && ++rejections > rejectionsMax ? null : rejectionOf(error)
+    },
   })
   try {
     await follower.run(from)

@@ -26,6 +26,7 @@ import { stepMs } from './import-follow.ts'
 import { importRdb } from './import-rdb.ts'
 import { followOrCompareRedis, importRedis, isRedisUrl } from './import-redis.ts'
 import { jsonTextsOf } from './json-objects.ts'
+import { reportMatches } from './matches.ts'
 import { restoreTargetOf } from './restore-target.ts'
 import { choiceOf, selectionOptions } from './selection.ts'
 import { targetOf } from './write-target.ts'
@@ -38,6 +39,7 @@ export const importSubcommand: Subcommand = {
   summary: 'Import data from JSON lines, Redis or another cluster',
   group: 'data',
   isWrite: true,
+  maySucceedAfterSignal: () => true,
   positionals: [
     {
       name: 'source',
@@ -57,6 +59,10 @@ export const importSubcommand: Subcommand = {
       kind: 'boolean',
       describe: 'Make the running --follow of this source copy the rest, and exit with its result',
       elsewhere: ['switch', 'cutover', 'drain'],
+    },
+    continue: {
+      kind: 'text',
+      describe: 'Continue the import of this Redis URL, whose server the source has replaced',
     },
     vanished: {
       kind: 'text',
@@ -126,8 +132,10 @@ export const importSubcommand: Subcommand = {
     const [source] = input.positionals
     if (input.options.as !== undefined && [input.options.prefix ?? []].flat().length !== 1)
       throw new UsageError(["--as requires exactly one --prefix; --prefix '' selects all keys"])
-    if (isClusterUrl(source)) return await importCluster(source, input, shell)
     const mode = ['follow', 'finish', 'compare'].find(flag => input.options[flag] === true)
+    if (input.options.continue !== undefined && (mode === undefined || !isRedisUrl(source)))
+      throw new UsageError(['--continue needs a Redis URL and --follow'])
+    if (isClusterUrl(source)) return await importCluster(source, input, shell)
     if (mode !== undefined) {
       if (isRedisUrl(source)) return await followOrCompareRedis(source, input, shell)
       throw new UsageError([`--${mode} needs the URL of a running source, such as redis://HOST:6379`])
@@ -154,7 +162,7 @@ async function importLines(
   nodes: Nodes,
   input: Input,
   shell: Shell,
-): Promise<void> {
+): Promise<number> {
   const overwrite = input.options.overwrite === true
   const fromLine = integerOf(input.options['from-line'] ?? '1', '--from-line', 1, Number.MAX_SAFE_INTEGER)
   const database = parseDatabase(String(input.options.database ?? 0), '--database')
@@ -162,11 +170,16 @@ async function importLines(
   const existing = await target.streams()
   const created = new Map<string, number>()
   const restoring = restoreTargetOf(nodes, await nodes.connected(), true)
-  const filter = new Filter({ ...choiceOf(input), auditStream: await restoring.auditStream() })
+  const { matches, ...choice } = choiceOf(input)
+  if (fromLine > 1) matches.skipKeys()
+  const filter = new Filter({ ...choice, auditStream: await restoring.auditStream() })
   const selection: Selection = {
     key: (name, database) => filter.key(name, database),
     // A record that is meant for the audit stream gets the cluster's error.
-    appendsTo: name => filter.isAll || filter.stream(name) !== null,
+    appendsTo: name => {
+      matches.onStream(name)
+      return filter.isAll || filter.stream(name) !== null
+    },
     stream: name => {
       if (filter.stream(name) === null) return null
       if (created.has(name)) return name
@@ -179,6 +192,7 @@ async function importLines(
       { stream: name, partitions, partitioner, compact_after_ms = null, kafka_configs },
       isDone,
     ) => {
+      matches.onStream(name)
       if (filter.stream(name) === null) {
         if (filter.isAll) shell.stderr.write(`skipped: the stream ${name}, because it is the audit stream\n`)
         return
@@ -218,6 +232,7 @@ async function importLines(
   const { texts, numbering } = await jsonTextsOf(source, lineBytesMax)
   const onIgnored = ignoredFieldWarner(text => shell.stderr.write(text), numbering)
   const replaced = new ReplacedStreams(async name => {
+    matches.onStream(name)
     if (!existing.has(name) || filter.stream(name) === null) return false
     const obstacle = await obstacleIn(restoring)
     if (obstacle !== null)
@@ -256,6 +271,8 @@ async function importLines(
   const expiredText = expired > 0 ? `; ${expired} had expired` : ''
   const text = `imported: ${countText(keys, 'key')}, ${countText(geoObjects, 'geo object')}, ${countText(records, 'record')}${retainedText}${expiredText}`
   printResult(input, shell, { ...counts, geo_objects: geoObjects }, text)
+  if (filter.hasAllKeys && geoObjects + retained + expired > 0) matches.skipKeys()
+  return reportMatches(matches, shell.stderr)
 }
 
 function sourceOf(file: string | undefined, shell: Shell): AsyncIterable<Uint8Array | string> {

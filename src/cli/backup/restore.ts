@@ -2,7 +2,7 @@
 
 import { checkShards } from '../../backup/format/checks.ts'
 import { bytesOf, sizeOf } from '../../backup/format/manifest.ts'
-import { type Choice, Filter } from '../../backup/restore/filter.ts'
+import { Filter } from '../../backup/restore/filter.ts'
 import { restore } from '../../backup/restore/restore.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { AdminClient, RestoreRequest } from '../../gen/roundhouse/v1/admin.ts'
@@ -19,11 +19,12 @@ import {
 } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
 import { shellError } from '../core/remote-error.ts'
-import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { ByteBar } from './byte-bar.ts'
+import { reportMatches, streamsHint } from './matches.ts'
 import { reportJson, reportText } from './restore-report.ts'
 import { restoreTargetOf } from './restore-target.ts'
-import { choiceOf, selectionOptions } from './selection.ts'
+import { choiceOf, type Selected, selectionOptions } from './selection.ts'
 import { atOf, atOptions, type Source, withSource } from './source.ts'
 import { keyFileOption } from './storage.ts'
 
@@ -33,6 +34,7 @@ export const restoreSubcommand: Subcommand = {
   path: ['restore'],
   summary: 'Restore a backup into a new cluster, or selected keys and streams into any cluster',
   isWrite: true,
+  maySucceedAfterSignal: () => true,
   positionals: [
     {
       name: 'directory',
@@ -136,7 +138,7 @@ export const restoreSubcommand: Subcommand = {
 
 async function restoreFrom(
   { directory, manifest, damaged: known }: Source,
-  choice: Choice,
+  choice: Selected,
   nodes: Nodes,
   input: Input,
   shell: Shell,
@@ -144,6 +146,14 @@ async function restoreFrom(
   const checking = new ByteBar(shell.stderr, 'verify')
   const progress = new ByteBar(shell.stderr, 'restore', input.options['dry-run'] === true ? undefined : nodes)
   try {
+    const names = manifest.streams.map(({ name }) => name)
+    const missing = choice.streams.find(name => !names.includes(name))
+    if (missing !== undefined)
+      throw new RoundhouseError('BACKUP', {
+        directory,
+        why: `it has no stream ${missing}: ${streamsHint(missing, names)}`,
+      })
+    for (const name of names) choice.matches.onStream(name)
     const client = await nodes.connected()
     // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.
     const check = () =>
@@ -179,7 +189,10 @@ async function restoreFrom(
     const outcome = { report, manifest, filter, isDryRun: dryRun === true }
     const at = input.options.at === undefined ? {} : { at: manifest.started }
     printResult(input, shell, { ...reportJson(outcome), ...at }, reportText(outcome))
-    return exitCodes.done
+    // Whole shards are loaded without the filter.
+    if (filter.hasAllKeys && report.keys + report.places + report.kept + report.expired > 0)
+      choice.matches.skipKeys()
+    return reportMatches(choice.matches, shell.stderr)
   } finally {
     checking.stop()
     progress.stop()

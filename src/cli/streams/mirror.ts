@@ -8,6 +8,7 @@ import { fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { sum } from '../../lib/lists.ts'
 import { bytesText } from '../../lib/units.ts'
 import { destinationOf, keysOf } from '../backup/import-follow.ts'
+import { similarTo } from '../backup/matches.ts'
 import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
 import { ProgressBar } from '../core/progress.ts'
@@ -22,6 +23,7 @@ export const mirrorSubcommand: Subcommand = {
   summary: 'Copy streams from another cluster, and follow them',
   group: 'streams',
   isWrite: true,
+  maySucceedAfterSignal: ({ options }) => options.once !== true,
   options: {
     from: {
       kind: 'list',
@@ -74,7 +76,8 @@ export const mirrorSubcommand: Subcommand = {
 
 async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shell): Promise<number> {
   const given = [input.options.streams ?? '*'].flat()
-  const globs = given.flatMap(each => String(each).split(',')).map(each => new Glob(toLatin1(fromUtf8(each))))
+  const patterns = given.flatMap(each => String(each).split(','))
+  const globs = patterns.map(each => new Glob(toLatin1(fromUtf8(each))))
   const once = input.options.once === true
   const mirror = new Mirror({
     source,
@@ -83,6 +86,7 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
     isWanted: name => globs.some(glob => glob.matches(toLatin1(fromUtf8(name)))),
     keysOf: signal => keysOf(source, signal),
     signal: shell.signal,
+    log: line => shell.stderr.write(`${line}\n`),
   })
   const startedMs = Date.now()
   let advanced = { copied: 0, atMs: startedMs }
@@ -99,9 +103,24 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
     temporary,
   })
   const progress = new ProgressBar(shell.stderr, 'mirror', 'records')
-  const timer = setInterval(() => show(mirror, progress, startedMs), progressMs)
+  let hasWarned = false
+  const warn = () => {
+    const { available } = mirror
+    if (hasWarned || available === null) return
+    hasWarned = true
+    for (const [i, pattern] of patterns.entries())
+      if (!available.some(name => globs[i]!.matches(toLatin1(fromUtf8(name)))))
+        shell.stderr.write(
+          `warning: --streams ${JSON.stringify(pattern)} matches no stream: ${similarTo(pattern, available)}\n`,
+        )
+  }
+  const timer = setInterval(() => {
+    warn()
+    show(mirror, progress, startedMs)
+  }, progressMs)
   try {
     await follower.run(null).catch(error => shell.signal.aborted || Promise.reject(error))
+    warn()
     if (once && mirror.streams.size === 0 && !shell.signal.aborted)
       throw new RoundhouseError('NO_SUCH_STREAM', { stream: `${given.join(', ')} (at the source)` })
     show(mirror, progress, startedMs)
@@ -110,7 +129,8 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
     progress.stop()
   }
   report(mirror, input, shell)
-  return exitCodes.done
+  for (const text of mirror.failures.texts) shell.stderr.write(`not mirrored: ${text}\n`)
+  return mirror.failures.current.size === 0 ? exitCodes.done : exitCodes.failed
 }
 
 const partsOf = ({ streams }: Mirror) => [...streams.values()].flatMap(({ parts }) => parts)

@@ -2,7 +2,9 @@
 import { shardOfDatabase } from '../../api/databases.ts'
 import type { WatchCursor } from '../../api/watch-cursor.ts'
 import { decodeBytes } from '../../client/commands/reply.ts'
+import { CallError } from '../../client/core/call-error.ts'
 import { CompactedError, Watcher } from '../../client/watch/watch.ts'
+import { RoundhouseError } from '../../errors.ts'
 import type { Cluster } from '../streams/ports.ts'
 
 export interface FeedOptions {
@@ -73,6 +75,9 @@ export class Feed {
         for await (const { key } of this.watcher) options.onChange(key)
         return
       } catch (error) {
+        // The next subscription finds out whether the source has gone back behind the cursor.
+        if (error instanceof CallError && error.code === 'INVALID_ARGUMENT')
+          throw new RoundhouseError('NOT_READY', { why: `the source rejects a watch: ${error.message}` })
         if (!(error instanceof CompactedError)) throw error
         from = error.cursor
         options.onGap()

@@ -7,7 +7,6 @@ import { randomBytes } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { cursorText, parseCursor, type WatchCursor } from '../../api/watch-cursor.ts'
 import { type BackupSource, backUp } from '../../backup/dump/backup.ts'
 import { sharingMachine } from '../../backup/dump/pace.ts'
 import { type Manifest, readManifest, sizeOf } from '../../backup/format/manifest.ts'
@@ -16,7 +15,7 @@ import { readRowBlocks } from '../../backup/format/snapshot-file.ts'
 import type { Amounts } from '../../backup/progress.ts'
 import { fencesIn } from '../../backup/restore/fences.ts'
 import { type RestoreTarget, restore } from '../../backup/restore/restore.ts'
-import { hasCode, isTransient, RoundhouseError } from '../../errors.ts'
+import { hasCode, isTransient } from '../../errors.ts'
 import { flushedBefore } from '../../keyspace/flushes.ts'
 import { expiryIn } from '../../keyspace/geo/object-rows.ts'
 import { expiryOfHeader, prefixes, revisionOfHeader, systemRows } from '../../keyspace/rows/rows.ts'
@@ -26,7 +25,7 @@ import { bytesText } from '../../lib/units.ts'
 import { directoryStorage } from '../../objects/storage.ts'
 import { isReserved } from '../follow/ledger.ts'
 import { type Context, namesIn } from './context.ts'
-import { barrierOf } from './feed.ts'
+import { type Position, parsePosition, positionText } from './position.ts'
 import { catalogOf, groupsOf } from './reads.ts'
 import { streamEntry } from './streams.ts'
 
@@ -39,7 +38,7 @@ export interface FirstCopyPorts {
 export interface FirstCopy {
   readonly directory: string
   /** The copy has every change before this position, even if it has started over since. */
-  readonly from: WatchCursor
+  readonly from: Position
   readonly isDone: boolean
 }
 
@@ -53,30 +52,30 @@ const [headerCode, geoCode, clockCode] = [prefixes.header, prefixes.geoObject, p
   each.charCodeAt(0),
 )
 
-/** Returns the first copy that an earlier attempt has started, or records a new one. */
-export async function firstCopyOf({ source, ledger, signal }: Context): Promise<FirstCopy> {
+/** Returns the first copy that an earlier attempt has started, or records a new one that starts `now`. */
+export async function firstCopyOf({ ledger }: Context, now: Position): Promise<FirstCopy> {
   const entries = await namesIn(ledger, space)
   const [known] = entries
-    .map(entry => /^([0-9a-f]{32}) ([\d:,]+)$/.exec(String(entry)))
+    .map(entry => /^([0-9a-f]{32}) (\S+)$/.exec(String(entry)))
     .filter(each => each !== null)
   const id = known?.[1] ?? randomBytes(16).toString('hex')
-  const from = known === undefined ? await barrierOf(source, signal) : parseCursor(known[2]!)!
-  await ledger.add(space, [Buffer.from(`${id} ${positionOf(from)}`)])
+  const from = known === undefined ? now : parsePosition(known[2]!)!
+  await ledger.add(space, [Buffer.from(`${id} ${positionText(from)}`)])
   const directory = join(tmpdir(), `roundhouse-import-${id}`)
   return { directory, from, isDone: entries.some(entry => entry.equals(done)) }
 }
 
-export const positionOf = (cursor: WatchCursor) =>
-  cursorText(Object.entries(cursor).map(([shard, index]) => [Number(shard), index]))
-
-/** `onFences` is called before anything is written, if the source has fences. */
+/** Describes what it had to leave out. `onFences` is called before anything is written, if the source has fences. */
 export async function copyFirst(
   context: Context,
   { directory }: FirstCopy,
   ports: FirstCopyPorts,
   onFences: () => void,
-): Promise<void> {
+): Promise<string[]> {
   const { target, ledger, isCopied, signal } = context
+  const restoring = await ports.restoreTarget()
+  // This needs the right to restore, whose lack would otherwise show only after the whole source was read.
+  await restoring.readNote()
   ports.log(`first copy: reading the source into ${directory}`)
   const manifest =
     (await readManifest(directoryStorage(directory))) ?? (await backUpInto(directory, ports, signal))
@@ -105,7 +104,7 @@ export async function copyFirst(
     show(bytes, total)
   }
   const options = { ...selection, rule: 'overwrite', isDryRun: false, signal, onProgress } as const
-  const { skipped } = await restore(directory, uncompacted, await ports.restoreTarget(), options)
+  const { skipped } = await restore(directory, uncompacted, restoring, options)
   const names = new Set(selection.streams)
   const groups = await groupsOf(
     target,
@@ -117,13 +116,11 @@ export async function copyFirst(
   )
   await rm(directory, { recursive: true, force: true })
   // An offset that was lowered is written again by the first round.
-  const lost = skipped.find(({ what }) => !what.startsWith('group '))
-  if (lost !== undefined)
-    throw new RoundhouseError('IMPORT', {
-      source: `${context.source.address}`,
-      why: `${lost.what} cannot be copied, because ${lost.why}; replace or delete it, and run the import again`,
-    })
-  await ledger.add(space, [done])
+  const lost = skipped.filter(({ what }) => !what.startsWith('group '))
+  if (lost.length === 0) await ledger.add(space, [done])
+  return lost.map(
+    ({ what, why }) => `${what}, because ${why}; replace or delete it, and run the import again`,
+  )
 }
 
 function progressOf({ log }: FirstCopyPorts, verb: string): (bytes: number, total: number) => void {

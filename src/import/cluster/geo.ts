@@ -9,6 +9,7 @@ import { restoreFences } from '../../backup/restore/fences.ts'
 import { batchesOf } from '../../backup/restore/streams/restore-streams.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { nameOf } from '../../keyspace/geo/object-rows.ts'
+import { quote } from '../../lib/bytes.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
 import type { Cluster } from '../streams/ports.ts'
 import { differingObjects } from './compare.ts'
@@ -70,7 +71,9 @@ export class GeoCopy {
     for (const [name, { feed }] of this.followed)
       if (!namespaces.has(name) && this.followed.delete(name)) feed.close()
     for (const name of namespaces) {
-      if (this.followed.has(name)) continue
+      const known = this.followed.get(name)
+      if (known !== undefined && isUnknown) known.changed = null
+      if (known !== undefined) continue
       const onGap = () => {
         followed.changed = null
       }
@@ -94,25 +97,34 @@ export class GeoCopy {
     }
   }
 
-  /** Copies the objects whose changes have been reported. */
-  async copy(): Promise<void> {
+  /** Copies the objects whose changes have been reported. Returns false if a namespace has failed. */
+  async copy(): Promise<boolean> {
     this.changedCount = 0
+    let isComplete = true
     for (const [name, followed] of this.followed) {
       const { changed } = followed
       followed.changed = new Set()
       const namespace = Buffer.from(name, 'latin1')
-      if (changed === null)
-        for await (const page of differingObjects(this.context, namespace))
-          await this.copyObjects(
-            namespace,
-            page.map(({ id }) => id),
-          )
-      for (const some of batchesOf([...(changed ?? [])], geoLimits.idsAtOnce))
+      const copy = () => this.copyChanged(namespace, changed).then(() => true)
+      if (await this.context.failures.attempt(`geo namespace ${quote(namespace)}`, copy)) continue
+      followed.changed = null
+      isComplete = false
+    }
+    return isComplete
+  }
+
+  private async copyChanged(namespace: Buffer, changed: Followed['changed']): Promise<void> {
+    if (changed === null)
+      for await (const page of differingObjects(this.context, namespace))
         await this.copyObjects(
           namespace,
-          some.map(id => Buffer.from(id, 'latin1')),
+          page.map(({ id }) => id),
         )
-    }
+    for (const some of batchesOf([...(changed ?? [])], geoLimits.idsAtOnce))
+      await this.copyObjects(
+        namespace,
+        some.map(id => Buffer.from(id, 'latin1')),
+      )
   }
 
   private async copyObjects(namespace: Buffer, ids: readonly Buffer[]): Promise<void> {
@@ -142,9 +154,12 @@ export class GeoCopy {
   }
 
   async createFences(fences: readonly FenceLine[]): Promise<void> {
-    const { target, ledger } = this.context
+    const { target, ledger, failures } = this.context
     await ledger.add('fences', fences.map(fenceEntry))
-    await restoreFences(fences, { run: (command, args) => run(target, command, args) }, 'replace')
+    for (const each of fences)
+      await failures.attempt(`fence ${each.fence} in ${JSON.stringify(each.namespace)}`, () =>
+        restoreFences([each], { run: (command, args) => run(target, command, args) }, 'replace'),
+      )
   }
 
   /** Deletes the fences that an earlier drain has created. */

@@ -4,6 +4,7 @@ import { jsonOf } from '../../api/json/bytes.ts'
 import { restoreGroup } from '../../backup/restore/by-commands.ts'
 import { batchesOf, offsetsPerCallMax } from '../../backup/restore/streams/restore-streams.ts'
 import type { Stream } from '../../gen/roundhouse/v1/streams.ts'
+import { quote } from '../../lib/bytes.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
 import type { Context } from './context.ts'
 import { callsMax, groupsOf, type Offsets, run } from './reads.ts'
@@ -21,21 +22,27 @@ export class GroupsCopy {
     this.written = null
   }
 
-  /** `copies` are the copied streams as the destination has them. */
-  async write(wanted: ReadonlyMap<string, Offsets>, copies: readonly Stream[]): Promise<void> {
-    const written = this.written ?? (await groupsOf(this.context.target, copies))
+  /** `copies` are the copied streams as the destination has them. Offsets in other streams are left out. */
+  async write(all: ReadonlyMap<string, Offsets>, copies: readonly Stream[]): Promise<void> {
+    const { target, failures } = this.context
+    const written = this.written ?? (await groupsOf(target, copies))
     const ids = new Map(copies.map(({ name, id }) => [name, Number(id)]))
+    const after = new Map<string, Offsets>()
     this.forget()
-    await inParallel([...new Set([...wanted.keys(), ...written.keys()])], callsMax.narrow, group =>
-      this.writeGroup(Buffer.from(group, 'latin1'), ids, wanted.get(group), written.get(group)),
-    )
-    this.written = wanted
+    await inParallel([...new Set([...all.keys(), ...written.keys()])], callsMax.narrow, async group => {
+      const name = Buffer.from(group, 'latin1')
+      const wanted = new Map([...(all.get(group) ?? [])].filter(([, { stream }]) => ids.has(stream)))
+      const write = () => this.writeGroup(name, ids, wanted, written.get(group)).then(() => wanted)
+      const offsets = (await failures.attempt(`group ${quote(name)}`, write)) ?? written.get(group)
+      if (offsets?.size) after.set(group, offsets)
+    })
+    this.written = after
   }
 
   private async writeGroup(
     name: Buffer,
     ids: ReadonlyMap<string, number>,
-    wanted: Offsets = new Map(),
+    wanted: Offsets,
     written: Offsets = new Map(),
   ): Promise<void> {
     const { target, ledger } = this.context

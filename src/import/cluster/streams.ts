@@ -6,9 +6,10 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { hasCode, RoundhouseError } from '../../errors.ts'
-import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { type Stream, type StreamPartition, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../lib/in-parallel.ts'
-import { isWritten } from '../streams/reads.ts'
+import type { PartitionMirror } from '../streams/partition-mirror.ts'
+import { consume, isWritten } from '../streams/reads.ts'
 import { partitionsAtOnce, StreamMirror } from '../streams/stream-mirror.ts'
 import { type Context, namesIn } from './context.ts'
 import { GroupsCopy } from './groups.ts'
@@ -31,6 +32,8 @@ export const deletionSettings = ({
   compactAfterMs,
 })
 
+const nameIn = (entry: string) => entry.slice(entry.indexOf(' ') + 1)
+
 const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
 
 export class StreamsCopy {
@@ -39,6 +42,8 @@ export class StreamsCopy {
   private readonly groups: GroupsCopy
   /** By entry. It has every stream in the ledger, with null until its mirror is open. */
   private readonly mirrors = new Map<string, StreamMirror | null>()
+  /** The starts that the destination has denied, and that are left to its retention. */
+  private readonly retained = new WeakMap<PartitionMirror, number>()
   private truncatedMs = Number.NEGATIVE_INFINITY
 
   private constructor(context: Context, overwrites: boolean) {
@@ -53,26 +58,32 @@ export class StreamsCopy {
     return copy
   }
 
-  /** Copies everything that the source had when it was called. */
+  /** Copies everything that the source had when it was called, and returns the streams that have not failed. */
   async sync(): Promise<readonly Stream[]> {
-    const { source, isCopied } = this.context
+    const { source, isCopied, failures } = this.context
     const streams = (await catalogOf(source)).streams.filter(({ name }) => isCopied(name))
     const entries = new Set(streams.map(streamEntry))
-    for (const entry of this.mirrors.keys()) if (!entries.has(entry)) await this.delete(entry)
+    for (const entry of this.mirrors.keys())
+      if (!entries.has(entry)) await failures.attempt(`stream ${nameIn(entry)}`, () => this.delete(entry))
     // Offsets are read before the ends of the partitions, so that no offset is ahead of the copied records.
     const groups = await groupsOf(source, streams)
     const followsRetention = performance.now() - this.truncatedMs >= retentionMs
     if (followsRetention) this.truncatedMs = performance.now()
-    const plans = await inParallel(streams, callsMax.wide, stream =>
-      this.plan(stream, followsRetention || !hasRetention(stream)).catch(error =>
-        this.requireDeleted(stream, error),
-      ),
+    const plans = await inParallel(streams, callsMax.wide, async stream =>
+      ((await this.attempt(stream, () => this.plan(stream))) ?? []).map(each => ({ ...each, stream })),
     )
-    await inParallel(plans.flat(), partitionsAtOnce, copy => copy())
+    await inParallel(plans.flat(), partitionsAtOnce, async ({ stream, part, ranges }) => {
+      const range = ranges.source!
+      if (!(await this.attempt(stream, () => part.run(ranges).then(() => true)))) return
+      // A consumer's offset can be at the end of an empty partition, so that end must not wait.
+      if (followsRetention || !hasRetention(stream) || range.startOffset === range.endOffset)
+        await this.attempt(stream, () => this.followStart(stream, part, range), 'the truncation of stream')
+    })
     this.context.signal.throwIfAborted()
-    const copies = streams.flatMap(stream => this.mirrors.get(streamEntry(stream))?.copy ?? [])
+    const copied = streams.filter(({ name }) => !failures.current.has(`stream ${name}`))
+    const copies = copied.flatMap(stream => this.mirrors.get(streamEntry(stream))?.copy ?? [])
     await this.groups.write(groups, copies)
-    return streams
+    return copied
   }
 
   async finish(): Promise<void> {
@@ -81,34 +92,54 @@ export class StreamsCopy {
     this.groups.forget()
     await inParallel(await this.sync(), callsMax.wide, async stream => {
       const mirror = this.mirrors.get(streamEntry(stream))
-      if (mirror != null) await setDeletion(mirror, stream)
+      if (mirror != null) await this.attempt(stream, () => setDeletion(mirror, stream))
     })
   }
 
-  /** Copies the settings, and returns the work for each partition. */
-  private async plan(stream: Stream, followsStart: boolean): Promise<(() => Promise<unknown>)[]> {
+  /** Copies the settings, and returns the partitions. */
+  private async plan(stream: Stream) {
     const mirror = this.mirrors.get(streamEntry(stream)) ?? (await this.create(stream))
     await setDeletion(mirror, {})
     const { kafkaConfigs: configs, partitions: count } = stream
     if (!isDeepStrictEqual(mirror.copy.kafkaConfigs, configs))
       await mirror.change({ kafkaConfigs: { configs } })
-    return (await mirror.plan(count)).map(({ part, ranges }) => {
-      const { startOffset, endOffset, timestampMs } = ranges.source!
-      const copy = async () => {
-        await part.run(ranges)
-        // A consumer's offset can be at the end of an empty partition, so that end must not wait.
-        if (followsStart || startOffset === endOffset) await part.startAt(Number(startOffset), timestampMs)
-      }
-      return () => copy().catch(error => this.requireDeleted(stream, error))
+    return await mirror.plan(count)
+  }
+
+  private async followStart(stream: Stream, part: PartitionMirror, range: StreamPartition): Promise<void> {
+    const start = Number(range.startOffset)
+    if (this.retained.get(part) === start) return
+    await part.startAt(start, range.timestampMs).catch(async error => {
+      if (!hasCode(error, 'DENIED') || !(await this.isRetention(stream, range))) throw error
+      this.retained.set(part, start)
     })
   }
 
+  /** Whether the copy's own retention will delete its records before the source's start, once it is turned on. */
+  private async isRetention({ name, retentionMs, retentionBytes }: Stream, range: StreamPartition) {
+    const last = { stream: name, partition: range.partition, offset: range.startOffset - 1n }
+    const [record] = await consume(this.context.target, last).catch(error =>
+      hasCode(error, 'OFFSET_OUT_OF_RANGE') ? [] : Promise.reject(error),
+    )
+    if (record === undefined) return false
+    return (
+      retentionBytes !== undefined ||
+      (retentionMs !== undefined && record.timestampMs + retentionMs <= Date.now())
+    )
+  }
+
+  private attempt<Result>(stream: Stream, work: () => Promise<Result>, kind = 'stream') {
+    return this.context.failures.attempt(`${kind} ${stream.name}`, () =>
+      work().catch(error => this.requireDeleted(stream, error)),
+    )
+  }
+
   /** Rethrows the error unless the source has deleted the stream meanwhile. The next round deletes the copy. */
-  private async requireDeleted({ id }: Stream, error: unknown): Promise<[]> {
+  private async requireDeleted({ id }: Stream, error: unknown): Promise<undefined> {
     const mayBeDeleted = hasCode(error, 'NO_SUCH_STREAM', 'MIRROR', 'INVALID_ARGUMENT')
     if (!mayBeDeleted || (await catalogOf(this.context.source)).streams.some(each => each.id === id))
       throw error
-    return []
+    return undefined
   }
 
   private async create(stream: Stream): Promise<StreamMirror> {
@@ -137,7 +168,7 @@ export class StreamsCopy {
   }
 
   private async delete(entry: string): Promise<void> {
-    await this.deleteCopy(entry.slice(entry.indexOf(' ') + 1))
+    await this.deleteCopy(nameIn(entry))
     await this.context.ledger.remove('streams', [Buffer.from(entry)])
     this.mirrors.delete(entry)
   }

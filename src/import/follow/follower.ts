@@ -3,6 +3,7 @@
  * Each is read again after it was named, so its last copy has its last value, whatever the order of the changes.
  */
 import { setMaxListeners } from 'node:events'
+import { quote } from '../../lib/bytes.ts'
 import { pause } from '../../lib/clock.ts'
 import type { ChangeSource, Changes, Retry, Subscription } from '../source.ts'
 import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Round } from './backlog.ts'
@@ -21,7 +22,7 @@ export interface FollowOptions {
   readonly vanished?: VanishedRule
   /** Returns the message of an error after which to try again, and null for any other. `hasCopied` rules out wrong settings. */
   temporary(error: unknown, hasCopied: boolean): string | null
-  /** Returns the reason to leave out a key whose write fails with this error, or null if the key is not the cause. */
+  /** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
   rejection?(error: unknown): string | null
   log?(line: string): void
 }
@@ -65,6 +66,8 @@ export class Follower {
   private readonly leftOut = new Map<string, string>()
   /** The keys that did not fit into `leftOut`, by reason. They are not tried again, and can be counted repeatedly. */
   private readonly moreLeftOut = new Map<string, LeftOut>()
+  /** The reasons that were logged. */
+  private readonly reasons = new Set<string>()
   private readonly source: ChangeSource
   private readonly destination: Destination
   private readonly options: FollowOptions
@@ -355,7 +358,7 @@ export class Follower {
       )
     })
     if (typeof copied === 'string') {
-      // One key makes the destination reject a whole call, so the others are found by halving.
+      // One key makes a whole call fail, so the others are found by halving.
       const half = entries.length >> 1
       if (half === 0) this.leaveOut(entries[0]!.id, copied)
       else
@@ -374,6 +377,8 @@ export class Follower {
   }
 
   private leaveOut(id: string, reason: string): void {
+    if (this.reasons.size < this.reasons.add(reason).size)
+      this.options.log?.(`cannot copy keys ${reason}, such as ${quote(nameOf(id))}`)
     if (this.leftOut.size < leftOutMax || this.leftOut.has(id)) this.leftOut.set(id, reason)
     else countIn(this.moreLeftOut, reason, id)
   }

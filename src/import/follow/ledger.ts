@@ -3,12 +3,12 @@
  * the last database, where applications rarely see them:
  *
  * ```
- *  roundhouse:import:ID          hash: source, aliases, lineage, owner, position, drained, finish, result
+ *  roundhouse:import:ID          hash: source, lineage, owner, position, drained, finish, result
  *  roundhouse:import:ID:SPACE    set: the names that were copied into a database, or into a space of the source's choice
  * ```
  *
  * A name is added before its data is written and removed after its data is deleted. Nothing else is ever deleted.
- * The ID comes from the source's address, which proves nothing about the server behind it: see vanished.ts.
+ * The ID comes from the source's address, which proves nothing about the server behind it: see continuation.ts.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { databaseCount } from '../../api/databases.ts'
@@ -36,9 +36,8 @@ type Space = number | string
 type Field = 'position' | 'lineage' | 'finish' | 'result'
 
 export class Ledger {
+  readonly source: string
   private readonly client: Client<Buffer>
-  private readonly source: string
-  private readonly aliases: readonly string[]
   private readonly key: string
   private readonly owner = randomBytes(8).toString('hex')
   /**
@@ -49,24 +48,20 @@ export class Ledger {
   private readonly loads = new Map<Space, Promise<void>>()
 
   /** `client` must use `ledgerDatabase`. */
-  constructor(client: Client<Buffer>, source: string, aliases: readonly string[] = []) {
+  constructor(client: Client<Buffer>, source: string) {
     this.client = client
-    this.aliases = aliases
     this.source = source
     // The key is also a pattern for SCAN, so it must have no special characters.
     this.key = prefix + createHash('sha256').update(source).digest('hex').slice(0, 16)
   }
 
-  /** Returns the ledger that the source has under another of its names, if any. The node that was named may have failed. */
-  async orEarlier(): Promise<Ledger> {
-    if ((await this.state()) !== 'none') return this
-    for (const key of (await this.keysWith(prefix)).filter(({ length }) => length === this.key.length)) {
-      const [source, aliases] = (await this.client.hmget(key, 'source', 'aliases')).map(String)
-      const ours = [this.source, ...this.aliases]
-      if ([source!, ...aliases!.split('\n')].some(name => ours.includes(name)))
-        return new Ledger(this.client, source!, ours)
-    }
-    return this
+  /** Returns the ledgers of all other imports. */
+  async others(): Promise<Ledger[]> {
+    const keys = (await this.keysWith(prefix)).filter(({ length }) => length === this.key.length)
+    const sources = await Promise.all(keys.map(key => this.client.hget(key, 'source')))
+    return sources
+      .filter(source => source !== null && String(source) !== this.source)
+      .map(source => new Ledger(this.client, String(source)))
   }
 
   async state(): Promise<'none' | 'interrupted' | 'drained'> {
@@ -81,7 +76,7 @@ export class Ledger {
     // After a drain, clients may have changed the destination, so everything must be copied again.
     const obsolete = (await this.state()) === 'drained' ? ['position'] : []
     await this.client.atomic([
-      ['HSET', this.key, 'source', this.source, 'aliases', this.aliases.join('\n'), 'owner', this.owner],
+      ['HSET', this.key, 'source', this.source, 'owner', this.owner],
       ['HDEL', this.key, 'drained', 'finish', 'result', ...obsolete],
       ...released.map(space => ['UNLINK', `${this.key}:${space}`] as const),
       ...(await this.keysWith(this.key)).map(key => ['PERSIST', key] as const),

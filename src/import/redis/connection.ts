@@ -121,7 +121,11 @@ export class RedisConnection {
   rejection({ code, text }: ErrorReply): Error {
     const at = this.address
     if (temporaryText.test(text)) return new RemoteError('NOT_READY', `${at} is not ready: ${text}`)
+    // A Roundhouse node has no error code of its own for this.
+    if (text.startsWith('ERR reply too large')) return new RemoteError('REPLY_TOO_LARGE', `${at}: ${text}`)
     switch (code) {
+      case 'DAMAGED_KEY':
+        return new RemoteError('DAMAGED_KEY', `${at}: ${text}`)
       case 'NOAUTH':
         return new RemoteError(
           'UNAUTHENTICATED',

@@ -75,7 +75,8 @@ export class RedisKeys implements KeyReader {
     const missing: Buffer[] = []
     for await (const [connection, , some] of this.byMaster(database, names))
       for (const [i, reply] of (await connection.send(some.map(name => ['EXISTS', name]))).entries()) {
-        if (reply instanceof ErrorReply && !isKeyDenied(reply)) throw connection.rejection(reply)
+        if (reply instanceof ErrorReply && !isKeyDenied(reply) && reply.code !== 'DAMAGED_KEY')
+          throw connection.rejection(reply)
         if (reply === 0) missing.push(some[i]!)
       }
     return missing

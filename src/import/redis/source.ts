@@ -66,16 +66,23 @@ export class RedisSource implements Source {
     this.seed = seed
     this.isAll = into === null
     this.databases = into === null ? Array.from({ length: databaseCount }, (_, i) => i) : [into]
-    this.name = this.nameAt(addressOf(seed))
+    this.name = this.nameAt(seed)
   }
 
-  get aliases(): readonly string[] {
-    return [...this.nodes.map(addressOf), ...this.infos.flatMap(idsIn)].map(each => this.nameAt(each))
-  }
-
-  private nameAt(server: string): string {
+  /** The name that this selection has at another address. */
+  nameAt(server: RedisEndpoint): string {
     const selection = this.isAll ? '' : `/${this.seed.database} (into database ${this.databases[0]})`
-    return `redis://${server}${selection}`
+    return `redis://${addressOf(server)}${selection}`
+  }
+
+  async identify() {
+    const controller = new AbortController()
+    if (this.infos.length === 0) await this.discover(controller.signal).finally(() => controller.abort())
+    const replicas = this.infos.filter(info => fieldOf(info, 'role') === 'slave')
+    return {
+      processes: this.infos.flatMap(info => fieldOf(info, 'run_id') ?? []),
+      replicated: replicas.flatMap(info => fieldOf(info, 'master_replid') ?? []),
+    }
   }
 
   /** Throws unless the source can be followed. It changes nothing. */
@@ -104,6 +111,12 @@ export class RedisSource implements Source {
     changes.everything(this.databases, this.hasSubscribed ? 'changes may have been missed' : null)
     this.hasSubscribed = true
     return subscription
+  }
+
+  whyEmpty(): string | null {
+    const used = new Set(this.infos.flatMap(info => [...keyCountsIn(info).keys()]))
+    if (this.isAll || used.size === 0 || used.has(this.seed.database)) return null
+    return `database ${this.seed.database} of the URL has no keys: the source has keys in database ${[...used].join(', ')}`
   }
 
   remarks() {

@@ -162,6 +162,8 @@ export class PartitionMirror {
     if (start <= this.start) return
     const { target, stream: name, partition } = this.options
     const copy = rangeOf((await describe(target, name)).partitions[partition]!)
+    // This comes first, so that a destination which denies truncations is not left with the placeholder below.
+    if (copy.start < start) await this.truncate(Math.min(start, copy.end))
     // The source has no records, but the next one here must get the same offset. Only an append can move the end.
     if (copy.end < start) {
       const records = [Record.fromPartial({ timestampMs })]
@@ -172,8 +174,8 @@ export class PartitionMirror {
           // A response was lost, and the retry has found the record.
           if (!isRange(error)) throw error
         })
+      await this.truncate(start)
     }
-    if (copy.start < start) await this.truncate(start)
     this.start = start
   }
 

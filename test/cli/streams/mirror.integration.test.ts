@@ -156,6 +156,15 @@ describe('mirror', () => {
     assert.equal((await held(here, 'orders')).end, 3)
   })
 
+  it('copies the other streams if one fails, and exits with status 1', async () => {
+    for (const name of ['audit', 'orders']) await create(existing, name, 1)
+    await create(here, 'audit', 2)
+    await produce(existing, 'orders', 0, 'a')
+    const { exit, err } = await run('--once')
+    assert.match(`${exit} ${err}`, /^1 .*not mirrored: stream audit: .*2 partitions here/s)
+    assert.deepEqual(await values(here, 'orders'), ['a'])
+  })
+
   it('stops if the source stream is recreated under the same name', async () => {
     await create(existing, 'orders', 1)
     await produce(existing, 'orders', 0, 'a')

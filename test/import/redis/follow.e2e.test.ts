@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
+import { type AddressInfo, createConnection, createServer } from 'node:net'
 import { join } from 'node:path'
+import { pipeline } from 'node:stream'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Queue, Worker } from 'bullmq'
@@ -488,6 +491,74 @@ describe('an import that follows Redis', () => {
     // The flag also resumes a completed import of the same server.
     await start(t, urlOf(redis!), '--follow', '--overwrite', '--vanished', 'delete').drain()
     assert.equal(await target('DBSIZE'), 0)
+  })
+
+  /** Returns a promoted replica of the source, which shares its replication ID. */
+  async function split(t: TestContext) {
+    await source('CONFIG SET repl-diskless-sync-delay 0')
+    const server = (await RealRedis.start('--databases', '17', '--replicaof', '127.0.0.1', `${redis!.port}`))!
+    const connection = await RedisConnection.open(server.port)
+    t.after(() => server.stop('SIGKILL'))
+    const call = async (line: string) => String(await connection.call(line.split(' ')))
+    await eventually('the replica', deadlineMs, async () =>
+      /link_status:up/.test(await call('INFO replication')),
+    )
+    await call('REPLICAOF NO ONE')
+    return { port: server.port, call }
+  }
+
+  test('leaves the import of a master alone when its promoted replica is imported', async t => {
+    await source('SET shared 1')
+    const other = await split(t)
+    await Promise.all([source('SET first 1'), other.call('SET second 1')])
+    const first = await follow(t)
+    await start(t, urlOf(other), '--follow', '--overwrite').drain()
+    await source('SET late 1')
+    assert.equal((await start(t, urlOf(redis!), '--finish').ended).exit, 0)
+    assert.equal((await first.ended).exit, 0)
+    assert.deepEqual(await target('MGET shared first second late'), ['1', '1', '1', '1'])
+  })
+
+  test('continues the import of another process only if that is named', async t => {
+    await source('SET shared 1')
+    const other = await split(t)
+    await source('SET first 1')
+    let { port } = redis!
+    const tunnel = createServer(client => {
+      const server = createConnection(port, '127.0.0.1')
+      pipeline(client, server, client, () => {})
+    }).listen(0, '127.0.0.1')
+    await once(tunnel, 'listening')
+    t.after(() => void tunnel.close())
+    const url = urlOf(tunnel.address() as AddressInfo)
+    const first = spawn(t, url)
+    await first.prints(/^following/m)
+    await first.kill()
+    port = other.port
+    for (const [args, expected] of [
+      [[url, '--overwrite'], `another server process.*--continue ${url}`],
+      [[urlOf(other)], `the destination has 2 keys.*--continue ${url}`],
+      [[url, '--continue', urlOf(other)], 'there is no import of'],
+    ] as const) {
+      const { exit, err } = await start(t, ...args, '--follow').ended
+      assert.match(`${exit} ${err}`, new RegExp(`^1 .*${expected}`))
+    }
+    assert.equal(await target('GET first'), '1')
+    await start(t, urlOf(other), '--follow', '--continue', url).following()
+    assert.equal((await start(t, urlOf(other), '--finish').ended).exit, 0)
+    assert.deepEqual(await target('MGET shared first'), ['1', null])
+  })
+
+  test('reports a prefix or a database that matches nothing', async t => {
+    await source('SET user:1 ada')
+    for (const flags of [[], ['--compare']]) {
+      const { exit, err } = await start(t, urlOf(redis!), '--prefix', 'user:*', ...flags).ended
+      assert.match(`${exit} ${err}`, /^1 error: .*try --prefix 'user:'/)
+    }
+    const followed = await (await follow(t, '--prefix', 'user:*')).stop()
+    assert.match(`${followed.exit} ${followed.err}`, /^1 .*try --prefix 'user:'/s)
+    const empty = await start(t, `${urlOf(redis!)}/2`, '--database', '2', '--compare').ended
+    assert.match(`${empty.exit} ${empty.err}`, /^1 warning: database 2 .*keys in database 0/)
   })
 
   test('retries no call once it is abandoned, since that could be applied after a switch', async t => {
