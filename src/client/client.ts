@@ -29,6 +29,7 @@ import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './
 import { agentOf } from './core/agent.ts'
 import type { EngineReply } from './core/call.ts'
 import { checkDatabase } from './core/check-database.ts'
+import { unreachableMsDefault } from './core/discovery.ts'
 import { Engine } from './core/engine.ts'
 import { engineDefaults } from './core/engine-options.ts'
 import { type Duration, type Input, inputBytes, invalidInput } from './core/input.ts'
@@ -40,6 +41,7 @@ import {
   type Kinds,
   oneOf,
   optionsOf,
+  orInfinity,
   size,
   text,
   wordsOf,
@@ -97,6 +99,11 @@ export interface ConnectOptions extends CallOptions {
         readonly maxPause?: Duration | undefined
       }
     | undefined
+  /**
+   * Watches, subscriptions, consumers, blocking pops and waits for a lock fail with UNREACHABLE once no node has been
+   * reachable for this long. The default is `30s`, and with Infinity they keep trying.
+   */
+  readonly unreachableTimeout?: Duration | undefined
   /** The maximum number of calls in flight; others wait in the client. The default is 1,024. */
   readonly maxInFlight?: number | undefined
   /** The maximum number of waiting calls; more are rejected with QUEUE_FULL. By default only `maxBytes` limits them. */
@@ -152,6 +159,7 @@ const connectOptions = {
   database: integer(0, databaseCount - 1),
   ...callOptions,
   retry: any<NonNullable<ConnectOptions['retry']>>(),
+  unreachableTimeout: orInfinity(duration(1)),
   maxInFlight: integer(1, 100_000),
   maxQueued: integer(0, 1_000_000),
   maxBytes: size(1, 2 ** 31),
@@ -209,7 +217,11 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
     },
   })
   try {
-    await engine.nodes.connect(settings.timeoutMs, settings.signal)
+    await engine.nodes.connect(
+      settings.timeoutMs,
+      settings.signal,
+      options.unreachableTimeout ?? unreachableMsDefault,
+    )
     await checkDatabase(engine, settings)
   } catch (error) {
     await engine.destroy()

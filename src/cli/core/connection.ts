@@ -20,6 +20,7 @@ import { decodeBytes } from '../../client/commands/reply.ts'
 import { defaultNodes, parseAddresses } from '../../client/core/addresses.ts'
 import { agentOf } from '../../client/core/agent.ts'
 import { checkDatabase } from '../../client/core/check-database.ts'
+import { unreachableMsDefault } from '../../client/core/discovery.ts'
 import { Engine } from '../../client/core/engine.ts'
 import { engineDefaults } from '../../client/core/engine-options.ts'
 import { statusFailure } from '../../client/core/failure.ts'
@@ -275,10 +276,16 @@ export class Nodes {
 
   /**
    * A client for many or long calls. It routes to leaders and follows leader changes. Ctrl-C does not abort its calls.
+   * Its watches and consumers wait for an unreachable cluster, because an import or a mirror must outlast an outage.
    */
-  async connected(): Promise<Client<Buffer>> {
-    await this.withShellErrors(() => this.engine.nodes.connect(0, this.signal))
+  async connected(unreachableMs = Number.POSITIVE_INFINITY): Promise<Client<Buffer>> {
+    await this.withShellErrors(() => this.engine.nodes.connect(0, this.signal, unreachableMs))
     return await this.clientWith(null)
+  }
+
+  /** Like `connected`, for a subcommand that only prints what arrives. It fails when the cluster stays unreachable. */
+  listening(): Promise<Client<Buffer>> {
+    return this.connected(Math.max(this.timeoutMs, unreachableMsDefault))
   }
 
   /** The client is imported lazily, because most subcommands make only one call. */
@@ -358,7 +365,7 @@ export function withClient(
   work: (client: Client<Buffer>) => Promise<void>,
 ): Promise<number> {
   return withNodes(input, shell, async nodes =>
-    work((await nodes.connected()).with({ signal: shell.signal })),
+    work((await nodes.listening()).with({ signal: shell.signal })),
   )
 }
 

@@ -56,7 +56,7 @@ export const subscribeSubcommand: Subcommand = {
     const max =
       options.max === undefined ? Infinity : integerOf(options.max, '--max', 1, Number.MAX_SAFE_INTEGER)
     return await withNodes(input, shell, async nodes => {
-      const client = await nodes.connected()
+      const client = await nodes.listening()
       const onReconnect = () =>
         stderr.write('subscribed again after a failure; messages may have been lost\n')
       const subscription = client[options.pattern === true ? 'psubscribe' : 'subscribe'](positionals, {

@@ -85,7 +85,7 @@ export const consumeSubcommand: Subcommand = {
         onSkip: (text: string) => stderr.write(`${text}\n`),
       } as ConsumeOptions
       const stream = streamOf(input)
-      const client = await nodes.connected()
+      const client = await nodes.listening()
       const consumer = client.consume(stream, options)
       const close = () => void consumer.close()
       signal.addEventListener('abort', close, { once: true })

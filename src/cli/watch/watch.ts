@@ -57,7 +57,7 @@ export const watchSubcommand: Subcommand = {
       if (cursor === null)
         throw new UsageError([`--from: ${JSON.stringify(from)} is not a cursor, such as 0:12,1:9`])
       const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
-      const client = await nodes.connected()
+      const client = await nodes.listening()
       const target = key === undefined ? { prefix: String(prefix) } : { key }
       const watcher = client.watch({ ...target, from: cursor })
       const close = () => watcher.close()

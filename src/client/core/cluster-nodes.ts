@@ -6,8 +6,11 @@
  */
 
 import type { ClusterTime } from '../../api/cluster-time.ts'
+import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
 import { aborted, rejectionOf } from './call.ts'
+import { Discovery } from './discovery.ts'
+import { type Failure, unreachable } from './failure.ts'
 import { type LinkOptions, NodeLink } from './node-link.ts'
 import { type ConnectFailure, probe } from './probe.ts'
 import { ShardMap } from './shard-map.ts'
@@ -28,8 +31,6 @@ interface Owner {
 
 /** The minimum interval between map requests, however many calls fail. */
 const mapPauseMs = 200
-/** An older map is refreshed when the client is used, because nodes can join and leave without causing errors. */
-const mapAgeMsMax = 60_000
 const mapTimeoutMs = 2_000
 /** The pause between rounds of connection attempts. */
 const connectPauseMs = 100
@@ -41,6 +42,7 @@ export class ClusterNodes {
   private readonly options: ClusterNodesOptions
   private readonly owner: Owner
   private readonly links = new Map<string, NodeLink>()
+  private readonly discovery = new Discovery(this)
   private turn = Math.floor(Math.random() * 1024)
   private mapRequestedMs = Number.NEGATIVE_INFINITY
   private mapRequest: Promise<void> | null = null
@@ -52,11 +54,26 @@ export class ClusterNodes {
     this.map = new ShardMap(options.addresses)
   }
 
-  /** Resolves when a node has responded to the map request, even with an error. Rejects at the deadline. */
-  async connect(timeoutMs: number, signal: AbortSignal | null): Promise<void> {
+  /**
+   * Resolves when a node has responded to the map request, even with an error. Rejects at the deadline. For
+   * `unreachableMs`, see `loss`.
+   */
+  async connect(timeoutMs: number, signal: AbortSignal | null, unreachableMs: number): Promise<void> {
     await this.reach(timeoutMs, signal)
     this.isRouting = true
     await this.refresh()
+    this.discovery.start(unreachableMs)
+  }
+
+  /** The failure that ends all work without a deadline once no node has been reachable for `unreachableMs`, or null. */
+  get loss(): Failure | null {
+    const { loss } = this.discovery
+    return loss === null || [...this.links.values()].some(link => link.isReady) ? null : loss
+  }
+
+  /** The failure of an attempt for which `nodeFor` has returned null. */
+  get noConnection(): Failure {
+    return this.loss ?? unreachable('any node', 'no connection')
   }
 
   /** Resolves when one of the seed nodes responds. Each is tried at least once, and again until the timeout. */
@@ -126,12 +143,8 @@ export class ClusterNodes {
     return among[this.turn++ % among.length]!
   }
 
-  /** Refreshes the map if it is older than `mapAgeMsMax`. */
-  refreshOld(): void {
-    if (performance.now() - this.mapRequestedMs > mapAgeMsMax) this.refreshSoon()
-  }
-
   close(): void {
+    this.discovery.close()
     if (this.mapTimer !== null) clearTimeout(this.mapTimer)
     for (const link of this.links.values()) link.close()
     this.links.clear()
@@ -187,8 +200,7 @@ export class ClusterNodes {
       const found = await link.call(ShardsClient, shards => shards.map, {}, mapTimeoutMs)
       if (found.ok) {
         link.noteContact()
-        this.owner.time.set(Number(found.response.timeMs))
-        if (this.map.take(found.response, requestedAt)) break
+        if (this.take(found.response, requestedAt)) break
       } else if (!found.failure.isFromNode) link.timedOut(sentMs)
       // The other nodes would deny the map too. The client learns the leaders from redirects instead.
       else if (found.failure.code === 'PERMISSION_DENIED' || !this.isRouting) break
@@ -196,8 +208,15 @@ export class ClusterNodes {
     this.dropLinks()
   }
 
+  /** Returns false if the map is older than the current one. `requestedAt` is from `ShardMap.mark`. */
+  take(map: MapResponse, requestedAt: number): boolean {
+    this.owner.time.set(Number(map.timeMs))
+    this.discovery.noteMap(map)
+    return this.map.take(map, requestedAt)
+  }
+
   /** Closes the links to nodes that are gone, once no call uses them. */
-  private dropLinks(): void {
+  dropLinks(): void {
     const wanted = new Set(this.map.addresses())
     const used = new Set(this.owner.addressesInUse())
     for (const [address, link] of this.links) {

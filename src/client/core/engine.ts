@@ -551,7 +551,6 @@ export class Engine {
 
   private settled(): void {
     if (this.isIdle) this.onIdle?.()
-    this.nodes.refreshOld()
   }
 }
 

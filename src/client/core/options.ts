@@ -167,3 +167,8 @@ export function size(min: number, max = Number.MAX_SAFE_INTEGER): Kind<number> {
 export function orNull<Value>(kind: Kind<Value>): Kind<Value | null> {
   return { ...kind, read: value => (value === null ? null : kind.read(value)) }
 }
+
+/** Also accepts Infinity. */
+export function orInfinity(kind: Kind<number>): Kind<number> {
+  return { ...kind, read: value => (value === Number.POSITIVE_INFINITY ? value : kind.read(value)) }
+}

@@ -29,6 +29,8 @@ export class ShardMap {
   level = 0
   private readonly seen = { epoch: 0n, shardCount: 0, events: 0 }
   private members: readonly Member[] = []
+  /** The members that are considered dead. A node that is cut off says that of all the others. */
+  private dead: readonly Member[] = []
   /** The leader's address for each shard, or null. */
   private leaders: readonly (string | null)[] = []
   /** Keyed by `shardOf`, so there is at most one per slot. */
@@ -63,6 +65,11 @@ export class ShardMap {
   /** Returns the live members, followed by the seeds. */
   addresses(): string[] {
     return [...new Set([...this.members.map(member => this.addressOf(member)), ...this.seeds])]
+  }
+
+  /** The addresses to try when no other responds. */
+  lastResorts(): string[] {
+    return this.dead.map(member => this.addressOf(member))
   }
 
   also(addresses: readonly string[]): void {
@@ -100,8 +107,10 @@ export class ShardMap {
     this.level = map.featureLevel ?? 0
     this.seen.shardCount = shardCount
     this.members = nodes.filter(({ state }) => !goneStates.includes(state))
+    this.dead = nodes.filter(({ state }) => state === 'dead')
     const isOf = (kind: 'address' | 'clientAddress') => nodes.some(node => this.seeds.includes(node[kind]))
-    this.usesPeerAddresses = isOf('address') && !isOf('clientAddress')
+    // The choice outlasts the seeds, which may all be replaced.
+    if (isOf('address') || isOf('clientAddress')) this.usesPeerAddresses = !isOf('clientAddress')
     const byId = new Map(nodes.map(node => [node.nodeId, this.addressOf(node)]))
     this.leaders = leaders.map(id => byId.get(id) ?? null)
     for (const [shard, hint] of this.hints) if (hint.at <= requestedAt) this.hints.delete(shard)

@@ -48,7 +48,7 @@ export function lockRequest(
   return { target, ttlMs: ttl, payload: Buffer.alloc(0) }
 }
 
-/** Waits for the lock, through failovers, until the signal aborts or the client closes. */
+/** Waits for the lock, through failovers, until the signal aborts, the client closes or it has lost every node. */
 export async function acquire(request: LockRequest): Promise<Lock> {
   const monitor = new LeaseMonitor(request.target, 'removal')
   try {

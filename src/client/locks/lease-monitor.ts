@@ -5,6 +5,7 @@
 import { isTransient } from '../../errors.ts'
 import { decodeBytes } from '../commands/reply.ts'
 import { Aborts } from '../core/aborts.ts'
+import { rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import { Watcher } from '../watch/watch.ts'
 import { type LeaseKey, readLease } from './lease.ts'
@@ -57,6 +58,9 @@ export class LeaseMonitor {
   async recover(error: unknown): Promise<void> {
     const isQueueFull = error instanceof CallError && error.code === 'QUEUE_FULL'
     if (!isQueueFull && !isTransient(error)) throw error
+    const { engine, name } = this.target
+    const { loss } = engine.nodes
+    if (loss !== null) throw rejectionOf(name, loss.code, loss.text, error)
     await this.wait(retryMs)
   }
 

@@ -4,7 +4,7 @@ import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
 import { Aborts } from '../core/aborts.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
-import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
+import { brokenOff, type Failure, statusFailure } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
 import type { Deadline } from '../core/pending-call.ts'
 import { resumeAttempts } from '../core/resume.ts'
@@ -58,7 +58,7 @@ export class Follow<Response> {
     const resume = { key, isClosed: () => this.isClosed, pause: (ms: number) => this.wait(ms) }
     try {
       for await (const { link } of resumeAttempts(engine.nodes, resume)) {
-        const failure = link === null ? unreachable('any node', 'no connection') : yield* this.attempt(link)
+        const failure = link === null ? engine.nodes.noConnection : yield* this.attempt(link)
         if (failure === null) break
         const isLate = performance.now() >= (this.hasResponded ? retryUntilMs : firstDeadlineMs)
         if (failure.retry === 'never' || isLate) throw rejectionOf(name, failure.code, failure.text)

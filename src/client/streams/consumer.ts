@@ -515,8 +515,11 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   /** Rejects if the consumer was aborted or has failed permanently. */
   private async check(): Promise<void> {
-    const { signal } = this.options
+    const { engine, signal } = this.options
     if (signal?.aborted) throw aborted(name, signal)
+    // A member without partitions has no reader that would fail.
+    const loss = this.closed === null ? engine.nodes.loss : null
+    if (loss !== null) this.failure = rejectionOf(name, loss.code, loss.text)
     if (this.failure !== null) throw this.failure
     for (const reader of this.readers.values())
       if (reader.error !== null) await this.skipDeleted(reader, reader.error)

@@ -12,7 +12,7 @@ import {
 import { rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
-import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
+import { brokenOff, type Failure, statusFailure } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
 import { resumeAttempts } from '../core/resume.ts'
 
@@ -127,7 +127,7 @@ export class PartitionReader {
     let isHealthy = false
     for await (const { link, wasHealthy } of attempts) {
       if (this.isClosed) return
-      const failure = link === null ? unreachable('any node', 'no connection') : await this.attempt(link)
+      const failure = link === null ? engine.nodes.noConnection : await this.attempt(link)
       if (this.isClosed) return
       if (failure === null) {
         this.isDone = true

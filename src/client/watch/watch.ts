@@ -16,7 +16,7 @@ import type { Input } from '../commands/table.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
-import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
+import { brokenOff, type Failure, statusFailure } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
 import { any, flag } from '../core/options.ts'
 import { resumeAttempts } from '../core/resume.ts'
@@ -194,7 +194,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         pause: ms => this.until(ms),
       })) {
         if (isClosed()) break
-        const failure = link === null ? unreachable('any node', 'no connection') : yield* this.attempt(link)
+        const failure = link === null ? engine.nodes.noConnection : yield* this.attempt(link)
         this.isReady ||= this.state.isCreated
         if (isClosed()) break
         // This also covers a call interrupted between the message and its status: there is a gap before the new cursor.

@@ -1,24 +1,14 @@
-/** Serves the administrative calls (admin/call.ts) as roundhouse.v1.Admin, and roundhouse.v1.Shards for clients. */
+/** Serves the administrative calls (admin/call.ts) as roundhouse.v1.Admin. */
 import {
   AdminService,
-  MapRequest,
-  MapResponse,
   type ReadCopyResponse,
   type StatsResponse,
   WriteImageRequest,
 } from '../../gen/roundhouse/v1/admin.ts'
-import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
-import {
-  type Decoder,
-  decodeMessage,
-  encodeMessage,
-  encodeWith,
-  strictReader,
-} from '../../net/grpc/proto-io.ts'
+import { type Decoder, decodeMessage, encodeWith, strictReader } from '../../net/grpc/proto-io.ts'
 import { adminCalls } from '../admin/calls.ts'
-import { mapMessage } from '../admin/status-messages.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { GrpcCalls } from './calls.ts'
@@ -51,10 +41,6 @@ export function addAdmin(
     )
     calls.addService({ method }, { method: handler }, call.need)
   }
-  calls.addService(
-    { map: rawMethod(ShardsService.map, MapRequest) },
-    { map: unary((_, service) => encodeMessage(MapResponse, mapMessage(service.status()))) },
-  )
 }
 
 /** The protobuf tag of `WriteImageRequest.data`. */

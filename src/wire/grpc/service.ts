@@ -18,6 +18,7 @@ import { LogHandlers, logMethods } from './log.ts'
 import { PeerCalls } from './peer-calls.ts'
 import { PubSubHandlers, pubsubMethods } from './pubsub.ts'
 import { addReflection } from './reflection.ts'
+import { ShardsHandlers, shardsMethods } from './shards.ts'
 import { streamsHandlers, streamsMethods } from './streams.ts'
 import { WatchHandlers, watchMethods } from './watch.ts'
 
@@ -39,6 +40,7 @@ export class GrpcService implements RequestService {
     const log = new LogHandlers(options)
     const watches = new WatchHandlers(options)
     const pubsub = new PubSubHandlers(options)
+    const shards = new ShardsHandlers(options)
     this.peers = new PeerHandlers({
       statusOf: error => {
         if (!isExpected(error)) onUnexpected(error)
@@ -49,6 +51,7 @@ export class GrpcService implements RequestService {
     this.calls.add(clusterNode.commandMethod())
     this.calls.addService(clusterNodeMethods, clusterNode.handlers())
     addAdmin(this.calls, options, connections)
+    this.calls.addService(shardsMethods, shards.handlers())
     this.calls.addService(logMethods, log.handlers())
     this.calls.addService(streamsMethods, streamsHandlers(options))
     this.calls.addService(watchMethods, watches.handlers())
@@ -59,7 +62,7 @@ export class GrpcService implements RequestService {
     })
     this.health.addTo(this.calls)
     addReflection(this.calls)
-    this.streaming = [clusterNode, log, watches, pubsub, this.health]
+    this.streaming = [shards, clusterNode, log, watches, pubsub, this.health]
   }
 
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null {

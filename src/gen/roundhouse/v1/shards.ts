@@ -5,6 +5,7 @@
 // source: roundhouse/v1/shards.proto
 
 /* eslint-disable */
+import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import {
   type CallOptions,
   type ChannelCredentials,
@@ -19,6 +20,66 @@ import {
 } from "@grpc/grpc-js";
 import { MapRequest, MapResponse } from "./admin.js";
 
+export interface NextMapRequest {
+  /** The address and the client address of every node in the caller's latest map. */
+  knownAddresses: string[];
+}
+
+function createBaseNextMapRequest(): NextMapRequest {
+  return { knownAddresses: [] };
+}
+
+export const NextMapRequest: MessageFns<NextMapRequest> = {
+  encode(message: NextMapRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.knownAddresses) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NextMapRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNextMapRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.knownAddresses.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NextMapRequest>): NextMapRequest {
+    return NextMapRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NextMapRequest>): NextMapRequest {
+    const message = createBaseNextMapRequest();
+    message.knownAddresses = object.knownAddresses?.map((e) => e) || [];
+    return message;
+  },
+};
+
 /** The shard map, for clients that route requests themselves. It is read-only, so any client may call it. */
 export type ShardsService = typeof ShardsService;
 export const ShardsService = {
@@ -32,11 +93,29 @@ export const ShardsService = {
     responseSerialize: (value: MapResponse): Buffer => Buffer.from(MapResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): MapResponse => MapResponse.decode(value),
   },
+  /**
+   * Returns the map as soon as it has an address that the caller does not know, when the node stops, or after a minute.
+   * A client that always has this call pending learns of a new node before the nodes that it knows have left.
+   */
+  nextMap: {
+    path: "/roundhouse.v1.Shards/NextMap" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: NextMapRequest): Buffer => Buffer.from(NextMapRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): NextMapRequest => NextMapRequest.decode(value),
+    responseSerialize: (value: MapResponse): Buffer => Buffer.from(MapResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): MapResponse => MapResponse.decode(value),
+  },
 } as const;
 
 export interface ShardsServer extends UntypedServiceImplementation {
   /** Returns the same response as Admin.Map. */
   map: handleUnaryCall<MapRequest, MapResponse>;
+  /**
+   * Returns the map as soon as it has an address that the caller does not know, when the node stops, or after a minute.
+   * A client that always has this call pending learns of a new node before the nodes that it knows have left.
+   */
+  nextMap: handleUnaryCall<NextMapRequest, MapResponse>;
 }
 
 export interface ShardsClient extends Client {
@@ -53,6 +132,25 @@ export interface ShardsClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: MapResponse) => void,
   ): ClientUnaryCall;
+  /**
+   * Returns the map as soon as it has an address that the caller does not know, when the node stops, or after a minute.
+   * A client that always has this call pending learns of a new node before the nodes that it knows have left.
+   */
+  nextMap(
+    request: NextMapRequest,
+    callback: (error: ServiceError | null, response: MapResponse) => void,
+  ): ClientUnaryCall;
+  nextMap(
+    request: NextMapRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: MapResponse) => void,
+  ): ClientUnaryCall;
+  nextMap(
+    request: NextMapRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: MapResponse) => void,
+  ): ClientUnaryCall;
 }
 
 export const ShardsClient = makeGenericClientConstructor(ShardsService, "roundhouse.v1.Shards") as unknown as {
@@ -60,3 +158,19 @@ export const ShardsClient = makeGenericClientConstructor(ShardsService, "roundho
   service: typeof ShardsService;
   serviceName: string;
 };
+
+type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
+
+type DeepPartial<T> = T extends bigint ? string | number | bigint
+  : T extends Builtin ? T : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
+  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
+  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
+  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
+  : Partial<T>;
+
+interface MessageFns<T> {
+  encode(message: T, writer?: BinaryWriter): BinaryWriter;
+  decode(input: BinaryReader | Uint8Array, length?: number): T;
+  create(base?: DeepPartial<T>): T;
+  fromPartial(object: DeepPartial<T>): T;
+}

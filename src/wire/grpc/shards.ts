@@ -1,0 +1,97 @@
+/** roundhouse.v1.Shards: the shard map, at once or when the cluster has a node that the caller does not know. */
+import { addressesIn, nextMapWaitMs } from '../../api/next-map.ts'
+import { MapRequest, MapResponse } from '../../gen/roundhouse/v1/admin.ts'
+import { NextMapRequest, ShardsService } from '../../gen/roundhouse/v1/shards.ts'
+import { encodeMessage } from '../../net/grpc/proto-io.ts'
+import type { Respond } from '../../net/grpc/server-call.ts'
+import type { ClusterStatus } from '../../node/cluster/ports.ts'
+import { mapMessage } from '../admin/status-messages.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { Call, Handlers } from './call.ts'
+import { type Arrived, fail, rawMethod, respond, unaryOf } from './method.ts'
+
+export const shardsMethods = {
+  map: rawMethod(ShardsService.map, MapRequest),
+  nextMap: rawMethod(ShardsService.nextMap, NextMapRequest),
+}
+
+/** All waiting calls share one status per interval. A node that stops responds at once, so none misses its successor. */
+const checkMs = 2_000
+
+interface Waiter {
+  readonly known: ReadonlySet<string>
+  readonly untilMs: number
+  readonly respond: (map: () => Buffer) => void
+}
+
+const encodeMap = (status: ClusterStatus) => encodeMessage(MapResponse, mapMessage(status))
+
+export class ShardsHandlers {
+  private readonly options: ProtocolOptions
+  private readonly waiters = new Set<Waiter>()
+  private isCheckScheduled = false
+
+  constructor(options: ProtocolOptions) {
+    this.options = options
+  }
+
+  handlers(): Handlers<typeof shardsMethods> {
+    return {
+      map: unaryOf(this.options.onUnexpected)((_, service) => encodeMap(service.status())),
+      nextMap: (call, callback) => this.wait(call, callback),
+    }
+  }
+
+  /** Responds to all waiting calls. */
+  endStreams(): void {
+    this.check(Number.POSITIVE_INFINITY)
+  }
+
+  private wait(call: Call<Arrived<NextMapRequest>>, callback: Respond): void {
+    const { clock, onUnexpected } = this.options
+    const { request, memory } = call
+    if (request.message === null) {
+      fail(callback, memory, request.error, onUnexpected)
+      return
+    }
+    const waiter: Waiter = {
+      known: new Set(request.message.knownAddresses),
+      untilMs: clock.now() + nextMapWaitMs,
+      respond: map => respond(callback, memory, onUnexpected, map),
+    }
+    this.waiters.add(waiter)
+    call.once('cancelled', () => this.waiters.delete(waiter))
+    this.scheduleCheck()
+  }
+
+  private scheduleCheck(): void {
+    if (this.isCheckScheduled || this.waiters.size === 0) return
+    this.isCheckScheduled = true
+    const { clock } = this.options
+    clock.after(checkMs, () => {
+      this.isCheckScheduled = false
+      this.check(clock.now())
+      this.scheduleCheck()
+    })
+  }
+
+  private check(nowMs: number): void {
+    if (this.waiters.size === 0) return
+    try {
+      const status = this.options.node.status()
+      const addresses = addressesIn(status.nodes)
+      let map: Buffer | undefined
+      for (const waiter of this.waiters) {
+        if (nowMs < waiter.untilMs && addresses.every(address => waiter.known.has(address))) continue
+        this.waiters.delete(waiter)
+        waiter.respond(() => (map ??= encodeMap(status)))
+      }
+    } catch (error) {
+      for (const waiter of this.waiters)
+        waiter.respond(() => {
+          throw error
+        })
+      this.waiters.clear()
+    }
+  }
+}
