@@ -10,6 +10,7 @@ import { compressionOf, decodeBatch } from './decode-batch.ts'
 import type { ResolvedTopic } from './partitions.ts'
 import { ProducerStarts } from './producer-starts.ts'
 import { applyTopicRules, type RuledTopic } from './topic-rules.ts'
+import { UndecidedBatches } from './undecided-batches.ts'
 
 type Connection = Pick<ClientConnection, 'order' | 'charge' | 'isOverBudget' | 'newTrace'>
 type Target = Pick<EncodedBatch, 'partition' | 'timeoutMs' | 'signal'>
@@ -24,6 +25,7 @@ export class AppendLine {
   private bytes = 0
   private released: Deferred<void> | null = null
   private readonly starts = new ProducerStarts()
+  private readonly undecided = new UndecidedBatches()
 
   constructor(connection: Connection, clock: Clock) {
     this.clock = clock
@@ -86,11 +88,9 @@ export class AppendLine {
     const { length } = batch.records.bytes
     this.charge(length)
     try {
-      const appended = await streams.produceEncoded(batch)
-      this.starts.noteSuccess(batch)
-      return appended
-    } catch (error) {
-      const appended = await this.starts.recover(streams, batch, error)
+      const appended = await this.undecided.run(batch, isBehind =>
+        streams.produceEncoded(batch).catch(error => this.starts.recover(streams, batch, error, isBehind)),
+      )
       this.starts.noteSuccess(batch)
       return appended
     } finally {

@@ -4,7 +4,7 @@
  *
  * A producer that is older than the stream may have sent its earlier batches to one that was since restored or re-created. It
  * *resumes* at its next sequence, as in Kafka, because UNKNOWN_PRODUCER_ID is fatal for kafkajs, and for librdkafka after a retry.
- * A connection delivers batches in order, so only a batch that no failed or resuming one precedes may resume.
+ * A connection delivers batches in order, so only a batch that no failed, undecided or resuming one precedes may resume.
  */
 import { hasCode } from '../../../errors.ts'
 import { producerCreatedMs } from '../../../keyspace/streams/producers.ts'
@@ -40,9 +40,9 @@ export class ProducerStarts {
   }
 
   /** Appends a failed batch after all if its producer may resume. Otherwise it throws the error that the producer must get. */
-  async recover(streams: Streams, batch: EncodedBatch, error: unknown): Promise<Appended> {
+  async recover(streams: Streams, batch: EncodedBatch, error: unknown, isBehind: boolean): Promise<Appended> {
     if (hasCode(error, 'INVALID_ARGUMENT'))
-      return this.recover(streams, batch, new KafkaError('INVALID_RECORD', error.message))
+      return this.recover(streams, batch, new KafkaError('INVALID_RECORD', error.message), isBehind)
     if (batch.sequence === null) throw error
     const name = nameOf(batch)
     const { producer, sequence } = batch.sequence
@@ -50,7 +50,7 @@ export class ProducerStarts {
     const isOlder = producerCreatedMs(producer) <= (streams.known(batch.stream)?.createdMs ?? 0)
     const earlier = this.resuming.get(name)
     const isFirst = sequence <= (this.failed.get(name) ?? sequence)
-    if (isUnknown && isOlder && isFirst) {
+    if (isUnknown && isOlder && isFirst && (!isBehind || earlier !== undefined)) {
       if (earlier !== undefined) return earlier.then(() => streams.produceEncoded(batch))
       const resumed = streams.produceEncoded({ ...batch, sequence: { ...batch.sequence, resumes: true } })
       this.resuming.set(

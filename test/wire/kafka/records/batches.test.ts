@@ -300,7 +300,7 @@ describe('the batches of a connection', () => {
     const send = (sequence: number) => append(batchOf(['a'], { producer: 1, sequence }))
     await Promise.all([
       assert.rejects(send(5), { code: 'NO_LEADER' }),
-      assert.rejects(send(6), { code: 'PRODUCER_UNKNOWN' }),
+      assert.rejects(send(6), failure('NOT_LEADER_OR_FOLLOWER')),
     ])
     resumeError = new RoundhouseError('LEVEL_TOO_LOW', { command: '', needed: 7, level: 6, behind: '' })
     await assert.rejects(send(5), failure('UNKNOWN_PRODUCER_ID'))
@@ -308,5 +308,57 @@ describe('the batches of a connection', () => {
     await assert.rejects(send(7), failure('OUT_OF_ORDER_SEQUENCE_NUMBER'))
     for (const sequence of [5, 6]) await send(sequence)
     assert.deepEqual(stored, [5, 6])
+  })
+
+  describe('behind one with an unknown outcome', () => {
+    const timeout = new RoundhouseError('DEADLINE', { afterMs: 1, what: 'the append' })
+    const retriable = failure('NOT_LEADER_OR_FOLLOWER')
+
+    /** A partition that expects `first`, whose first append ends with `outcome`. Producer 1 is older than its stream. */
+    function partition(first: number, outcome: Promise<void>, isKnown = true) {
+      const stored: number[] = []
+      let held: Promise<void> | null = outcome
+      const { append } = lineOf(async ({ sequence }) => {
+        const wait = held
+        held = null
+        await wait
+        if (!isKnown && !sequence!.resumes && stored.length === 0)
+          throw new RoundhouseError('PRODUCER_UNKNOWN', sequence!)
+        const expected = (first + stored.length) % 2 ** 31
+        if (isKnown && sequence!.sequence !== expected)
+          throw new RoundhouseError('PRODUCER_SEQUENCE', { ...sequence!, expected })
+        return { offset: stored.push(sequence!.sequence), start: 0 }
+      })
+      const send = (n: number) => append(batchOf(['a'], { producer: 1, sequence: (first + n) % 2 ** 31 }))
+      return { send, stored }
+    }
+
+    for (const [description, first, isKnown] of [
+      ['in a partition that knows the producer', 3, true],
+      ['where the sequence wraps around', 2 ** 31 - 1, true],
+      ['in a stream that is newer than the producer', 3, false],
+    ] as const)
+      it(`get a retriable error, before and after it has timed out, ${description}`, async () => {
+        const outcome = deferred<void>()
+        const { send, stored } = partition(first, outcome.promise, isKnown)
+        const timedOut = assert.rejects(send(0), timeout)
+        await assert.rejects(send(1), retriable)
+        outcome.reject(timeout)
+        await timedOut
+        await assert.rejects(send(2), retriable)
+        for (const n of [0, 1, 2]) await send(n)
+        assert.deepEqual(stored, [first, (first + 1) % 2 ** 31, (first + 2) % 2 ** 31])
+      })
+
+    it('are out of order once the producer has dropped that one', async () => {
+      const { send } = partition(
+        3,
+        setImmediate().then(() => Promise.reject(timeout)),
+      )
+      await assert.rejects(send(0), timeout)
+      await assert.rejects(send(1), retriable)
+      await assert.rejects(send(1), { code: 'PRODUCER_SEQUENCE' })
+      await assert.rejects(send(2), { code: 'PRODUCER_SEQUENCE' })
+    })
   })
 })
