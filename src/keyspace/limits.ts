@@ -98,6 +98,8 @@ export const limits = {
   kafkaRebalanceMsMin: 100,
   /** A request that waited longer than this has met a stalled shard. It exceeds the difference between the nodes' clocks. */
   kafkaStallMs: 1_000,
+  /** A rebalancing group is written this often, which bounds the time that an election adds beyond its own. */
+  kafkaRebalanceWriteMs: 2_000,
   /** How long a Kafka group without members and offsets is retained. */
   kafkaUnusedGroupMs: 600_000,
 } as const

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { DescribedGroup } from '../../src/commands/groups/group-describe.ts'
+import { featureLevels } from '../../src/feature-levels.ts'
 import type {
   Joined,
   JoinRequest,
@@ -278,7 +279,7 @@ describe('the session of a Kafka member', () => {
     assert.equal(shard.state, 'Empty')
   })
 
-  it('starts over at a new leader of the shard', () => {
+  it('starts over at a new leader of the shard, below feature level 9', () => {
     const shard = stable('a', 'b')
     shard.wait(sessionMs - 1)
     shard.term++
@@ -292,6 +293,67 @@ describe('the session of a Kafka member', () => {
     const shard = stable('a', 'b')
     shard.nowMs += sessionMs
     assert.deepEqual([shard.beat('a', 1), shard.state], ['REBALANCE_IN_PROGRESS', 'PreparingRebalance a'])
+  })
+})
+
+describe('a Kafka group whose shard changes its leader', () => {
+  function beating(level: number, ...members: string[]): Fixture {
+    const shard = stable(...members)
+    shard.level = level
+    shard.waitBeating(1_000, 1, ...members)
+    return shard
+  }
+
+  /** A consumer restarts under a new ID, as kafkajs does after a crash. Returns how long its JoinGroup waits. */
+  function joinWaitMs(level: number, electionEveryMs: number): number {
+    const shard = beating(level, 'old')
+    shard.join('new', { rebalanceMs: 60_000 })
+    const stepMs = 250
+    for (let waitedMs = stepMs; waitedMs < 600_000; waitedMs += stepMs) {
+      shard.nowMs += stepMs
+      if (waitedMs % electionEveryMs === 0) shard.term++
+      // This is what the coordinator does for a waiting request.
+      const { kind, dueMs } = shard.send<{ kind: string; dueMs: number }>('JOINED', identityOf('new'))
+      if (kind !== 'waiting') return waitedMs
+      if (dueMs <= shard.nowMs) shard.beat('', -1)
+    }
+    return Infinity
+  }
+
+  it('removes a dead member although elections are more frequent than its session timeout', () => {
+    for (const everyMs of [5_000, 7_000, 8_500]) {
+      assert.equal(joinWaitMs(featureLevels.groupElections - 1, everyMs), Infinity)
+      const waitMs = joinWaitMs(featureLevels.groupElections, everyMs)
+      assert.ok(waitMs >= sessionMs - 1_000 && waitMs <= 2 * sessionMs, `${waitMs} ms`)
+    }
+  })
+
+  it('keeps its members through long outages that follow each other', () => {
+    const shard = beating(featureLevels.groupElections, 'a', 'b')
+    for (const first of [() => shard.sweep(), () => shard.beat('a', 1), () => shard.commit('a', 1, 0)]) {
+      shard.nowMs += 5 * sessionMs
+      shard.term++
+      first()
+      shard.wait(1_000)
+    }
+    assert.deepEqual([shard.beat('a', 1), shard.beat('b', 1), shard.state], ['done', 'done', 'Stable a b'])
+  })
+
+  it('extends a rebalance by the outage, and counts it once if requests have waited for it', () => {
+    const shard = beating(featureLevels.groupElections, 'a', 'b')
+    shard.wait(sessionMs / 2)
+    shard.rejoin('a')
+    shard.nowMs += 2 * rebalanceMs
+    shard.term++
+    shard.waitedMs = 2_000
+    shard.beat('', -1)
+    shard.waitedMs = 0
+    shard.nowMs += sessionMs / 2 - 1_001
+    shard.beat('', -1)
+    assert.equal(shard.state, 'PreparingRebalance a b')
+    shard.nowMs += 1
+    shard.beat('', -1)
+    assert.equal(shard.joined('a'), '2 range a a')
   })
 })
 

@@ -10,6 +10,7 @@
  *                                             or changes its protocols
  * ```
  */
+import { featureLevels } from '../../../feature-levels.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { Keys } from '../../keys.ts'
 import { limits } from '../../limits.ts'
@@ -42,7 +43,10 @@ export class KafkaGroup {
     this.store = store
     this.nowMs = keys.logNowMs
     this.members = new Map(rows.members.all().map(member => [member.id, member]))
-    noteTerm(row, keys)
+    if (row.savedMs === undefined) noteTerm(row, keys)
+    else if (row.term !== keys.term) this.noteElection(row.savedMs, keys.term)
+    // A sweep records no feature level, so the field says which rule applies.
+    if (keys.level >= featureLevels.groupElections) row.savedMs ??= this.nowMs
   }
 
   /** Adds or replaces a member. */
@@ -134,6 +138,18 @@ export class KafkaGroup {
       store.beat(name, id, sessionMs, later(store.beatOf(name, id).lastMs))
   }
 
+  /**
+   * Heartbeats fail during an election, which began after the group's last write. Only the time since then is added to the
+   * timeouts. Restarting them would let frequent elections keep a dead member in the group, and block a rebalance forever.
+   */
+  private noteElection(savedMs: number, term: number): void {
+    const { name, row, store, nowMs } = this
+    const beatsMs = Array.from(this.members.keys(), id => store.beatOf(name, id).lastMs)
+    this.extendTimeouts(nowMs - Math.max(savedMs, ...beatsMs))
+    row.term = term
+    row.stalledUntilMs = nowMs
+  }
+
   /** Whether a deadline has passed. */
   get isOverdue(): boolean {
     return this.nextDeadlineMs() <= this.nowMs
@@ -143,13 +159,21 @@ export class KafkaGroup {
   save(): void {
     const { name, shared, row, members, store } = this
     for (const member of members.values()) this.rows.members.put(member, member.id)
+    if (row.savedMs !== undefined) row.savedMs = this.nowMs
     this.rows.group.put(row)
     shared.members = members.size
     shared.streams = unionOf([...members.values()].flatMap(({ reads }) => reads))
     shared.emptySinceMs = members.size > 0 ? null : (shared.emptySinceMs ?? this.nowMs)
-    const dueMs = row.isGraced === true ? this.nowMs + limits.groupGraceMs : this.nextDeadlineMs()
+    const dueMs = row.isGraced === true ? this.nowMs + limits.groupGraceMs : this.nextWriteMs()
     if (dueMs !== shared.filedMs) store.file(name, shared, dueMs)
     store.save(name, shared)
+  }
+
+  /** Members that wait for a rebalance send no heartbeats, so only these writes show that the shard is available. */
+  private nextWriteMs(): number {
+    const { state, savedMs } = this.row
+    const isWatched = savedMs !== undefined && state !== 'Stable' && state !== 'Empty'
+    return Math.min(this.nextDeadlineMs(), isWatched ? savedMs + limits.kafkaRebalanceWriteMs : Infinity)
   }
 
   private nextDeadlineMs(): number {
@@ -223,8 +247,7 @@ export class KafkaGroup {
 }
 
 /**
- * Restarts all timeouts at the first write of a new leader. Heartbeats fail during an election, so a change of leader would
- * otherwise remove healthy members. Returns true if the row has changed.
+ * Below `featureLevels.groupElections`, the first write of a new leader restarts all timeouts. Returns true if the row has changed.
  */
 export function noteTerm(row: KafkaGroupRow, { term, logNowMs }: Keys): boolean {
   if (row.term === term) return false

@@ -64,14 +64,16 @@ export class KafkaGroups {
     const name = toLatin1(groupName)
     const row = level < featureLevels.groupStalls ? undefined : this.reads.row(name)
     if (row === undefined) return
-    const { stalledUntilMs = 0, isGraced } = row
-    // The requests that waited together report the same stall.
-    const stalledMs =
-      nowMs - receivedMs > limits.kafkaStallMs ? nowMs - Math.max(receivedMs, stalledUntilMs) : 0
-    if (stalledMs === 0 && isGraced === false) return
+    const isStalled = nowMs - receivedMs > limits.kafkaStallMs
+    // The requests that waited together report the same stall, and opening the group may account for it as an election.
+    const uncountedMs = () => (isStalled ? nowMs - Math.max(receivedMs, row.stalledUntilMs ?? 0) : 0)
+    const isOutdated =
+      row.savedMs === undefined ? level >= featureLevels.groupElections : row.term !== this.keys.term
+    if (uncountedMs() === 0 && row.isGraced === false && !isOutdated) return
     const group = this.open(name, this.store.load(name)!, row)
+    const stalledMs = uncountedMs()
     if (stalledMs > 0) group.extendTimeouts(stalledMs)
-    row.stalledUntilMs = stalledMs > 0 ? nowMs : stalledUntilMs
+    row.stalledUntilMs = stalledMs > 0 ? nowMs : (row.stalledUntilMs ?? 0)
     row.isGraced = false
     // Saving schedules no initial delay that has already ended.
     group.completeJoinIfReady()

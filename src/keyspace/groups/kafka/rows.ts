@@ -39,6 +39,8 @@ export interface KafkaGroupRow {
   stalledUntilMs?: number
   /** A sweep has found a deadline that had passed, and no request has arrived since. */
   isGraced?: boolean
+  /** When the group was last saved. It requires feature level 9, and replaces `resumedMs`. */
+  savedMs?: number
   /** IDs that MEMBER_ID_REQUIRED has handed out, and that have not joined yet. */
   pending: readonly { readonly id: string; readonly sinceMs: number; readonly sessionMs: number }[]
 }
