@@ -54,7 +54,7 @@ function switchProtocol(client: RespClient, version: 2 | 3, name: string | null)
     ['proto', integer(version)],
     ['id', integer(client.id)],
     ['mode', text(client.mode)],
-    ['role', text('master')],
+    ...(client.mode === 'sentinel' ? [] : [['role', text('master')] as const]),
     ['modules', array([])],
   ]
   return { kind: 'map', items: facts.flatMap(([key, value]) => [text(key), value]) }

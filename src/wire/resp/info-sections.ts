@@ -169,7 +169,10 @@ export const sections: readonly Section[] = [
   },
   { name: 'Stats', measured: traffic },
   // This describes Redis replication, which no server can join. Raft followers are counted by WAIT.
-  { name: 'Replication', common: () => ({ role: 'master', connected_slaves: 0 }) },
+  {
+    name: 'Replication',
+    common: ({ mode }) => (mode === 'sentinel' ? {} : { role: 'master', connected_slaves: 0 }),
+  },
   { name: 'CPU', measured: cpuTimes },
   { name: 'Commandstats', measured: commandStats, isExtra: true },
   { name: 'Errorstats', measured: errorStats },

@@ -1,4 +1,4 @@
-/** SENTINEL and ROLE. Every node appears as a sentinel, as the master of some names, and as a replica of the others. */
+/** SENTINEL and ROLE. Every node appears as a sentinel, and as the master of some names. */
 import type { RedisValue } from '../../../commands/redis/value.ts'
 import { fromLatin1, toLatin1 } from '../../../lib/bytes.ts'
 import type { NodeStatus } from '../../../node/cluster/ports.ts'
@@ -27,8 +27,24 @@ const reconfiguring = 'CONFIG DEBUG FAILOVER FLUSHCONFIG MONITOR REMOVE RESET SE
 
 type Query = (client: RespClient, masters: Masters, name: string) => RedisValue
 
+const masterOf = (client: RespClient, masters: Masters, name: string) =>
+  client.dispatcher.sentinel.masterFor(client, masters, name)
+
+/**
+ * Every node reports the role of a master, so a client that checks a replica's role would fail, where it would otherwise read
+ * from the master. These libraries never check it, and fail without a replica if they are set to read from one.
+ */
+const needsReplicas = /^(node-redis|Lettuce)/
+
+const replicasOf = ({ library }: RespClient, { candidates }: Masters, master: NodeStatus) =>
+  needsReplicas.test(library.name) ? candidates.filter(node => node !== master) : []
+
+/** Nodes do not know each other's Sentinel ports, and a client that needs that port cannot use a main one. */
+const otherSentinels = ({ mode, dispatcher }: RespClient, { serving }: Masters) =>
+  mode === 'sentinel' ? [] : serving.filter(({ nodeId }) => nodeId !== dispatcher.options.node.nodeId)
+
 const replicas: Query = (client, masters, name) => {
-  const master = masters.masterOf(name)
+  const master = masterOf(client, masters, name)
   if (master === null) return array([])
   const [host, port] = endpointOf(master, client.connection.addressKind)
   const facts = {
@@ -38,8 +54,7 @@ const replicas: Query = (client, masters, name) => {
     'master-host': host,
     'master-port': port,
   }
-  const others = masters.serving.filter(node => node !== master)
-  return array(others.map(node => instance(client, node, node.nodeId, facts)))
+  return array(replicasOf(client, masters, master).map(node => instance(client, node, node.nodeId, facts)))
 }
 
 /**
@@ -49,11 +64,11 @@ const replicas: Query = (client, masters, name) => {
 const queries: ReadonlyMap<string, Query> = new Map<string, Query>([
   [
     'GET-MASTER-ADDR-BY-NAME',
-    ({ connection }, masters, name) => {
-      const master = masters.masterOf(name)
+    (client, masters, name) => {
+      const master = masterOf(client, masters, name)
       return master === null
         ? { kind: 'null-array' }
-        : array(endpointOf(master, connection.addressKind).map(text))
+        : array(endpointOf(master, client.connection.addressKind).map(text))
     },
   ],
   [
@@ -72,8 +87,6 @@ const queries: ReadonlyMap<string, Query> = new Map<string, Query>([
   [
     'SENTINELS',
     (client, masters) => {
-      // Nodes do not know each other's Sentinel ports, and a client that needs that port cannot use a main one.
-      if (client.mode === 'sentinel') return array([])
       const others = otherSentinels(client, masters)
       return array(others.map(node => instance(client, node, redisIdOf(node.nodeId), { flags: 'sentinel' })))
     },
@@ -109,19 +122,17 @@ const sentinel: Run<RedisValue> = (client, [first, ...args]) => {
   )
 }
 
-const otherSentinels = ({ dispatcher }: RespClient, { serving }: Masters) =>
-  serving.filter(({ nodeId }) => nodeId !== dispatcher.options.node.nodeId)
-
 function masterInstance(client: RespClient, masters: Masters, name: string): RedisValue | null {
-  const master = masters.masterOf(name)
+  const master = masterOf(client, masters, name)
   if (master === null) return null
+  const others = otherSentinels(client, masters).length
   return instance(client, master, name, {
     flags: 'master',
     'role-reported': 'master',
     'config-epoch': masters.status.epoch,
-    'num-slaves': masters.serving.length - 1,
-    'num-other-sentinels': otherSentinels(client, masters).length,
-    quorum: Math.floor(masters.status.nodes.length / 2) + 1,
+    'num-slaves': replicasOf(client, masters, master).length,
+    'num-other-sentinels': others,
+    quorum: Math.floor((others + 1) / 2) + 1,
   })
 }
 

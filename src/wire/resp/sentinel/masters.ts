@@ -1,6 +1,6 @@
 /**
  * Decides which node a master name leads to. Every node serves every key, so no choice is wrong unless the node cannot
- * serve. The choice depends only on the cluster status, so nodes with the same status agree without any state of their own.
+ * serve. The choice depends only on the cluster status and on recent failures, so nodes that have seen the same agree.
  */
 import { createHash } from 'node:crypto'
 import { shardOfDatabase, singleShardDatabases } from '../../../api/databases.ts'
@@ -19,8 +19,12 @@ export const databaseNames: ReadonlyMap<string, number> = new Map(
 /** The nodes as this node sees them at one moment. */
 export class Masters {
   readonly status: ClusterStatus
-  /** The nodes that clients may be sent to. Empty if this node cannot serve, because its view is then unreliable. */
+  /** The nodes that can serve. Empty if this node cannot serve, because its view is then unreliable. */
   readonly serving: readonly NodeStatus[]
+  /** Those of `serving` that clients are sent to: the ones without a recent failure, if there are any. */
+  readonly candidates: readonly NodeStatus[]
+  /** If this node cannot serve, the others that most likely can. */
+  private readonly guesses: readonly NodeStatus[]
   /** Whether this node has finished starting and is not stopping, but cannot serve, while another node might. */
   readonly isStranded: boolean
   /**
@@ -28,8 +32,14 @@ export class Masters {
    * is being cut off loses this before it considers any other node down.
    */
   readonly isInTouch: boolean
+  /** Whether this node cannot serve because of its own disk or network, and not just because of an election. */
+  readonly isAtFault: boolean
 
-  constructor(node: NodeView, { heartbeatIntervalMs, isStopping }: SentinelSettings) {
+  constructor(
+    node: NodeView,
+    { heartbeatIntervalMs, isStopping }: SentinelSettings,
+    isStable: (nodeId: string) => boolean,
+  ) {
     this.status = node.status()
     const { nodes, shards } = this.status
     const isHeard = ({ silentMs = 0 }: NodeStatus, heartbeats: number) =>
@@ -39,12 +49,12 @@ export class Masters {
     const areHalfHeard = (heartbeats: number) =>
       2 * holders.filter(each => each.isUnreachable !== true && isHeard(each, heartbeats)).length >=
       holders.length
+    const isWilling = ({ nodeId, state, leaving, disk }: NodeStatus) =>
+      state !== 'left' && leaving !== true && disk !== 'hung' && !isStopping(nodeId)
     const canServe = (each: NodeStatus) =>
       each.state === 'alive' &&
-      each.leaving !== true &&
       each.isUnreachable !== true &&
-      each.disk !== 'hung' &&
-      !isStopping(each.nodeId) &&
+      isWilling(each) &&
       // Gossip takes seven heartbeats to suspect a node. Raft confirms a shorter silence by replacing its leaders.
       (isHeard(each, silentHeartbeatsMax) || each.leaders > 0)
 
@@ -55,6 +65,23 @@ export class Masters {
     this.serving = isServing ? nodes.filter(canServe) : []
     this.isStranded = !isServing && nodes.length > 1 && (node.isHealthy() || isDiskHung)
     this.isInTouch = areHalfHeard(inTouchHeartbeatsMax)
+    this.isAtFault = isDiskHung || (this.isStranded && !this.isInTouch)
+
+    const preferStable = (all: readonly NodeStatus[]) => {
+      const stable = all.filter(({ nodeId }) => isStable(nodeId))
+      return stable.length > 0 ? stable : all
+    }
+    this.candidates = preferStable(this.serving)
+    // The nodes that a node still hears while it is cut off are on its side of the partition.
+    const isBeyond = (each: NodeStatus) =>
+      isWilling(each) && (each.isUnreachable === true || !isHeard(each, inTouchHeartbeatsMax))
+    const others = isServing ? [] : holders.filter(({ nodeId }) => nodeId !== node.nodeId)
+    this.guesses = preferStable(others.filter(this.isInTouch ? canServe : isBeyond))
+  }
+
+  /** Returns another node if this one cannot serve. The choice varies with `attempt`, because that node may be down too. */
+  guess(attempt: number): NodeStatus | null {
+    return firstFor(String(attempt), this.guesses)
   }
 
   /** Returns null if this node knows none that can serve. */
@@ -62,14 +89,18 @@ export class Masters {
     const database = databaseNames.get(name)
     const { shards, shardCount } = this.status
     const shard = database === undefined ? undefined : shards[shardOfDatabase(database, shardCount)]
-    const leader = this.serving.find(({ nodeId }) => nodeId === shard?.leader)
+    const leader = this.candidates.find(({ nodeId }) => nodeId === shard?.leader)
     if (leader !== undefined) return leader
     // A node that has just started or frozen looks alive in gossip, but leads no shard.
-    const leading = this.serving.filter(({ leaders }) => leaders > 0)
-    // Rendezvous hashing spreads the names, and the loss of a node moves only its own.
-    const ranked = (leading.length > 0 ? leading : this.serving)
-      .map(node => ({ node, rank: createHash('sha1').update(`${name} ${node.nodeId}`).digest() }))
-      .sort((a, b) => a.rank.compare(b.rank))
-    return ranked[0]?.node ?? null
+    const leading = this.candidates.filter(({ leaders }) => leaders > 0)
+    return firstFor(name, leading.length > 0 ? leading : this.candidates)
   }
+}
+
+/** Rendezvous hashing spreads the names, and the loss of a node moves only its own. */
+function firstFor(name: string, nodes: readonly NodeStatus[]): NodeStatus | null {
+  const ranked = nodes
+    .map(node => ({ node, rank: createHash('sha1').update(`${name} ${node.nodeId}`).digest() }))
+    .sort((a, b) => a.rank.compare(b.rank))
+  return ranked[0]?.node ?? null
 }

@@ -16,6 +16,7 @@ import {
   subscriptionsTo,
   switchChannel,
 } from './events.ts'
+import { Failures, stableMs } from './failures.ts'
 import { databaseNames, Masters } from './masters.ts'
 
 export const sentinelLimits = {
@@ -24,6 +25,8 @@ export const sentinelLimits = {
   strandedMs: 1_000,
   /** A connection that arrives later gets this long, so that a client with only one address does not reconnect in a loop. */
   lateConnectionMs: 5_000,
+  /** For this long, a connection to a node that cannot serve is sent to a node that may. */
+  guessMs: 3_000,
   /** The names that are remembered from queries. The least recently queried one is forgotten first. */
   queriedNamesMax: 256,
 } as const
@@ -50,8 +53,9 @@ export class Sentinel {
   private readonly settings: SentinelSettings
   private readonly clients: ReadonlyMap<number, SentinelClient>
   private readonly queriedNames = new Set<string>()
-  /** The nodes that were seen serving and whose loss has not been announced since. */
-  private readonly inUse = new Map<string, NodeStatus>()
+  private readonly failures: Failures
+  /** When a check last found a connection. */
+  private connectedMs = 0
   /** When to start closing connections. Null unless this node is stranded. */
   private closeAtMs: number | null = null
   private isWatching = false
@@ -66,6 +70,7 @@ export class Sentinel {
     this.options = options
     this.settings = options.sentinel ?? sentinelSettings
     this.clients = clients
+    this.failures = new Failures(options.node.nodeId)
     this.listedNames = [...new Set([...this.settings.names, ...databaseNames.keys()])]
   }
 
@@ -78,6 +83,23 @@ export class Sentinel {
   }
 
   /**
+   * Returns the master to name to a client. A node that cannot serve knows none, which makes most clients query their next
+   * sentinel. Lettuce and Predis fail instead, and start at the same sentinel again with a new connection. A new connection
+   * therefore gets a guess. A client that keeps its connection gets none later, so a wrong guess does not hold it.
+   */
+  masterFor(
+    client: { readonly id: number; readonly sinceMs: number },
+    masters: Masters,
+    name: string,
+  ): NodeStatus | null {
+    const master = masters.masterOf(name)
+    if (master !== null || this.options.clock.now() - client.sinceMs >= sentinelLimits.guessMs) return master
+    const guess = masters.guess(client.id)
+    if (guess !== null) this.failures.noteGuess(guess)
+    return guess
+  }
+
+  /**
    * Whether the messages that clients publish to the channel are withheld from a subscriber. Sentinel clients send their
    * password to the address in a `+switch-master` message, so only this node may write one.
    */
@@ -85,24 +107,31 @@ export class Sentinel {
     return channel === switchChannel && (mode === 'sentinel' || this.isUsed())
   }
 
-  /** Call it for each new connection. The checks run for as long as there is one. */
+  /** Call it for each new connection. The checks outlast the last one, because some clients connect for each query. */
   watch(): void {
+    this.connectedMs = this.options.clock.now()
+    this.scheduleCheck()
+  }
+
+  private scheduleCheck(): void {
     if (this.isWatching) return
     this.isWatching = true
-    this.options.clock.after(sentinelLimits.checkMs, () => {
+    const { clock } = this.options
+    clock.after(sentinelLimits.checkMs, () => {
       this.isWatching = false
-      if (this.clients.size === 0) {
-        this.inUse.clear()
+      if (this.clients.size > 0) this.connectedMs = clock.now()
+      else if (!this.isQueried || clock.now() - this.connectedMs >= stableMs) {
+        this.failures.clear()
         this.closeAtMs = null
         return
       }
       // A view costs as much as `status`. Without Sentinel clients, the first one is enough to announce a loss soon after they come.
       if (this.isUsed()) {
         const masters = this.observe()
-        this.announceLosses(masters)
+        for (const lost of this.failures.takeLosses(masters, clock.now())) this.announce(lost, masters)
         this.closeIfStranded(masters)
-      } else if (this.inUse.size === 0) this.observe()
-      this.watch()
+      } else if (this.failures.isEmpty) this.observe()
+      this.scheduleCheck()
     })
   }
 
@@ -112,10 +141,12 @@ export class Sentinel {
     return this.isQueried || this.wasPeerQueried
   }
 
-  /** Returns the current view. The later loss of any node that serves in it is announced. */
+  /** Returns the current view. The later loss of any of its candidates is announced. */
   private observe(): Masters {
-    const masters = new Masters(this.options.node, this.settings)
-    for (const node of masters.serving) this.inUse.set(node.nodeId, node)
+    const { failures, options } = this
+    const nowMs = options.clock.now()
+    const masters = new Masters(options.node, this.settings, nodeId => failures.isStable(nodeId, nowMs))
+    failures.note(masters, nowMs)
     return masters
   }
 
@@ -127,17 +158,6 @@ export class Sentinel {
     queriedNames.add(name)
     const [oldest] = queriedNames
     if (queriedNames.size > sentinelLimits.queriedNamesMax) queriedNames.delete(oldest!)
-  }
-
-  private announceLosses(masters: Masters): void {
-    // To a node that is being cut off, the others seem to fail. It must not call their clients to itself.
-    if (!masters.isInTouch || masters.serving.length === 0) return
-    const serving = new Set(masters.serving.map(({ nodeId }) => nodeId))
-    for (const lost of this.inUse.values()) {
-      if (serving.has(lost.nodeId)) continue
-      this.inUse.delete(lost.nodeId)
-      this.announce(lost, masters)
-    }
   }
 
   /** A change of leader is never announced, so the lost node may have clients of any name. */

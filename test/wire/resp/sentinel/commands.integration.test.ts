@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { Redis } from 'ioredis'
+import { createSentinel } from 'redis'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { freePort } from '../../../commands/redis/real-redis.ts'
 import { eventually } from '../../../lib/cluster-harness.ts'
@@ -45,24 +46,22 @@ describe('SENTINEL on the main port', () => {
     await eventually('gossip reports the query', 20_000, async () => !(await isDelivered()))
   })
 
-  it('describes the nodes as a master, its replicas and the other sentinels', async t => {
+  it('describes the nodes as a master without replicas, and the other sentinels', async t => {
     const redis = open(t, ports[0]!)
     const portsIn = (list: Record<string, string>[]) => new Set(list.map(({ port }) => Number(port)))
     // Leaders may move between the queries.
     await eventually('the replies agree', 20_000, async () => {
       const master = fieldsOf(await redis.call('SENTINEL', 'master', 'any name'))
       assert.deepEqual(
-        [master.name, master.flags, master['num-other-sentinels']],
-        ['any name', 'master', '2'],
+        [master.name, master.flags, master['num-other-sentinels'], master['num-slaves']],
+        ['any name', 'master', '2', '0'],
       )
       assert.deepEqual(await redis.call('SENTINEL', 'get-master-addr-by-name', 'any name'), [
         '127.0.0.1',
         master.port,
       ])
-      for (const subcommand of ['replicas', 'slaves']) {
-        const replicas = await listOf(redis, subcommand, 'any name')
-        assert.deepEqual(portsIn(replicas), new Set(ports.filter(port => port !== Number(master.port))))
-      }
+      for (const subcommand of ['replicas', 'slaves'])
+        assert.deepEqual(await listOf(redis, subcommand, 'any name'), [])
       assert.deepEqual(portsIn(await listOf(redis, 'sentinels', 'any name')), new Set(ports.slice(1)))
       return true
     })
@@ -73,6 +72,18 @@ describe('SENTINEL on the main port', () => {
     )
     assert.deepEqual(await redis.role(), ['master', 0, []])
     assert.match(String(await redis.call('SENTINEL', 'myid')), /^[0-9a-f]{40}$/)
+  })
+
+  it('lists replicas for node-redis, which needs one for its pool and does not check their role', async t => {
+    const sentinelRootNodes = ports.map(port => ({ host: '127.0.0.1', port }))
+    const redis = createSentinel({ name: 'jobs', sentinelRootNodes, replicaPoolSize: 1 }).on(
+      'error',
+      () => {},
+    )
+    t.after(() => redis.destroy())
+    await redis.connect()
+    await redis.set('pooled', 'v')
+    assert.equal(await redis.get('pooled'), 'v')
   })
 
   it('rejects reconfiguration and malformed commands', async t => {
@@ -112,6 +123,7 @@ describe('the Sentinel port', () => {
     const sentinel = open(t, port)
     assert.equal((await sentinel.role())[0], 'sentinel')
     assert.match(await sentinel.info('server'), /^redis_mode:sentinel\r$/m)
+    assert.doesNotMatch(await sentinel.info('replication'), /role:master/)
     await assert.rejects(sentinel.get('k'), /unknown command 'get'/)
     const redis = new Redis({ sentinels: [{ host: '127.0.0.1', port }], name: 'mymaster' }).on(
       'error',

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { toUtf8 } from '../../../../src/lib/bytes.ts'
 import type { ClusterStatus, NodeStatus } from '../../../../src/node/cluster/ports.ts'
+import { stableMs } from '../../../../src/wire/resp/sentinel/failures.ts'
 import { Sentinel, type SentinelClient, sentinelLimits } from '../../../../src/wire/resp/sentinel/sentinel.ts'
 import type { AddressKind } from '../../../../src/wire/shared/advertised.ts'
 import type { NodeView } from '../../../../src/wire/shared/options.ts'
@@ -52,6 +53,14 @@ class World {
 
   masterOf(name: string): string | undefined {
     return this.sentinel.query().masterOf(name)?.nodeId
+  }
+
+  /** The nodes that new connections are sent to. */
+  guesses(ageMs = 0): (string | undefined)[] {
+    const { sentinel, clock } = this
+    const guess = (id: number) =>
+      sentinel.masterFor({ id, sinceMs: clock.now() - ageMs }, sentinel.query(), 'db1')?.nodeId
+    return [...new Set(Array.from({ length: 30 }, (_, id) => guess(id)))].sort()
   }
 
   /** The nodes that any of many names leads to. */
@@ -223,6 +232,83 @@ describe('the loss of a node', () => {
     await world.pass()
     const counts = ['forgotten', 'app', 'mymaster'].map(start => client.about(start).length)
     assert.deepEqual(counts, [0, many.length, 1])
+  })
+})
+
+describe('a node that keeps failing and recovering', () => {
+  function recover(world: World): void {
+    for (const id of Object.keys(world.changes)) delete world.changes[id]
+    world.stopping.clear()
+    world.leaders = ['a', 'b', 'c']
+  }
+
+  for (const [description, lose] of Object.entries(losses))
+    it(`is announced once, and avoided until it is stable, if it ${description}`, async () => {
+      const world = new World()
+      const client = await world.connect()
+      for (const upMs of [500, 3_000, stableMs - 1_000, 500]) {
+        lose(world)
+        await world.pass(2_000)
+        recover(world)
+        await world.pass(upMs)
+        assert.deepEqual(world.masters(), ['a', 'c'])
+      }
+      await world.pass(stableMs)
+      assert.deepEqual([client.about('db1 ').length, world.masterOf('db1')], [1, 'b'])
+      lose(world)
+      await world.pass()
+      assert.equal(client.about('db1 ').length, 2)
+    })
+
+  it('is announced again if it stays down', async () => {
+    const world = new World()
+    const client = await world.connect()
+    for (const downMs of [1_000, 3 * stableMs]) {
+      world.stopping.add('b')
+      await world.pass(downMs)
+      recover(world)
+      await world.pass()
+    }
+    assert.equal(client.about('db1 ').length, 2)
+  })
+
+  it('avoids itself, without an announcement', async () => {
+    const world = new World()
+    const client = await world.connect()
+    Object.assign(world, { isHealthy: false }).changes.a = { disk: 'hung' }
+    await world.pass()
+    recover(Object.assign(world, { isHealthy: true }))
+    await world.pass()
+    assert.deepEqual([world.masters(), client.messages], [['b', 'c'], []])
+  })
+
+  it('is used if no node is stable, and its next loss is then announced', async () => {
+    const world = new World()
+    const client = await world.connect()
+    for (const id of ['b', 'c', 'a']) {
+      recover(world)
+      world.stopping.add(id)
+      await world.pass()
+    }
+    assert.deepEqual(world.masters(), ['b', 'c'])
+    world.stopping.add('b')
+    await world.pass()
+    assert.equal(client.about('db1 fd00::b').length, 2)
+  })
+})
+
+describe('a client that queries only its first sentinel', () => {
+  it('is sent beyond the partition by a node that is cut off, to a different node each time', () => {
+    const world = Object.assign(new World(['a', 'b', 'c', 'd', 'e']), { hasQuorum: false })
+    for (const id of ['c', 'd', 'e']) world.changes[id] = { silentMs: 9_000, state: 'suspect' }
+    assert.deepEqual(world.guesses(), ['c', 'd', 'e'])
+    assert.deepEqual(world.guesses(sentinelLimits.guessMs), [undefined])
+  })
+
+  it('is sent to a live node by one that is starting or stopping', () => {
+    const world = Object.assign(new World(), { isHealthy: false })
+    world.changes.b = { isUnreachable: true }
+    assert.deepEqual(world.guesses(), ['c'])
   })
 })
 
