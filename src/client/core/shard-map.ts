@@ -5,6 +5,7 @@
  */
 
 import { shardOfDatabase } from '../../api/databases.ts'
+import { addressesIn } from '../../api/next-map.ts'
 import { isShardCount, shardOfSlot, slotCount, slotOf } from '../../api/slot.ts'
 import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
 
@@ -31,6 +32,8 @@ export class ShardMap {
   private members: readonly Member[] = []
   /** The members that are considered dead. A node that is cut off says that of all the others. */
   private dead: readonly Member[] = []
+  /** The seeds whose nodes have left. Such an address may soon belong to another cluster. */
+  private departed: readonly string[] = []
   /** The leader's address for each shard, or null. */
   private leaders: readonly (string | null)[] = []
   /** Keyed by `shardOf`, so there is at most one per slot. */
@@ -62,14 +65,16 @@ export class ShardMap {
     return this.hints.get(shard)?.address ?? this.leaders[shard] ?? null
   }
 
-  /** Returns the live members, followed by the seeds. */
+  /** Returns the live members, followed by the seeds. It is never empty. */
   addresses(): string[] {
-    return [...new Set([...this.members.map(member => this.addressOf(member)), ...this.seeds])]
+    const { members, departed } = this
+    const seeds = members.length === 0 ? this.seeds : this.seeds.filter(seed => !departed.includes(seed))
+    return [...new Set([...members.map(member => this.addressOf(member)), ...seeds])]
   }
 
   /** The addresses to try when no other responds. */
   lastResorts(): string[] {
-    return this.dead.map(member => this.addressOf(member))
+    return [...this.dead.map(member => this.addressOf(member)), ...this.departed]
   }
 
   also(addresses: readonly string[]): void {
@@ -106,6 +111,9 @@ export class ShardMap {
     this.seen.epoch = epoch
     this.level = map.featureLevel ?? 0
     this.seen.shardCount = shardCount
+    const before = [...addressesIn([...this.members, ...this.dead]), ...this.departed]
+    const now = addressesIn(nodes.filter(({ state }) => state !== 'left'))
+    this.departed = this.seeds.filter(seed => before.includes(seed) && !now.includes(seed))
     this.members = nodes.filter(({ state }) => !goneStates.includes(state))
     this.dead = nodes.filter(({ state }) => state === 'dead')
     const isOf = (kind: 'address' | 'clientAddress') => nodes.some(node => this.seeds.includes(node[kind]))

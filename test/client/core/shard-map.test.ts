@@ -32,11 +32,12 @@ describe("the client's shard map", () => {
     assert.equal(map.leaderOf(slot), 'b.outside:1')
   })
 
-  it('keeps the kind of address after its seeds have been replaced, and dead nodes as a last resort', () => {
+  it('keeps the kind of address after its seeds have been replaced, and those and dead nodes as a last resort', () => {
     const map = new ShardMap(['a.inside:1'])
     map.take(mapOf('b'), map.mark())
     map.take({ ...mapOf('b', 2), nodes: mapOf('b', 2, ['left', 'alive', 'dead']).nodes.slice(1) }, map.mark())
-    assert.deepEqual([map.addresses(), map.lastResorts()], [['b.inside:1', 'a.inside:1'], ['c.inside:1']])
+    assert.deepEqual(map.addresses(), ['b.inside:1'])
+    assert.deepEqual(map.lastResorts(), ['c.inside:1', 'a.inside:1'])
   })
 
   it('returns the leader of a shard by the kind of address that was dialed', () => {
