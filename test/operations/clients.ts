@@ -19,6 +19,8 @@ const lastRequestMsMax = 500
 const recordKeys = ['a', 'b', 'c', 'd', 'e']
 /** Makes values unique. */
 let serial = 0
+export const serialOf = (value: string | null) => Number(value?.slice(1) ?? 0)
+export const markedKey = 'session:string0'
 
 export class Clients {
   /** If false, the Kafka producer waits for its topic instead of creating it. */
@@ -79,6 +81,17 @@ export class Clients {
       for (let i = 0; i < count; i++) await request(own)
     }
     await Promise.all(this.requests().map(request => each(request, dice.fork())))
+  }
+
+  /** Writes a new value to `markedKey` and returns it. Then it appends to the first partition of the stream. */
+  async mark(dice: Dice, stream: string | undefined): Promise<string> {
+    const client = await this.native()
+    const text = `v${++serial}`
+    await this.set({ kind: 'key', database: 0, key: markedKey }, valueText(text), () =>
+      client.set(markedKey, text),
+    )
+    if (stream !== undefined) await this.produce(dice, stream, 0)
+    return text
   }
 
   /** The consumer keeps running until the site disconnects. */

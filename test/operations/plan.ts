@@ -2,12 +2,13 @@
 
 import { Dice } from './dice.ts'
 import { backupOperations } from './operations/backups.ts'
-import { clusterOperations } from './operations/cluster.ts'
+import { clusterOperations, replaceNodes } from './operations/cluster.ts'
 import { dataOperations } from './operations/data.ts'
 import { setupOperations } from './operations/setups.ts'
 import { streamOperations } from './operations/streams.ts'
 import { type Setup, someSetup } from './setup.ts'
 import { type Shape, someShape } from './site.ts'
+import type { Operation } from './world.ts'
 
 const usualOperations = {
   ...streamOperations,
@@ -15,7 +16,11 @@ const usualOperations = {
   ...backupOperations,
   ...clusterOperations,
 }
-export const operations = { ...usualOperations, ...setupOperations }
+export const operations: Readonly<Record<string, Pick<Operation, 'run'>>> = {
+  ...usualOperations,
+  ...setupOperations,
+  'replace-nodes': replaceNodes,
+}
 
 export interface Step {
   /** The position in the seed's whole sequence. */
@@ -36,6 +41,8 @@ export interface Plan {
 /** Gives the other operations something to work on. */
 const opening = ['create', 'create', 'write', null, null, 'backup']
 const stepCount = 16
+/** In this step, every fourth seed replaces all its nodes. */
+const replacingStep = 9
 /** The share of the other steps that a setup replaces with operations of its own. */
 const setupShare = 0.25
 
@@ -69,7 +76,11 @@ export function planOf(seed: number): Plan {
     // Only a cluster of three goes on while a node is paused.
     shape: setup.hasProcesses ? { ...shape, nodes: 3 } : shape,
     setup: { ...setup, hasBucket: seed % 5 === 4, hasKey: seed % 2 === 0 },
-    steps: steps.map(step => (isReplaced(step) ? { ...step, operation: dice.pick(own) } : step)),
+    steps: steps
+      .map(step => (isReplaced(step) ? { ...step, operation: dice.pick(own) } : step))
+      .map(step =>
+        seed % 4 === 3 && step.index === replacingStep ? { ...step, operation: 'replace-nodes' } : step,
+      ),
   }
 }
 

@@ -53,6 +53,8 @@ p, app, stream:orders, admin
 forbid, app, flush
 p, writers, key@*:*, read
 p, writers, key@*:*, write
+p, writers, channel:*, read
+p, writers, channel:*, write
 p, writers, geo:*, read
 p, writers, geo:*, write
 p, writers, stream:*, produce

@@ -6,6 +6,8 @@ import { expectedReplicas, unsettledReason } from '../../../src/api/cluster-read
 import { fetchStatus } from '../../../src/cli/core/calls.ts'
 import { AdminClient, LeaveRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { eventually } from '../fault.ts'
+import type { Member } from '../machines.ts'
+import { withQuietClients } from '../quiet-clients.ts'
 import type { Site } from '../site.ts'
 import type { Operation, World } from '../world.ts'
 
@@ -32,39 +34,56 @@ export function settled(site: Site): Promise<void> {
 const follow = (world: World, line: string, ifRepeated = /^$/) =>
   world.run(line, { resume: () => line, ifRepeated })
 
+async function addNode({ site, note }: World): Promise<void> {
+  const node = await site.cluster.add()
+  note(`start ${node.id}`)
+  await eventually('a node does not join', async () => {
+    const { nodes } = await fetchStatus(site.node(node.address))
+    equal(nodes.find(each => each.nodeId === node.id)?.state, 'alive')
+  })
+  site.members = [...site.members, node]
+}
+
+async function removeNode(world: World, node: Member): Promise<void> {
+  const { site } = world
+  const isPinned = [...site.pins.values()].includes(node.id)
+  await follow(
+    world,
+    `leave ${node.id} --allow-under-replicated ${isPinned ? '--force' : ''}`,
+    /has left|is not a member/,
+  )
+  site.members = site.members.filter(each => each !== node)
+  for (const [shard, id] of site.pins) if (id === node.id) site.pins.delete(shard)
+  await eventually('a node that has left keeps running', async () => equal(node.isRunning, false))
+  await world.withoutClients(() => site.disconnect())
+  await settled(site)
+}
+
+/** It is too slow to be chosen at random, so certain seeds have it once. */
+export const replaceNodes: Pick<Operation, 'run'> = {
+  run: world =>
+    withQuietClients(world, async () => {
+      for (const node of world.site.members) {
+        await addNode(world)
+        await removeNode(world, node)
+      }
+    }),
+}
+
 export const clusterOperations: Readonly<Record<string, Operation>> = {
   /** The next steps run while the data moves. */
   'add-node': {
     weight: 1,
-    async run({ site, note }) {
-      if (site.members.length === nodesMax) return
-      const node = await site.cluster.add()
-      note(`start ${node.id}`)
-      await eventually('a node does not join', async () => {
-        const { nodes } = await fetchStatus(site.node(node.address))
-        equal(nodes.find(each => each.nodeId === node.id)?.state, 'alive')
-      })
-      site.members = [...site.members, node]
+    async run(world) {
+      if (world.site.members.length < nodesMax) await addNode(world)
     },
   },
 
   leave: {
     weight: 1,
     async run(world, dice) {
-      const { site } = world
-      if (site.members.length === 1) return
-      const node = dice.pick(site.members)
-      const isPinned = [...site.pins.values()].includes(node.id)
-      await follow(
-        world,
-        `leave ${node.id} --allow-under-replicated ${isPinned ? '--force' : ''}`,
-        /has left|is not a member/,
-      )
-      site.members = site.members.filter(each => each !== node)
-      for (const [shard, id] of site.pins) if (id === node.id) site.pins.delete(shard)
-      await eventually('a node that has left keeps running', async () => equal(node.isRunning, false))
-      await world.withoutClients(() => site.disconnect())
-      await settled(site)
+      const { members } = world.site
+      if (members.length > 1) await withQuietClients(world, () => removeNode(world, dice.pick(members)))
     },
   },
 
@@ -101,11 +120,13 @@ export const clusterOperations: Readonly<Record<string, Operation>> = {
         await settled(world.site)
         await world.run(`can-stop ${node.id} --wait`)
       }
-      world.note(`restart ${node.id}`)
-      await node.stop()
-      // An outgoing connection may have taken the port for a while.
-      await eventually('a node does not restart', () => node.start())
-      await world.run(`health --wait --nodes ${members.length}`)
+      await withQuietClients(world, async () => {
+        world.note(`restart ${node.id}`)
+        await node.stop()
+        // An outgoing connection may have taken the port for a while.
+        await eventually('a node does not restart', () => node.start())
+        await world.run(`health --wait --nodes ${members.length}`)
+      })
     },
   },
 
