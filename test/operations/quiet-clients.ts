@@ -26,18 +26,18 @@ export async function withQuietClients(world: World, work: () => Promise<void>):
   const listen = async <Item>(
     name: string,
     start: () => AsyncIterable<Item> & { ready(): Promise<void> },
-    valueOf: (item: Item) => string | null,
+    textOf: (item: Item) => string | null,
   ): Promise<void> => {
     const items = start()
     await items.ready()
     received.set(name, 0)
     const read = async () => {
-      for await (const item of items) received.set(name, serialOf(valueOf(item)))
+      for await (const item of items) received.set(name, serialOf(textOf(item)))
     }
     read()
       // A new node does not have the changes from before its snapshot.
       .catch(error =>
-        error instanceof CompactedError ? listen(name, start, valueOf) : Promise.reject(error),
+        error instanceof CompactedError ? listen(name, start, textOf) : Promise.reject(error),
       )
       .catch(error => isOver || world.faults.push(new Fault('a quiet client fails', `${name}: ${error}`)))
   }
