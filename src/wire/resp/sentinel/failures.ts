@@ -72,9 +72,10 @@ export class Failures {
     this.histories.clear()
   }
 
-  private failing({ isInTouch, serving }: Masters): History[] {
+  private failing({ isInTouch, isAtFault, serving }: Masters): History[] {
     // To a node that is being cut off, the others seem to fail. It must not call their clients to itself.
-    if (!isInTouch || serving.length === 0) return []
+    // One whose disk has just recovered still reports it as hung, and the others have announced that already.
+    if (!isInTouch || isAtFault || serving.length === 0) return []
     const ids = new Set(serving.map(({ nodeId }) => nodeId))
     return [...this.histories.values()].filter(({ node }) => !ids.has(node.nodeId))
   }

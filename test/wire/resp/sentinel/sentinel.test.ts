@@ -277,7 +277,9 @@ describe('a node that keeps failing and recovering', () => {
     const client = await world.connect()
     Object.assign(world, { isHealthy: false }).changes.a = { disk: 'hung' }
     await world.pass()
-    recover(Object.assign(world, { isHealthy: true }))
+    world.isHealthy = true
+    await world.pass()
+    recover(world)
     await world.pass()
     assert.deepEqual([world.masters(), client.messages], [['b', 'c'], []])
   })
