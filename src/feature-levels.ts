@@ -150,7 +150,6 @@ export const featureLevels = {
   retentionErrors: 8,
   /** META.SPEED. */
   fullSpeedMoves: 9,
-
   /** An election extends the timeouts of Kafka groups instead of restarting them. */
   groupElections: 9,
 } as const
