@@ -152,4 +152,6 @@ export const featureLevels = {
   fullSpeedMoves: 9,
   /** An election extends the timeouts of Kafka groups instead of restarting them. */
   groupElections: 9,
+  /** The cluster records the location and key of its backups. */
+  backupTargets: 9,
 } as const

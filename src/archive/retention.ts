@@ -7,13 +7,12 @@ import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { StorageError } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
+import { type BackupPlan, hasExpired, surplusAmong } from './ages.ts'
 import { type BackupFolder, type ListedBackup, listBackups, requireAllRead } from './backup-list.ts'
 
 export interface RetentionOptions {
   readonly storage: Storage
-  readonly intervalMs: number
-  /** The number of complete backups to keep. */
-  readonly keep: number
+  readonly plan: () => BackupPlan
   readonly clock: Clock
   readonly log: Logger
   /** Whether this schedule counts and deletes a backup. A node and `backup --follow` may share the directory. */
@@ -25,32 +24,34 @@ export interface RetentionOptions {
 export interface NewBackup {
   readonly name: string
   readonly clusterId: string
-  readonly isContinuous: boolean
   /** The paths of the backups that this process has started and given up. */
   readonly failed: ReadonlySet<string>
 }
 
+export const ownAmong = (backups: readonly ListedBackup[], { isOwn }: RetentionOptions) =>
+  backups.filter(({ manifest }) => isOwn?.(manifest) ?? true)
+
 export async function removeOldBackups(options: RetentionOptions, latest: NewBackup): Promise<void> {
-  const { storage, keep, intervalMs, clock, log, onPruned, isOwn } = options
+  const { storage, clock, log, onPruned } = options
+  const plan = options.plan()
   const { backups, unfinished, unreadable } = await listBackups(storage, latest.clusterId)
   requireAllRead(unreadable)
-  if (!backups.some(({ name }) => name === latest.name))
-    throw new Error(`the new backup ${latest.name} is not listed`)
-  const own = backups.filter(({ manifest }) => isOwn?.(manifest) ?? true)
-  // The extra backups that close gaps must not shorten the time that can be restored, up to twice their number.
-  const horizonMs = clock.wall() - (keep - 1) * intervalMs
-  const reaching = own.findLastIndex(({ manifest }) => Date.parse(manifest.started) <= horizonMs)
-  const extra = latest.isContinuous ? Math.min(keep, Math.max(0, own.length - keep - reaching)) : 0
-  const isEarlier = ({ name }: BackupFolder) => name < latest.name
-  const old: BackupFolder[] = own.slice(0, -keep - extra).filter(isEarlier)
-  for (const folder of unfinished.filter(isEarlier))
+  const ages = backups.find(({ name }) => name === latest.name)?.manifest.ages?.backups
+  if (ages === undefined) throw new Error(`the new backup ${latest.name} is not listed`)
+  const own = new Set(ownAmong(backups, options).map(({ name }) => name))
+  const surplus = surplusAmong(
+    ages.filter(({ name }) => own.has(name) || name === latest.name),
+    plan,
+  )
+  const old: BackupFolder[] = backups.filter(({ name }) => surplus.includes(name))
+  for (const folder of unfinished.filter(({ name }) => name < latest.name))
     if (await isAbandoned(folder, latest, clock)) old.push(folder)
   for (const folder of old) await removeBackup(folder.storage)
   const remaining = backups.filter(backup => !old.includes(backup))
   // An unreadable backup is left for the operator. If it is the oldest, it needs earlier files of the archive than the others,
   // for as long as it would have been kept.
   const isRetained = ({ name }: BackupFolder) =>
-    name < remaining[0]!.name && own.length < (reaching === -1 ? 2 * keep : keep)
+    name < remaining[0]!.name && !ages.some(age => age.name === name && hasExpired(age, plan))
   const doubtful = unreadable.find(isRetained)
   if (doubtful === undefined) await onPruned?.(remaining)
   else if (onPruned !== undefined)

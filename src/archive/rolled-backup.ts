@@ -1,13 +1,17 @@
 /** Turns a moment of an archive into a temporary physical backup, which `restore` and `export` read like any other. */
 import { installCopy } from '../backup/dump/pull.ts'
-import { copiesOf, type Manifest, streamEntryOf } from '../backup/format/manifest.ts'
+import { copiesOf, type Manifest, sizeOf, streamEntryOf } from '../backup/format/manifest.ts'
 import { copyIn, readerOf } from '../backup/restore/backup-reader.ts'
-import { withLocalCopy } from '../backup/restore/local-copy.ts'
 import type { StreamsSource } from '../backup/restore/streams/ports.ts'
-import { type TemporaryShards, withTemporaryShards } from '../backup/restore/temporary-backup.ts'
-import { isError, RoundhouseError } from '../errors.ts'
+import {
+  requireTemporarySpace,
+  type TemporaryShards,
+  withTemporaryShards,
+} from '../backup/restore/temporary-backup.ts'
+import { RoundhouseError } from '../errors.ts'
 import { pause } from '../lib/clock.ts'
 import { inParallel } from '../lib/in-parallel.ts'
+import { isUnreadable } from '../objects/encryption.ts'
 import type { Storage } from '../objects/storage.ts'
 import { archivedClusters } from './backup-list.ts'
 import { readArchive } from './catalog.ts'
@@ -23,6 +27,8 @@ export interface RolledRequest extends Omit<MomentRequest, 'directory'> {
   readonly signal: AbortSignal
   /** Called once if the archive has not reached the moment yet. */
   readonly onWait?: (msMax: number) => void
+  /** See `Storage.patient`. */
+  readonly onOutage?: (why: string) => void
   /** Called before the work starts, and again if damage leads to an earlier backup. */
   readonly onMoment: (moment: Moment) => void
   /** Called with the share of the archive that has been applied. */
@@ -45,6 +51,7 @@ export async function withRolledBackup<Result>(
   let isRolled = false
   const attempt = (moment: Moment) => {
     request.onMoment(moment)
+    requireTemporarySpace(copiesOf(moment.range.base.manifest).reduce((sum, copy) => sum + sizeOf(copy), 0))
     return withTemporaryShards(
       request.signal,
       shards => roll(moment, shards, request),
@@ -58,8 +65,7 @@ export async function withRolledBackup<Result>(
   try {
     return await attempt(moment)
   } catch (error) {
-    if (isRolled || !(isError(error, 'CORRUPT') || (error as NodeJS.ErrnoException).code === 'ENOENT'))
-      throw error
+    if (isRolled || !(isUnreadable(error) || (error as NodeJS.ErrnoException).code === 'ENOENT')) throw error
     return await attempt(await findMomentAgain(request, moment))
   }
 }
@@ -108,23 +114,21 @@ async function findMoment(request: RolledRequest, isThorough: boolean): Promise<
 async function roll(
   { atMs, archive, range }: Moment,
   { store, save }: TemporaryShards,
-  { storage, signal, onProgress, clusterId }: RolledRequest,
+  { storage, signal, onProgress, onOutage = () => {}, clusterId }: RolledRequest,
 ): Promise<Manifest> {
   const { manifest } = range.base
   const directory = storage.path
   const copies = copiesOf(manifest)
   const states = copies.map(({ shard }) => store.open(shard + 1))
-  await withLocalCopy(range.base.storage, copies, { signal }, async (path, damaged) => {
-    const [why] = damaged?.values() ?? []
-    if (why !== undefined) throw new RoundhouseError('CORRUPT', { where: range.base.path, what: why })
-    for (const [log, entry] of copies.entries())
-      await installCopy(states[log]!, entry.shard, copyIn(entry), readerOf(path, entry, signal))
-  })
+  const base = range.base.storage.patient(onOutage)
+  await inParallel([...copies.entries()], base.store.isRemote ? savesAtOnce : 1, ([log, entry]) =>
+    installCopy(states[log]!, entry.shard, copyIn(entry), readerOf(base, entry, signal)),
+  )
   const rolling = new RollForward({
     atMs,
     states,
     images: store.images,
-    storage: archive.storage,
+    storage: archive.storage.patient(onOutage),
     files: range.files,
     signal,
     onProgress: throughMs =>

@@ -422,7 +422,7 @@ export const table = {
   ),
   backupDir: path(
     'backup_dir',
-    'Directory or s3://BUCKET/PREFIX for scheduled backups. The leader of the meta shard writes them, so use storage that all nodes share. A relative path is resolved against the working directory.',
+    'Directory or s3://BUCKET/PREFIX for scheduled backups. All nodes need the same, on shared storage. A relative path is resolved against the working directory.',
     { fallbackText: 'no scheduled backups' },
   ),
   backupKeyFile: path(
@@ -446,7 +446,7 @@ export const table = {
     'backup_keep',
     integer(1, 1_000),
     7,
-    'Number of complete backups to retain. Older ones are deleted after a new backup completes.',
+    'Number of intervals for which a backup is retained.',
   ),
   configFile: path(
     'config_file',

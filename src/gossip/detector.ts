@@ -61,7 +61,8 @@ export class Detector {
   private readonly failedCalls = new Map<string, number>()
 
   constructor(
-    self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version'>,
+    self: Registration &
+      Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version' | 'backups'>,
     settings: DetectorSettings,
     random: Random,
     now: number,

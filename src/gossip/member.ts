@@ -11,7 +11,7 @@
  * late, twice and by any route.
  */
 
-import { isCount } from '../lib/shape.ts'
+import { fits, isCount } from '../lib/shape.ts'
 
 /** Ordered from best to worst. At equal incarnation and heartbeat, the worse state wins. */
 export const memberStates = ['joining', 'alive', 'leaving', 'suspect', 'dead', 'left'] as const
@@ -80,6 +80,15 @@ export interface PaceReport {
   readonly stage: PullStage | null
 }
 
+/** A node's settings for scheduled backups (node/backup/duty.ts). */
+export interface BackupSettings {
+  readonly location: string
+  /** The first encrypts. It is empty if nothing is encrypted. */
+  readonly keyIds: readonly string[]
+  readonly keep: number
+  readonly intervalMs: number
+}
+
 /** The details that a node reports about itself. They may change while it runs. */
 export interface MemberDetails {
   /** The host:port for peers. `clientAddress` is the one advertised to clients. */
@@ -119,6 +128,8 @@ export interface MemberDetails {
   readonly moves?: MoveProgress | null
   /** Null or absent at the full share, unless the node receives replicas. Releases before 0.9 neither send nor relay it. */
   readonly pace?: PaceReport | null
+  /** Absent without `backup_dir`. Release 0.8.0 and earlier ones neither send nor relay it. */
+  readonly backups?: BackupSettings
 }
 
 export interface MemberRecord extends MemberDetails {
@@ -138,6 +149,7 @@ export const leadsMax = 4096
 export const lagsMax = 4096
 export const rulesCharsMax = 64
 export const versionCharsMax = 64
+export const keyIdsMax = 32
 /** Leaves enough safe integers for any realistic number of refutations. */
 export const incarnationMax = 2 ** 52
 
@@ -186,6 +198,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     isCount(record.divergedReplicas ?? 0) &&
     (record.duplicateAddress ?? '').length <= textCharsMax &&
     (record.failedReloads ?? '').length <= textCharsMax &&
+    (record.backups === undefined || isBackupSettings(record.backups)) &&
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.version ?? '').length <= versionCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
@@ -199,6 +212,17 @@ export function isWellFormed(record: MemberRecord): boolean {
     leads.every(({ shard, term }) => isCount(shard) && isCount(term))
   )
 }
+
+const isText = (value: unknown) => typeof value === 'string' && value.length <= textCharsMax
+const isPositive = (value: unknown) => isCount(value) && value !== 0
+
+export const isBackupSettings = fits<BackupSettings>({
+  location: isText,
+  keyIds: value =>
+    Array.isArray(value) && value.length > 0 && value.length <= keyIdsMax && value.every(isText),
+  keep: isPositive,
+  intervalMs: isPositive,
+})
 
 export function isWellFormedLag({ shard, node, state, bytes, secondsLeft }: ReplicaLag): boolean {
   return (
@@ -247,6 +271,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     compareTexts(paceCells(a).join(), paceCells(b).join()) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.failedReloads ?? '', b.failedReloads ?? '') ||
+    compareTexts(backupsText(a), backupsText(b)) ||
     compareTexts(a.rules ?? '', b.rules ?? '') ||
     compareTexts(a.version ?? '', b.version ?? '')
   )
@@ -263,6 +288,10 @@ export function paceCells({ pace }: MemberRecord): number[] {
     Number(pace.waitsForDisk),
     pace.stage === null ? 0 : 1 + pullStages.indexOf(pace.stage),
   ]
+}
+
+function backupsText({ backups }: MemberRecord): string {
+  return backups ? JSON.stringify([backups.location, backups.keyIds, backups.keep, backups.intervalMs]) : ''
 }
 
 function locksText({ overdueLocks = [] }: MemberRecord): string {

@@ -17,6 +17,7 @@ import { endRestore, type RestoreTarget, restore } from '../backup/restore/resto
 import { hasCode, invalid } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
 import { compressionOf } from '../metadata/topic-configs.ts'
+import { directoryStorage } from '../objects/storage.ts'
 
 /** Stands for the cluster in the note of such a restore. */
 const origin = 'import'
@@ -95,7 +96,7 @@ export class ReplacedStreams {
   ): Promise<number> {
     if (this.streams.size === 0) return 0
     await this.flush('copied')
-    const directory = await this.flush('appended')
+    const storage = directoryStorage(await this.flush('appended'))
     const time = new Date().toISOString()
     const counts = { index: 0, revision: 0, keys: 0, places: 0, records: 0, groups: 0 }
     const manifest: Manifest = {
@@ -110,7 +111,7 @@ export class ReplacedStreams {
     }
     const choice = { prefixes: [], streams: [...this.streams.keys()], as: null }
     const options = { ...choice, rule: 'overwrite', isDryRun: false, signal, onProgress: () => {} } as const
-    const { records } = await restore(directory, manifest, target, options).catch(async (error: unknown) => {
+    const { records } = await restore(storage, manifest, target, options).catch(async (error: unknown) => {
       // Nothing can resume this restore, and it would keep producers out.
       const abandon = async () => {
         const note = parseNote(await target.readNote())
@@ -119,7 +120,7 @@ export class ReplacedStreams {
       await abandon().catch(() => {})
       throw error
     })
-    await append(readLines(directory, 'appended'))
+    await append(readLines(storage, 'appended'))
     return records
   }
 

@@ -3,6 +3,7 @@
 import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import { featureLevels } from '../feature-levels.ts'
+import { recordBackupTarget } from './backup-target.ts'
 import { appendEvent } from './event-log/append.ts'
 import { backupEvent } from './event-log/changes.ts'
 import { loadFences } from './fences.ts'
@@ -77,7 +78,7 @@ const restore = defineGuarded<RestoreRequest>(
   },
 )
 
-/** Each backup pushes out the oldest, so a series of small restores must not cause one each. */
+/** A backup is costly, so a series of small restores must not cause one each. */
 function outdatesBackup(ended: RestoreRecord | undefined, { backups = [] }: ClusterRow): boolean {
   if (ended === undefined || ended.note === '') return false
   const latest = backups.find(({ error }) => error === '')
@@ -162,4 +163,8 @@ const recordBackup = define<BackupRecord>('META.BACKUP', shape, (keyspace, backu
   return json({})
 })
 
-export const backupCommands: readonly Command[] = [...[restore, recordBackup].map(ofLevel3), findRestore]
+export const backupCommands: readonly Command[] = [
+  ...[restore, recordBackup].map(ofLevel3),
+  findRestore,
+  recordBackupTarget,
+]

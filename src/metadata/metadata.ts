@@ -152,6 +152,7 @@ export interface ClusterMetadata {
   readonly restoresEnded?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
+  readonly backupTarget?: BackupTarget
   readonly archives?: readonly ArchiveRecord[]
 }
 
@@ -263,6 +264,15 @@ export interface BackupRecord {
   readonly restoresEnded?: number
   /** Why older backups could not be deleted after this complete one. */
   readonly retentionError?: string
+}
+
+/** Where the scheduled backups go (backup-target.ts). */
+export interface BackupTarget {
+  readonly location: string
+  /** Empty without encryption. */
+  readonly keyId: string
+  /** Counts the changes. */
+  readonly revision: number
 }
 
 /** An archive that follows the logs (archives.ts). */

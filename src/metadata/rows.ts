@@ -3,7 +3,14 @@ import { invalid, RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { fits, type Shape } from '../lib/shape.ts'
-import type { ArchiveRecord, BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from './metadata.ts'
+import type {
+  ArchiveRecord,
+  BackupRecord,
+  BackupTarget,
+  ClusterSettings,
+  NodeRecord,
+  RestoreRecord,
+} from './metadata.ts'
 
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
@@ -31,6 +38,7 @@ export interface ClusterRow {
   readonly restoresEnded?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
+  readonly backupTarget?: BackupTarget
   readonly archives?: readonly ArchiveRecord[]
 }
 

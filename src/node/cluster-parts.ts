@@ -82,6 +82,7 @@ export abstract class ClusterParts {
       clientAddress: options.clientAddress,
       zone: options.zone,
       ...(options.redisClusterPort ? { redisClusterPort: options.redisClusterPort } : {}),
+      ...(options.backups && { backups: options.backups }),
       ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
       ...(options.version === undefined ? {} : { version: options.version }),
       incarnation: options.startCount,

@@ -1,4 +1,5 @@
 import type { Release } from '../commands/machine/release.ts'
+import type { BackupSettings } from '../gossip/member.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
@@ -31,6 +32,8 @@ export interface NodeOptions {
   readonly rules?: () => string
   /** The kinds of credential files that have changed and could not be reloaded. */
   readonly failedReloads?: () => readonly string[]
+  /** Absent without scheduled backups. */
+  readonly backups?: BackupSettings
   readonly passwordUse?: () => readonly PasswordUse[]
   /** When the first of the current TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: () => number

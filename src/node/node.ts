@@ -8,6 +8,7 @@ import { extended } from '../lib/extended.ts'
 import { rejectWhileRestoring } from '../metadata/backups.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
 import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
+import type { BackupDuty } from './backup/duty.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import { ClusterClock } from './cluster/cluster-clock.ts'
 import { MetricsSampler } from './cluster/metrics.ts'
@@ -257,6 +258,11 @@ export class Node extends FeatureParts implements NodeService, PeerService {
 
   isServing(): boolean {
     return this.isHealthy() && this.view.hasAnyQuorum()
+  }
+
+  /** The node must be a member of its cluster. */
+  backupDuty(): BackupDuty {
+    return this.view.backupDuty(this.controller.metadata!)
   }
 
   // --- PeerService: called by other nodes ----------------------------------------------------------------------------

@@ -1,9 +1,9 @@
-/** Sends requests to S3, with a time limit and retries. Credentials, region and endpoint come from the standard `AWS_*` sources. */
+/** Sends requests to S3, with a time limit and retries. */
 
-import { createHash } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { setTimeout as pause } from 'node:timers/promises'
-import { S3, type S3ServiceException } from '@aws-sdk/client-s3'
+import type { S3, S3ServiceException } from '@aws-sdk/client-s3'
+import { BucketClient } from './bucket-client.ts'
 import { StorageError } from './ports.ts'
 
 export interface BucketOptions {
@@ -19,36 +19,62 @@ export type Request<Response> = (s3: S3, options: { abortSignal: AbortSignal }) 
 
 const attemptsMax = 8
 const retryMsMax = 5_000
-const socketsMax = 64
+/** How long a patient request is repeated. Nodes keep the shards of a barrier for twice as long. */
+const patienceMs = 300_000
 /** Bounds a request that makes progress, however slowly. S3 can take minutes to complete a large upload. */
 const requestMsMax = 900_000
 /** What a cancelled command may still spend on cleaning up. */
 const cleanUpMsMax = 2_000
 
-const md5Of = (bytes: Uint8Array | string) => createHash('md5').update(bytes).digest('base64')
-
 export class BucketRequests {
   private readonly path: string
   private readonly options: BucketOptions
-  private client: Promise<S3> | null = null
+  private client: BucketClient
+  /** Null unless the requests are patient. */
+  private onWait: ((why: string) => void) | null = null
+  private isWaiting = false
 
   constructor(path: string, options: BucketOptions) {
     this.path = path
     this.options = options
+    this.client = new BucketClient(options.silenceMsMax)
     // Each request in flight listens.
     if (options.signal !== undefined) setMaxListeners(0, options.signal)
+  }
+
+  /** See `ObjectStore.patient`. */
+  patient(onWait: (why: string) => void): BucketRequests {
+    const requests = new BucketRequests(this.path, this.options)
+    requests.client = this.client
+    requests.onWait = onWait
+    return requests
   }
 
   /** `what` says what the request does, as in "cannot read NAME". The request must be safe to repeat. Throws StorageError. */
   async send<Response>(what: string, request: Request<Response>): Promise<Response> {
     const { signal, retryMs = 100 } = this.options
-    for (let attempt = 1; ; attempt++) {
+    let untilMs: number | undefined
+    for (let attempt = 1, isRenewed = false; ; attempt++) {
       signal?.throwIfAborted()
+      const client = this.client.get()
       try {
-        return await this.attempt(request, requestMsMax, signal)
+        const response = await this.attempt(client, request, requestMsMax, signal)
+        if (attempt > attemptsMax) this.isWaiting = false
+        return response
       } catch (error) {
         signal?.throwIfAborted()
-        if (attempt === attemptsMax || !isRetriable(error)) throw this.failure(what, error as Error)
+        if (rejectsCredentials(error) && !isRenewed && (await this.client.renew(await client))) {
+          isRenewed = true
+          continue
+        }
+        const failure = this.failure(what, error as Error)
+        if (!isRetriable(error)) throw failure
+        untilMs ??= performance.now() + patienceMs
+        if (attempt >= attemptsMax) {
+          if (this.onWait === null || performance.now() > untilMs) throw failure
+          if (!this.isWaiting) this.onWait(failure.message)
+          this.isWaiting = true
+        }
       }
       const longestMs = Math.min(retryMsMax, retryMs * 2 ** (attempt - 1))
       await pause((longestMs * (1 + Math.random())) / 2, null, { signal }).catch(() => {})
@@ -57,17 +83,21 @@ export class BucketRequests {
 
   /** Makes one attempt, even after the signal, and ignores its failure. */
   async cleanUp(request: Request<unknown>): Promise<void> {
-    await this.attempt(request, cleanUpMsMax).catch(() => {})
+    await this.attempt(this.client.get(), request, cleanUpMsMax).catch(() => {})
   }
 
-  private async attempt<Response>(request: Request<Response>, ms: number, signal?: AbortSignal) {
+  private async attempt<Response>(
+    client: Promise<S3>,
+    request: Request<Response>,
+    ms: number,
+    signal?: AbortSignal,
+  ) {
     const limit = new AbortController()
     const abort = () => limit.abort()
     const timer = setTimeout(abort, ms)
     signal?.addEventListener('abort', abort)
     try {
-      this.client ??= createClient(this.options)
-      return await request(await this.client, { abortSignal: limit.signal })
+      return await request(await client, { abortSignal: limit.signal })
     } finally {
       clearTimeout(timer)
       signal?.removeEventListener('abort', abort)
@@ -92,8 +122,14 @@ export class BucketRequests {
 
 const statusOf = (error: unknown) => (error as Partial<S3ServiceException>).$metadata?.httpStatusCode ?? 0
 
+/** A response to HEAD has only its status. A key that is being retired may lose its rights first, which is a 403 too. */
+const rejectsCredentials = (error: unknown) =>
+  [401, 403].includes(statusOf(error)) ||
+  ['ExpiredToken', 'InvalidToken', 'TokenRefreshRequired'].includes((error as Error).name)
+
 /** These fail before a request is sent, and would fail again. */
-const lastingCodes = /^(ENOTFOUND|ERR_INVALID_URL|ERR_TLS_|ERR_SSL_|EPROTO|.*CERT|UNABLE_TO_VERIFY)/
+const lastingCodes =
+  /^(ENOTFOUND|ERR_INVALID_URL|ERR_SETTING|ERR_PROXY_DENIED|ERR_TLS_|ERR_SSL_|EPROTO|.*CERT|UNABLE_TO_VERIFY)/
 
 function isRetriable(error: unknown): boolean {
   const { name, code = '' } = error as NodeJS.ErrnoException
@@ -104,44 +140,4 @@ function isRetriable(error: unknown): boolean {
   // A 409 means that another conditional write or a deletion of the same object was in progress.
   if (status >= 300) return [408, 409, 429].includes(status) || (status >= 500 && status !== 501)
   return true
-}
-
-async function createClient({ silenceMsMax = 15_000 }: BucketOptions): Promise<S3> {
-  // The warning is about future versions of the library, and would go to the standard error of every command.
-  process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true'
-  const { config } = new S3({})
-  const agent = { keepAlive: true, maxSockets: socketsMax, timeout: silenceMsMax }
-  const client = new S3({
-    // Other stores ignore the region, and AWS redirects to the right one.
-    region: await config.region().catch(() => 'us-east-1'),
-    followRegionRedirects: true,
-    // Few stores other than AWS have a host name for each bucket.
-    forcePathStyle: (await config.serviceConfiguredEndpoint?.()) !== undefined,
-    maxAttempts: 1,
-    // Many stores reject the newer checksums. Every store accepts Content-MD5, and one with Object Lock requires it.
-    requestChecksumCalculation: 'WHEN_REQUIRED',
-    responseChecksumValidation: 'WHEN_REQUIRED',
-    expectContinueHeader: false,
-    requestHandler: {
-      connectionTimeout: silenceMsMax,
-      socketTimeout: silenceMsMax,
-      httpAgent: agent,
-      httpsAgent: agent,
-    },
-    logger: { debug() {}, info() {}, warn() {}, error() {} },
-  })
-  client.middlewareStack.add(
-    next => args => {
-      const { body, headers } = args.request as {
-        body?: Uint8Array | string
-        headers: Record<string, string>
-      }
-      if (body?.length) headers['content-md5'] = md5Of(body)
-      // The signature covers that header, and through it the body. A second hash would cost more CPU time than encryption.
-      if (body instanceof Uint8Array && body.length > 0) headers['x-amz-content-sha256'] = 'UNSIGNED-PAYLOAD'
-      return next(args)
-    },
-    { step: 'build' },
-  )
-  return client
 }

@@ -5,8 +5,18 @@ import { disposable, dispose } from '../lib/disposable.ts'
 import type { BucketRequests, Request } from './bucket-requests.ts'
 import { type Fill, StorageError } from './ports.ts'
 
-/** S3 accepts at most 10,000 parts, each but the last of at least 5 MiB. These sizes reach its limit of 5 TB per object. */
-export const partBytesOf = (number: number) => 5 * 1024 * 1024 * 2 ** Math.floor((number - 1) / 1_000)
+const mib = 1024 * 1024
+const equalPartsMax = 9_000
+
+/**
+ * S3 accepts at most 10,000 parts, each but the last of 5 MiB to 5 GiB, and Cloudflare R2 requires those to be equal. They grow
+ * only in an object that is far longer than expected, which would otherwise fail in every store.
+ */
+export function partBytesOf(number: number, expectedBytes: number): number {
+  const equalMib = Math.max(5, Math.ceil((1.5 * expectedBytes) / equalPartsMax / mib))
+  return mib * Math.min(4_095, equalMib * 2 ** Math.max(0, Math.ceil((number - equalPartsMax) / 100)))
+}
+
 const partsInFlightMax = 2
 const firstBufferBytes = 4_096
 /** The metadata by which a writer recognizes its own object. */
@@ -16,6 +26,7 @@ export class BucketUpload {
   private readonly requests: BucketRequests
   private readonly name: string
   private readonly object: { readonly Bucket: string; readonly Key: string }
+  private readonly expectedBytes: number
   private readonly metadata = { [tokenKey]: randomBytes(16).toString('hex') }
   private buffer = Buffer.allocUnsafeSlow(firstBufferBytes)
   private bufferedBytes = 0
@@ -23,7 +34,8 @@ export class BucketUpload {
   /** The ETag of each part. */
   private readonly parts: Promise<string>[] = []
 
-  constructor(requests: BucketRequests, name: string, object: BucketUpload['object']) {
+  constructor(requests: BucketRequests, name: string, object: BucketUpload['object'], expectedBytes: number) {
+    this.expectedBytes = expectedBytes
     this.requests = requests
     this.name = name
     this.object = object
@@ -48,8 +60,8 @@ export class BucketUpload {
 
   private async write(bytes: Bytes): Promise<void> {
     for (let at = 0; at < bytes.length; ) {
-      if (this.bufferedBytes === partBytesOf(this.parts.length + 1)) await this.sendPart()
-      const partBytes = partBytesOf(this.parts.length + 1)
+      if (this.bufferedBytes === partBytesOf(this.parts.length + 1, this.expectedBytes)) await this.sendPart()
+      const partBytes = partBytesOf(this.parts.length + 1, this.expectedBytes)
       const end = Math.min(partBytes, this.bufferedBytes + bytes.length - at)
       if (end > this.buffer.length) {
         const [old, isLarge] = [this.buffer, this.parts.length > 0 || 8 * end > partBytes]

@@ -25,18 +25,22 @@ export class BucketStore implements ObjectStore {
   private readonly requests: BucketRequests
   private deletesBatches = true
 
-  constructor(address: BucketAddress, options: BucketOptions = {}) {
+  constructor(address: BucketAddress, options: BucketOptions | BucketRequests = {}) {
     this.path = `s3://${address.bucket}/${address.prefix}`.replace(/\/$/, '')
     this.address = address
-    this.requests = new BucketRequests(this.path, options)
+    this.requests = options instanceof BucketRequests ? options : new BucketRequests(this.path, options)
+  }
+
+  patient(onWait: (why: string) => void): BucketStore {
+    return new BucketStore(this.address, this.requests.patient(onWait))
   }
 
   private objectOf(name: string) {
     return { Bucket: this.address.bucket, Key: this.address.prefix + name }
   }
 
-  create(name: string, fill: Fill): Promise<boolean> {
-    return new BucketUpload(this.requests, name, this.objectOf(name)).run(fill)
+  create(name: string, fill: Fill, expectedBytes = 0): Promise<boolean> {
+    return new BucketUpload(this.requests, name, this.objectOf(name), expectedBytes).run(fill)
   }
 
   async read(name: string, position: number, length: number): Promise<ReadRange | null> {

@@ -22,14 +22,15 @@ import type { Fill } from './ports.ts'
 
 const magic = Buffer.from('RHCRYPT')
 const version = 1
-const headBytes = 48
+export const headBytes = 48
 const segmentBytes = 65_536
 const tagBytes = 16
+const sealedBytes = segmentBytes + tagBytes
 /** Segments are written and yielded in batches, because each call of the storage has a fixed cost. */
 const batchSegmentsMax = 16
 
 /** What must be read to decrypt the start of an object. */
-export const firstSegmentEnd = headBytes + segmentBytes + tagBytes
+export const firstSegmentEnd = headBytes + sealedBytes
 
 /** The key file does not open the object. */
 export class MissingKey extends RoundhouseError<'BACKUP'> {}
@@ -94,13 +95,15 @@ export function keyIdOf(start: Buffer): string | null {
   return start.subarray(0, magic.length).equals(magic) ? start.toString('hex', 8, 16) : null
 }
 
-/** Yields only bytes that are authentic. `path` ends with the object's name. Throws MissingKey and CORRUPT. */
-export async function* decrypted(stored: ChunkReader, path: string, keys: Keys): AsyncGenerator<Buffer> {
+/** Returns the authentic content of the segment with this number. Throws CORRUPT. */
+export type Unseal = (segment: Buffer, count: number) => Buffer
+
+/** Returns null for an object that is not encrypted. `path` ends with the object's name. Throws MissingKey and CORRUPT. */
+export function unsealerOf(head: Buffer, path: string, keys: Keys): Unseal | null {
   const rejection = (why: string) => new MissingKey('BACKUP', { directory: path, why })
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: path, what })
-  const id = keyIdOf(await stored.peek(headBytes))
-  if (id === null && keys.readsUnencrypted) return yield* stored.rest()
-  const head = await stored.take(headBytes)
+  const id = keyIdOf(head)
+  if (id === null && keys.readsUnencrypted) return null
   if (head.length < headBytes) throw corrupt('it is truncated')
   // No object starts like this, with or without a key.
   if (head.every(byte => byte === 0)) throw corrupt('it starts with zeros')
@@ -119,14 +122,12 @@ export async function* decrypted(stored: ChunkReader, path: string, keys: Keys):
       `it is encrypted with the key ${id}, but the key file has only ${keys.all.map(each => each.id).join(', ')}`,
     )
   const objectKey = objectKeyOf(key, head, path)
-  const batch: Buffer[] = []
-  for (let count = 0, isLast = false; !isLast; count++) {
-    const segment = await stored.take(segmentBytes + tagBytes)
+  return (segment, count) => {
     if (segment.length < tagBytes) throw corrupt('it is truncated')
-    isLast = segment.length < segmentBytes + tagBytes
+    const isLast = segment.length < sealedBytes
     const decipher = createDecipheriv('aes-256-gcm', objectKey, nonceOf(count, isLast))
     decipher.setAuthTag(segment.subarray(-tagBytes))
-    batch.push(decipher.update(segment.subarray(0, -tagBytes)))
+    const content = decipher.update(segment.subarray(0, -tagBytes))
     try {
       decipher.final()
     } catch {
@@ -134,7 +135,37 @@ export async function* decrypted(stored: ChunkReader, path: string, keys: Keys):
         `it cannot be decrypted at byte ${count * segmentBytes}: it was altered, truncated, or swapped with another object`,
       )
     }
+    return content
+  }
+}
+
+/** Yields only bytes that are authentic. Throws like `unsealerOf`. */
+export async function* decrypted(stored: ChunkReader, path: string, keys: Keys): AsyncGenerator<Buffer> {
+  const unseal = unsealerOf(await stored.peek(headBytes), path, keys)
+  if (unseal === null) return yield* stored.rest()
+  stored.skip(headBytes)
+  const batch: Buffer[] = []
+  for (let count = 0, isLast = false; !isLast; count++) {
+    const segment = await stored.take(sealedBytes)
+    isLast = segment.length < sealedBytes
+    batch.push(unseal(segment, count))
     // A reader that wants only a header does not cause a second request.
     if (isLast || count % batchSegmentsMax === 0) yield joined(batch)
   }
+}
+
+/** Reads a range of the content from the segments that have it. It is shorter if the object ends, or was truncated. */
+export async function decryptedRange(
+  readStored: (position: number, length: number) => Promise<Buffer>,
+  unseal: Unseal,
+  position: number,
+  length: number,
+): Promise<Buffer> {
+  const [first, end] = [Math.floor(position / segmentBytes), Math.ceil((position + length) / segmentBytes)]
+  const stored = await readStored(headBytes + first * sealedBytes, (end - first) * sealedBytes)
+  const segments: Buffer[] = []
+  for (let at = 0; at < stored.length; at += sealedBytes)
+    segments.push(unseal(stored.subarray(at, at + sealedBytes), first + segments.length))
+  const skipped = position % segmentBytes
+  return joined(segments).subarray(skipped, skipped + length)
 }

@@ -7,6 +7,7 @@
 import fs from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { type Deferred, deferred } from '../lib/deferred.ts'
+import { libc } from '../system/libc.ts'
 
 type CallName =
   | 'close'
@@ -108,7 +109,11 @@ export class OwnThread implements FileCalls {
     worker.on('error', error => {
       failure = error
     })
+    // Node.js joins its threads when it exits, and would wait forever for one whose system call hangs.
+    const abandon = (status: number) => this.waiting.length > 0 && libc()?.exit(status)
+    process.on('exit', abandon)
     worker.on('exit', () => {
+      process.off('exit', abandon)
       this.worker = null
       for (const outcome of this.waiting.splice(0)) outcome.reject(failure)
     })

@@ -38,9 +38,10 @@ export interface ObjectStore {
   readonly isRemote: boolean
   /**
    * Stores what `fill` writes, and resolves once that is durable. The object appears whole or not at all. Returns false, and
-   * changes nothing, if the name exists. After a StorageError, the object may still appear.
+   * changes nothing, if the name exists. After a StorageError, the object may still appear. An object that can exceed
+   * 40 GiB needs `expectedBytes`, an estimate of its length.
    */
-  create(name: string, fill: Fill): Promise<boolean>
+  create(name: string, fill: Fill, expectedBytes?: number): Promise<boolean>
   /** Returns null if the object does not exist. `length` is at least 1. */
   read(name: string, position: number, length: number): Promise<ReadRange | null>
   /** The folder `''` is the top. */
@@ -49,6 +50,8 @@ export interface ObjectStore {
   remove(names: readonly string[]): Promise<void>
   /** Like `create`, but shares the bytes of a local file. Returns false if that is not possible. */
   link?(name: string, path: string): Promise<boolean>
+  /** The same store, whose requests are repeated through an outage of minutes. `onWait` is called when one starts. */
+  patient?(onWait: (why: string) => void): ObjectStore
   /** Absent if the space is not limited. */
   freeBytes?(): Promise<number>
 }

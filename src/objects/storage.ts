@@ -5,7 +5,16 @@ import type { Bytes } from '../lib/bytes.ts'
 import type { BucketOptions } from './bucket-requests.ts'
 import { ChunkReader } from './chunk-reader.ts'
 import { type DirectoryOptions, DirectoryStore } from './directory.ts'
-import { decrypted, encrypting, firstSegmentEnd, keyIdOf } from './encryption.ts'
+import {
+  decrypted,
+  decryptedRange,
+  encrypting,
+  firstSegmentEnd,
+  headBytes,
+  keyIdOf,
+  type Unseal,
+  unsealerOf,
+} from './encryption.ts'
 import { type Keys, noKeys } from './keys.ts'
 import { bucketAt } from './location.ts'
 import { type Fill, type Listing, type ObjectStore, StorageError } from './ports.ts'
@@ -13,6 +22,9 @@ import { type Fill, type Listing, type ObjectStore, StorageError } from './ports
 /** The length of one read, and how many of one object are in flight. */
 const localReads = { bytes: 1024 * 1024, count: 1 }
 const remoteReads = { bytes: 2 * 1024 * 1024, count: 3 }
+
+/** A restore has up to 32 such readers at once. The length is a multiple of an encrypted segment. */
+const partialReads = { bytes: 1024 * 1024, count: 2 }
 
 /** The storage has said that the object does not exist. */
 export class MissingObject extends RoundhouseError<'CORRUPT'> {
@@ -30,6 +42,8 @@ export class Storage {
   readonly keys: Keys
   /** Empty, or it ends with a slash. */
   private readonly prefix: string
+  /** The objects that `readFrom` has opened. */
+  private readonly unsealers = new Map<string, Unseal | null>()
 
   constructor(store: ObjectStore, keys = noKeys, prefix = '') {
     this.store = store
@@ -42,15 +56,21 @@ export class Storage {
     return new Storage(this.store, this.keys, `${this.prefix}${folder}/`)
   }
 
+  /** For work that has much to lose, once the storage has responded. See `ObjectStore.patient`. */
+  patient(onWait: (why: string) => void): Storage {
+    return new Storage(this.store.patient?.(onWait) ?? this.store, this.keys, this.prefix)
+  }
+
   pathOf(name: string): string {
     return this.within(name).path
   }
 
   /** See `ObjectStore.create`. */
-  create(name: string, content: Fill | Bytes): Promise<boolean> {
+  create(name: string, content: Fill | Bytes, expectedBytes?: number): Promise<boolean> {
     const fill: Fill = typeof content === 'function' ? content : write => write(content)
     const { current } = this.keys
-    return this.store.create(this.prefix + name, current === null ? fill : encrypting(current, name, fill))
+    const stored = current === null ? fill : encrypting(current, name, fill)
+    return this.store.create(this.prefix + name, stored, expectedBytes)
   }
 
   /**
@@ -81,6 +101,36 @@ export class Storage {
         ahead.push(fetch(position, Math.min(bytes, first.objectBytes - position)))
       if (ahead.length > 0) yield (await ahead.shift()!).bytes
     } while (ahead.length > 0 || position < first.objectBytes)
+  }
+
+  /** Like `read`, from a position of the content. It reads beyond `expectedBytes` only on demand. */
+  async *readFrom(name: string, position: number, expectedBytes: number): AsyncGenerator<Buffer> {
+    const stored = async (at: number, length: number) => {
+      const range = await this.store.read(this.prefix + name, at, length)
+      if (range === null) throw new MissingObject(this.pathOf(name))
+      return range.bytes
+    }
+    if (this.keys.all.length > 0 && !this.unsealers.has(name))
+      this.unsealers.set(name, unsealerOf(await stored(0, headBytes), this.pathOf(name), this.keys))
+    const unseal = this.unsealers.get(name)
+    const { bytes, count } = partialReads
+    const end = position + expectedBytes
+    const ahead: { readonly length: number; readonly chunk: Promise<Buffer> }[] = []
+    // Many callers stop after the first chunk, so nothing is read ahead of that.
+    for (let at = position, wanted = 1; ; wanted = 1 + count) {
+      while (ahead.length === 0 || (ahead.length < wanted && at < end)) {
+        const length = Math.min(bytes - (at % bytes), at < end ? end - at : bytes)
+        const chunk = unseal ? decryptedRange(stored, unseal, at, length) : stored(at, length)
+        chunk.catch(() => {})
+        ahead.push({ length, chunk })
+        at += length
+      }
+      const next = ahead.shift()!
+      const chunk = await next.chunk
+      const isLast = chunk.length < next.length
+      yield chunk
+      if (isLast) return
+    }
   }
 
   /** Returns null if the object does not exist. */
@@ -121,15 +171,20 @@ export class Storage {
   async probe(): Promise<void> {
     const name = `probe-${randomBytes(8).toString('hex')}`
     const create = () => this.create(name, Buffer.from(name))
-    await create()
-    // A bucket may forbid deletions. Pruning reports that.
-    const isReplaced = await create().finally(() => this.remove([name]).catch(() => {}))
-    if (isReplaced)
-      throw new StorageError(
+    const unsupported = (verb: string) =>
+      new StorageError(
         this.path,
         'Unsupported',
-        'the store ignores "If-None-Match: *", so one writer could overwrite the backups of another; use a store that has conditional writes',
+        `the store ${verb} "If-None-Match: *", so one writer could overwrite the backups of another; use a store that has conditional writes`,
       )
+    await create().catch((error: unknown) => {
+      throw error instanceof StorageError && error.reason === 'NotImplemented'
+        ? unsupported('rejects')
+        : error
+    })
+    // A bucket may forbid deletions. Pruning reports that.
+    const isReplaced = await create().finally(() => this.remove([name]).catch(() => {}))
+    if (isReplaced) throw unsupported('ignores')
   }
 }
 

@@ -16,7 +16,9 @@
  */
 import type { Node } from '../gen/clusterpb/cluster.ts'
 import {
+  type BackupSettings,
   diskStates,
+  isBackupSettings,
   isPercent,
   isUint32,
   isWellFormedLag,
@@ -76,6 +78,7 @@ function nodeOf(record: MemberRecord): Node {
       sentinel: record.isSentinelQueried || undefined,
       version: record.version,
       expires: record.certificateExpiresMs,
+      backups: record.backups,
       unloaded: record.failedReloads || undefined,
       duplicate: record.duplicateAddress || undefined,
       diverged: record.divergedReplicas || undefined,
@@ -195,11 +198,18 @@ function readHints(text: string): Hints {
     ...(isText(hints?.unloaded) ? { failedReloads: hints.unloaded } : {}),
     ...(isText(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
     ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
+    ...readBackups(hints?.backups),
     ...readLocks(hints?.locks),
     ...readLags(hints?.lags),
     ...readMoves(hints?.moves),
     ...readPace(hints?.pace),
   }
+}
+
+function readBackups(value: unknown): Pick<MemberDetails, 'backups'> {
+  if (!isBackupSettings(value)) return {}
+  const { location, keyIds, keep, intervalMs } = value as BackupSettings
+  return { backups: { location, keyIds, keep, intervalMs } }
 }
 
 function readMoves(value: unknown): Pick<MemberDetails, 'moves'> {

@@ -1,5 +1,6 @@
 /** Connects scheduled and continuous backups (archive/backup-service.ts) to a node. */
 
+import { resolve } from 'node:path'
 import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
 import { BackupService } from '../archive/backup-service.ts'
 import type { ArchiveSource } from '../archive/ports.ts'
@@ -14,24 +15,47 @@ import { fromUtf8 } from '../lib/bytes.ts'
 import { systemClock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { metaGroup } from '../metadata/metadata.ts'
+import { reportedSettings } from '../node/backup/duty.ts'
 import type { Node } from '../node/node.ts'
 import { plainCall } from '../node/ports.ts'
 import { OwnThread } from '../objects/file-calls.ts'
-import { readKeys } from '../objects/keys.ts'
+import type { Keys } from '../objects/keys.ts'
+import { bucketAt } from '../objects/location.ts'
 import { openStorage, type Storage } from '../objects/storage.ts'
 
-/** The archive that the nodes write themselves. Whichever leads the meta shard continues it. */
+/** The archive that the nodes write themselves. Whichever has the duty continues it. */
 const archiveId = 'nodes'
 
 /** A node's disk counts as nearly full below two reserves. */
 const reservesMin = 3
 
+const dutyPollMs = 1_000
+
+export function backupSettingsOf(settings: Settings, { current, all }: Keys) {
+  const address = bucketAt(settings.backupDir)
+  const location = address
+    ? `s3://${address.bucket}/${address.prefix}`.slice(0, -1)
+    : resolve(settings.backupDir)
+  const keyIds = [current?.id ?? '', ...all.map(({ id }) => id)]
+  return reportedSettings({
+    location,
+    keyIds,
+    keep: settings.backupKeep,
+    intervalMs: settings.backupIntervalMs,
+  })
+}
+
 /** The node must be a member of its cluster. Returns a function that stops the backups. */
-export function scheduleBackups(settings: Settings, node: Node, log: Logger): () => Promise<void> {
+export function scheduleBackups(
+  settings: Settings,
+  keys: Keys,
+  node: Node,
+  log: Logger,
+): () => Promise<void> {
   const stopped = new AbortController()
   const threads = [new OwnThread(), new OwnThread()] as const
   const start = async () => {
-    const shared = { keys: readKeys(settings.backupKeyFile), signal: stopped.signal }
+    const shared = { keys, signal: stopped.signal }
     const backups = await openStorage(settings.backupDir, { ...shared, files: threads[0] })
     const freeBytesMin = reservesMin * settings.diskReserveBytes
     const rounds = await openStorage(settings.backupDir, { ...shared, files: threads[1], freeBytesMin })
@@ -42,11 +66,53 @@ export function scheduleBackups(settings: Settings, node: Node, log: Logger): ()
   const started = start().catch(({ message }: Error) =>
     log.error('cannot start the backups', { why: message }),
   )
+  const stopWatching = watchDuty(settings.nodeId, node, log)
   return async () => {
+    stopWatching()
     await (await started)?.close()
     stopped.abort(new Error('the node is stopping'))
     for (const thread of threads) thread.close()
   }
+}
+
+/** A hint in gossip can name this node as the leader for longer than it is. */
+function hasDuty(self: string, node: Node): boolean {
+  const { nodeId, isStandIn } = node.backupDuty()
+  return nodeId === self && (isStandIn || node.host.group(metaGroup)?.isLeader === true)
+}
+
+/** Records a new target. Operators look for backups in the meta leader's log, so that also has those of a stand-in. */
+function watchDuty(nodeId: string, node: Node, log: Logger): () => void {
+  const latest = () => node.controller.metadata!.backups?.[0]
+  let [logged, mismatch, isRecording] = [latest(), undefined as string | undefined, false]
+  const check = () => {
+    const { unrecorded, mismatches } = node.backupDuty()
+    if (mismatch !== mismatches.get(nodeId)) {
+      mismatch = mismatches.get(nodeId)
+      if (mismatch !== undefined) log.warn('this node takes no backups', { why: `it has ${mismatch}` })
+    }
+    const backup = latest()
+    if (
+      backup &&
+      backup.startedMs !== logged?.startedMs &&
+      mismatch &&
+      node.host.group(metaGroup)?.isLeader
+    ) {
+      const facts = { path: backup.directory, by: backup.nodeId }
+      if (backup.error === '') log.info('backup completed on another node', facts)
+      else log.error('backup failed on another node', { ...facts, why: backup.error })
+    }
+    logged = backup
+    if (unrecorded === null || isRecording || !hasDuty(nodeId, node)) return
+    isRecording = true
+    void node.copies
+      .noteTarget(unrecorded)
+      .catch(({ message }: Error) => log.debug('cannot record the target of backups', { why: message }))
+      .then(() => (isRecording = false))
+  }
+  check()
+  const timer = setInterval(check, dutyPollMs).unref()
+  return () => clearInterval(timer)
 }
 
 function serviceOf(
@@ -56,13 +122,13 @@ function serviceOf(
   storage: Storage,
   rounds: Storage,
 ): BackupService {
-  const { controller, host } = node
-  const isLeader = () => host.group(metaGroup)?.isLeader === true
+  const { controller } = node
+  const isOnDuty = () => hasDuty(settings.nodeId, node)
   const mayArchive = () => {
     const { level, restore, archives = [] } = controller.metadata!
     // A new archive would only copy a full restore, which is followed by a backup in any case.
     const isPremature = restore?.holdsClients === true && !archives.some(({ id }) => id === archiveId)
-    return isLeader() && node.isHealthy() && level >= featureLevels.archives && !isPremature
+    return isOnDuty() && node.isHealthy() && level >= featureLevels.archives && !isPremature
   }
   const hasArchives = () => (controller.metadata?.archives ?? []).length > 0
   return new BackupService({
@@ -70,12 +136,12 @@ function serviceOf(
     isOwn: ({ archive }) => archive === undefined || settings.backupContinuous || !hasArchives(),
     storage,
     clusterId: controller.metadata!.clusterId,
-    intervalMs: settings.backupIntervalMs,
-    keep: settings.backupKeep,
+    plan: () =>
+      node.backupDuty().plan ?? { intervalMs: settings.backupIntervalMs, keep: settings.backupKeep },
     reserveBytes: settings.diskReserveBytes,
     clock: systemClock,
     log,
-    isResponsible: () => isLeader() && !node.status().isRestoring && node.isServing(),
+    isResponsible: () => isOnDuty() && !node.status().isRestoring && node.isServing(),
     backups: () => controller.metadata?.backups ?? [],
     restoresEnded: () => controller.metadata?.restoresEnded ?? 0,
     isEmpty: () => isEmpty(settings, node),

@@ -28,6 +28,7 @@ import { firstExpiryMs, loadNodeCertificates, pathsOf } from '../net/tls/node-ce
 import { isUntrusted, tlsProblem } from '../net/tls/problem.ts'
 import { sizedBytesMin } from '../node/cluster/next-sizes.ts'
 import { Node } from '../node/node.ts'
+import { readKeys } from '../objects/keys.ts'
 import { loadAdapterFor } from '../objects/storage.ts'
 import { Admission, type Verdict } from '../peer/admission.ts'
 import { ClusterName } from '../peer/cluster-name.ts'
@@ -55,7 +56,7 @@ import { MemoryGovernor } from './memory-governor.ts'
 import { type MemoryPlan, memoryLimitOf, planMemory } from './memory-plan.ts'
 import { processMemory } from './process-memory.ts'
 import { QuarantineDirectory } from './quarantine-directory.ts'
-import { scheduleBackups } from './schedule-backups.ts'
+import { backupSettingsOf, scheduleBackups } from './schedule-backups.ts'
 import { ThreadPool } from './script-threads/pool.ts'
 import { inlineGlobals, keepCallsInYoungGeneration } from './v8-settings.ts'
 
@@ -294,6 +295,7 @@ async function bind(
   opened.push(() => quarantine.close())
   const eventBacklog = new BacklogFile(path)
   opened.push(() => eventBacklog.close())
+  const backupKeys = readKeys(settings.backupKeyFile)
   node = new Node({
     // The zone, intervals and limits have the same names as their settings.
     ...settings,
@@ -303,6 +305,7 @@ async function bind(
     version: programVersion(),
     rules: () => access.digest(),
     failedReloads: () => [...access.failedReloads(), ...(tls?.server.hasFailed ? ['TLS certificates'] : [])],
+    ...(settings.backupDir !== '' && { backups: backupSettingsOf(settings, backupKeys) }),
     passwordUse: () => access.control?.passwordUse() ?? [],
     ...(tls === null ? {} : { certificateExpiresMs: () => firstExpiryMs(tls.server.current) }),
     seeds: settings.seed,
@@ -496,7 +499,7 @@ async function bind(
     scrubber.start()
     reclaimer.start()
     space.checkWith(node.intervals)
-    if (settings.backupDir !== '') opened.push(scheduleBackups(settings, node, log))
+    if (settings.backupDir !== '') opened.push(scheduleBackups(settings, backupKeys, node, log))
   })
 }
 

@@ -27,6 +27,8 @@ export interface Libc {
   /** Null unless the C library is glibc. */
   readonly mallocTrim: ((padding: number) => number) | null
   fallocate(descriptor: number, mode: number, offset: number, length: number): number
+  /** `_exit`, which waits for no other thread. */
+  exit(status: number): void
   /** The error number of this thread's last call. */
   errno(): number
   /** Wraps the address range in an ArrayBuffer. */
@@ -71,6 +73,7 @@ function load(): Libc | null {
     getpagesize: own.func('int getpagesize()'),
     statvfs: own.func('int statvfs(const char *path, void *result)'),
     fallocate: own.func('int fallocate(int descriptor, int mode, int64_t offset, int64_t length)'),
+    exit: own.func('void _exit(int status)'),
     errno: () => koffi.errno(),
     view: (address, length) => koffi.view(address, length),
   }

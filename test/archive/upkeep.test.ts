@@ -12,6 +12,7 @@ import { survey } from '../../src/archive/survey.ts'
 import { Upkeep } from '../../src/archive/upkeep.ts'
 import { checkShards } from '../../src/backup/format/checks.ts'
 import {
+  type BackupAges,
   type Manifest,
   manifestName,
   type ShardEntry,
@@ -33,6 +34,7 @@ async function writeBackup(
   { run, positions, latestMs }: Base,
   manifest = manifestName,
   cluster = clusterId,
+  ages?: BackupAges,
 ) {
   const [name, time] = [backupName(latestMs), new Date(latestMs).toISOString()]
   const storage = backups.within(name)
@@ -46,6 +48,7 @@ async function writeBackup(
   const facts = { format: 6, cluster_id: cluster, started: time, streams: [], shards: copies.slice(0, -1) }
   await writeManifest(storage, manifest, {
     ...facts,
+    ages,
     archive: { run, meta: copies.at(-1) },
   } as unknown as Manifest)
   return name
@@ -231,20 +234,32 @@ describe('the retention of backups', () => {
     const storage = new Storage(store)
     const at = (days: number) => ({ run: 'ab', positions: [{ index: 1, term: 1 }], latestMs: days * day })
     const names: string[] = []
-    for (let days = 1; days <= count; days++) names.push(await writeBackup(storage, at(days)))
+    for (let days = 1; days <= count; days++) {
+      const backups = [...names, backupName(days * day)].map((name, i) => ({
+        name,
+        measured_ms: (days - 1 - i) * day,
+        unmeasured_ms: 0,
+      }))
+      names.push(
+        await writeBackup(storage, at(days), manifestName, clusterId, {
+          number: days,
+          started_ms: days * day,
+          backups,
+        }),
+      )
+    }
     await clock.pass(count * day + minute - clock.wall())
     const pruned: string[][] = []
     const remove = (failed: string[] = []) =>
       removeOldBackups(
         {
           storage,
-          keep,
-          intervalMs: day,
+          plan: () => ({ keep, intervalMs: day }),
           clock,
           log: silentLogger,
           onPruned: async left => void pruned.push(left.map(({ name }) => name)),
         },
-        { name: names.at(-1)!, clusterId, isContinuous: true, failed: new Set(failed) },
+        { name: names.at(-1)!, clusterId, failed: new Set(failed) },
       )
     return {
       store,

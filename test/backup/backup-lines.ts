@@ -1,12 +1,13 @@
 import { everything } from '../../src/backup/dump/dump.ts'
 import { BackupReader } from '../../src/backup/restore/backup-reader.ts'
+import { directoryStorage } from '../../src/objects/storage.ts'
 import { manifestIn } from './manifests.ts'
 
 /** Returns the lines of all shards of a backup in any format. */
 export async function linesIn(directory: string): Promise<string[]> {
   const { shards, streams } = await manifestIn(directory)
   const names = new Map(streams.map(({ id, name }) => [id, name]))
-  const reader = new BackupReader(directory, new AbortController().signal)
+  const reader = new BackupReader(directoryStorage(directory), new AbortController().signal)
   const all: string[] = []
   try {
     for (const shard of shards)

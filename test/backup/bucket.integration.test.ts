@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, beforeEach, describe, it } from 'node:test'
@@ -88,6 +89,20 @@ describe('the subcommands with a bucket and a key', { skip: missingS3('minio') }
       await run(cluster, 'restore', at(format), ...key)
       assert.deepEqual(await contentOf(cluster), content)
     })
+
+  it('restore without any space in TMPDIR, and check the space of JSON lines before they hold clients', async t => {
+    const before = tmpdir()
+    const undo = () => void Object.assign(process.env, { TMPDIR: before })
+    t.after(undo)
+    await client.run('FLUSHALL')
+    // This file system has no free space, and accepts no files.
+    process.env.TMPDIR = '/proc'
+    await fails(/no space to prepare the restore, which needs/, 'restore', at('jsonl'), '--overwrite', ...key)
+    assert.equal(await client.get('key:0'), null)
+    await run(cluster, 'restore', at('physical'), '--overwrite', ...key)
+    undo()
+    assert.deepEqual(await contentOf(cluster), content)
+  })
 
   it('resume a backup that the storage has interrupted', async () => {
     const shards: string[] = []

@@ -24,10 +24,16 @@ import { get, put } from './contract.ts'
 const mib = 2 ** 20
 const large = Buffer.alloc(5 * mib + 1, 'large')
 
-it('the parts of an upload reach the largest object of S3 within its limits', () => {
-  const sizes = Array.from({ length: 10_000 }, (_, i) => partBytesOf(i + 1))
-  assert.ok(sizes.every(bytes => bytes >= 5 * mib && bytes <= 5 * 1024 * mib))
-  assert.ok(sizes.reduce((sum, bytes) => sum + bytes) >= 5e12)
+it('the parts of an upload are equal for the expected length, and grow only far beyond it', () => {
+  const sumOf = (sizes: readonly number[]) => sizes.reduce((sum, bytes) => sum + bytes)
+  for (const expectedBytes of [0, 40 * 1024 * mib, 1e11, 5e12]) {
+    const sizes = Array.from({ length: 10_000 }, (_, i) => partBytesOf(i + 1, expectedBytes))
+    assert.ok(sizes.every(bytes => bytes >= 5 * mib && bytes <= 5 * 1024 * mib))
+    assert.ok(
+      sumOf(sizes.filter(bytes => bytes === sizes[0])) >= Math.max(40 * 1024 * mib, 1.5 * expectedBytes),
+    )
+    assert.ok(sumOf(sizes) >= 9e11)
+  }
 })
 
 describe('a bucket behind a proxy', { skip: missingS3('minio') }, () => {
@@ -184,6 +190,8 @@ describe('a bucket behind a proxy', { skip: missingS3('minio') }, () => {
     await new Storage(store).probe()
     proxy.rule = ignoringConditions
     await assert.rejects(new Storage(store).probe(), failure(/ignores "If-None-Match: \*"/))
+    proxy.rule = inTurn('PutObject', s3Error(501, 'NotImplemented'))
+    await assert.rejects(new Storage(store).probe(), failure(/rejects "If-None-Match: \*"/))
     assert.deepEqual(await new Storage(store).names(), [])
   })
 
@@ -227,6 +235,46 @@ describe('a bucket behind a proxy', { skip: missingS3('minio') }, () => {
     assert.equal(await put(store, 'a', 'x'), true)
   })
 
+  it('reads the credentials again when the store rejects them', async () => {
+    const file = join(temporaryDirectory(), 'credentials')
+    const save = (id: string) =>
+      writeFileSync(
+        file,
+        `[default]\naws_access_key_id=${id}\naws_secret_access_key=${credentials.secretAccessKey}\n`,
+      )
+    useEnv({ ...isolatedEnv(proxy.endpoint), AWS_SHARED_CREDENTIALS_FILE: file })
+    for (const rejection of [
+      s3Error(403, 'InvalidAccessKeyId'),
+      s3Error(400, 'ExpiredToken'),
+      { status: 401 },
+    ]) {
+      save('retired')
+      proxy.rule = ({ headers }, forward) => {
+        save(credentials.accessKeyId)
+        return headers.authorization!.includes('retired') ? rejection : forward()
+      }
+      const store = open()
+      const names = ['a', 'b', 'c'].map(name => name + rejection.status)
+      assert.deepEqual(await Promise.all(names.map(name => put(store, name, 'x'))), [true, true, true])
+    }
+  })
+
+  it('repeats a patient request through an outage, and sends no other part again', async () => {
+    const notices: string[] = []
+    const outage = Array.from({ length: 9 }, () => s3Error(503, 'SlowDown'))
+    proxy.rule = inTurn('CompleteMultipartUpload', ...outage)
+    assert.equal(
+      await put(
+        store.patient(why => notices.push(why)),
+        'a',
+        large,
+      ),
+      true,
+    )
+    assert.equal(countOf('UploadPart'), 2)
+    assert.match(notices.join('\n'), /^.*cannot write a: 503 SlowDown: injected$/)
+  })
+
   /** Returns the response of MinIO's STS, with temporary credentials that have only the manual's policy. */
   async function assumeDocumentedRole(): Promise<string> {
     const manual = readFileSync('docs/operations/backup-storage.md', 'utf8')
@@ -263,6 +311,7 @@ describe('a bucket behind a proxy', { skip: missingS3('minio') }, () => {
     assert.deepEqual([(await get(allowed, 'a'))?.length, await get(allowed, 'b')], [large.length, null])
     await allowed.remove(['a', 'b'])
     assert.deepEqual(await new Storage(allowed).names(), [])
-    assert.equal(countOf('POST'), 2)
+    // The denied request has asked for new credentials.
+    assert.equal(countOf('POST'), 3)
   })
 })

@@ -56,6 +56,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   clocks,
   featureLevel,
   backup,
+  backupSettings,
   backupRetention,
   archives,
   shardsPerNode,
@@ -447,6 +448,25 @@ function backup({ backups: [latest] }: StatusResponse): Finding[] {
       actions: [{ text: 'Fix the cause. The backup is retried within ten minutes.' }],
     },
   ]
+}
+
+function backupSettings({ nodes }: StatusResponse): Finding[] {
+  return [...new Set(nodes.flatMap(node => node.backupMismatch ?? []))].map(mismatch => {
+    const names = nodes.filter(node => node.backupMismatch === mismatch).map(({ nodeId }) => nodeId)
+    return {
+      code: 'backup_settings_differ',
+      severity: 'warning',
+      message: `${listText(names)} cannot take backups, with ${mismatch}`,
+      actions: [
+        {
+          text: 'Give every node the same --backup-dir and --backup-key-file. A change takes effect once all have it.',
+        },
+        {
+          text: 'To replace a key, keep it as a later line of the file. The first line "unencrypted" ends encryption.',
+        },
+      ],
+    }
+  })
 }
 
 function backupRetention({ backups: [latest] }: StatusResponse): Finding[] {

@@ -12,9 +12,11 @@ import { StorageError } from '../../objects/ports.ts'
 import { isProbe, type Storage } from '../../objects/storage.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
+import { idleMsDefault } from '../../transfer/leases.ts'
 import type { Part } from '../../transfer/parts.ts'
 import { checkShards, takeOver } from '../format/checks.ts'
 import {
+  type BackupAges,
   copiesOf,
   filesOf,
   isPhysical,
@@ -80,6 +82,7 @@ export interface BackupRun {
   readonly since: Storage | null
   /** The run of an archive that will roll this physical backup forward. */
   readonly archiveRun?: string | undefined
+  readonly ages?: BackupAges
   /** The most shards that are copied at a time. */
   readonly shardsAtOnce?: number | undefined
   readonly pace: Pace
@@ -94,7 +97,7 @@ interface Earlier {
   readonly shards: ReadonlyMap<number, ShardEntry>
 }
 
-/** An interrupted backup can be resumed for this long, so that the shards of a backup are roughly the same age. */
+/** An interrupted backup can be resumed for this long after its last progress, so that the shards of a backup are roughly the same age. */
 export const resumeMsMax = 3_600_000
 /** While one shard is fetched, the others write their checkpoints. */
 const shardsAtOnce = 4
@@ -231,6 +234,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
     streams: await source.streams(),
     shards: [...done.values()].sort((one, other) => one.shard - other.shard),
     ...(archive && { archive }),
+    ...(run.ages && { ages: run.ages }),
   }
   const missed = restoredSince(restored, manifest.streams)
   if (missed !== undefined) {
@@ -357,7 +361,7 @@ async function start(
   }
   if (unfinished.cluster_id !== clusterId || unfinished.shard_count !== shardCount)
     throw reject('it contains an unfinished backup of another cluster; choose a new directory')
-  const isOld = Date.now() - Date.parse(unfinished.started) > resumeMsMax
+  const isOld = Date.now() - Date.parse(unfinished.advanced ?? unfinished.started) > resumeMsMax
   const { started, start_revisions } = unfinished
   if (isOld || hasBarrier || start_revisions === undefined || !hasSameForm(unfinished, run)) return fresh
   if (restoredSince(unfinished.streams, restored)) return fresh
@@ -396,10 +400,15 @@ async function backUpShard(
   const { storage, signal, pace, puller, earlier, mayReuse, tally, allowsSplit } = run
   await pace(0)
   const copy = await source.copy(shard, barrier)
+  // Nothing is read while an upload waits for the bucket, and the node would discard the copy.
+  const renew = () => void source.read(copy, copy.parts[0]!.name, 0, 1).catch(() => {})
+  const renewing =
+    storage.store.isRemote && copy.parts.length > 0 ? setInterval(renew, idleMsDefault / 3) : undefined
   let isDropped = false
   const drop = async () => {
     if (isDropped) return
     isDropped = true
+    clearInterval(renewing)
     // A failure is harmless, because a node discards unread copies on its own.
     await source.drop(copy).catch(() => undefined)
   }

@@ -45,7 +45,7 @@ export async function writeSnapshot(
   const writer = new PartWriter(shard, copy, run)
   const entries = new Map<Part, PartEntry>()
   let facts!: RowStore
-  const file = await writeNewFile(run.storage, `shard-${shardName(shard)}.blocks`, async out => {
+  const fill = async (out: NewFile) => {
     const rows = new FactRows(`the copy of shard ${shard} on ${copy.node}`)
     for (const part of copy.parts.filter(({ name }) => isRowsPart(name)))
       entries.set(part, await writer.writeRows(part, out, rows))
@@ -54,7 +54,12 @@ export async function writeSnapshot(
     for (const part of copy.parts)
       if (!entries.has(part)) entries.set(part, await writer.writeRecords(part, out))
     await run.onRead?.(out.bytes)
-  })
+  }
+  const bytes = copy.parts.reduce(
+    (sum, part) => sum + (isRowsPart(part.name) ? part.bytes : Math.min(part.bytes, pieceBytesMin)),
+    0,
+  )
+  const file = await writeNewFile(run.storage, `shard-${shardName(shard)}.blocks`, fill, bytes)
   return { ...file, snapshot: { term: copy.term, parts: copy.parts.map(part => entries.get(part)!) }, facts }
 }
 

@@ -12,8 +12,6 @@ import { type FileEntry, TakenOver } from './new-file.ts'
 export interface CheckOptions {
   readonly signal: AbortSignal
   readonly onRead?: ((bytes: number) => void) | undefined
-  /** Receives a copy of each intact file. */
-  readonly copyTo?: Storage | undefined
 }
 
 /** A bucket is slow to respond, so it gets more requests if the files are too small to use the memory of reading ahead. */
@@ -43,7 +41,12 @@ export async function checkShards(
 }
 
 /** Throws CORRUPT, with the file name, if the file differs from what was written. It is then not copied. */
-async function checkFile(storage: Storage, entry: FileEntry, { signal, onRead, copyTo }: CheckOptions) {
+async function checkFile(
+  storage: Storage,
+  entry: FileEntry,
+  { signal, onRead }: CheckOptions,
+  copyTo?: Storage,
+) {
   const corrupt = (what: string) =>
     new RoundhouseError('CORRUPT', { where: storage.pathOf(entry.file), what })
   const check = async (write?: Write) => {
@@ -77,7 +80,7 @@ export async function takeOver(
   let isLinked = false
   try {
     isLinked = await to.link(entry.file, from)
-    await checkFile(from, entry, { signal, copyTo: isLinked ? undefined : to })
+    await checkFile(from, entry, { signal }, isLinked ? undefined : to)
     return true
   } catch (error) {
     signal.throwIfAborted()

@@ -13,6 +13,8 @@ import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { ChunkReader } from '../../objects/chunk-reader.ts'
+import type { Storage } from '../../objects/storage.ts'
 
 export const frameBytesMax = 1024 * 1024
 export const headBytes = 12
@@ -106,10 +108,29 @@ export async function decodeFrame(
 }
 
 /**
+ * Returns a function that reads the frames of about `contentBytes` in their order. Nothing of a bucket or of an encrypted file
+ * is copied to the local disk. Each frame has a buffer of its own, which the caller may free.
+ */
+export function frameReader(storage: Storage, file: string, start: number, contentBytes: number) {
+  const path = storage.pathOf(file)
+  if (!storage.store.isRemote && storage.keys.all.length === 0)
+    return (position: number, crcBefore: number) => readFrame(path, position, crcBefore)
+  const storedBytes = contentBytes + headBytes * Math.ceil(contentBytes / frameBytesMax)
+  const chunks = new ChunkReader(storage.readFrom(file, start, storedBytes))
+  const readNext: ReadAt = async (_, length) => {
+    const bytes = await chunks.take(length)
+    const own = Buffer.allocUnsafeSlow(bytes.length)
+    own.set(bytes)
+    return own
+  }
+  return (position: number, crcBefore: number) => decodeFrame(readNext, position, crcBefore, path)
+}
+
+/**
  * Holds the file open only during the call, so that a reader can stop at any frame. Opening and closing it on the thread pool
  * would cost more than reading the frame. Throws CORRUPT.
  */
-export async function readFrame(path: string, position: number, crcBefore: number): Promise<Frame> {
+async function readFrame(path: string, position: number, crcBefore: number): Promise<Frame> {
   let file: number
   try {
     file = openSync(path, 'r')

@@ -35,6 +35,8 @@ export interface Manifest {
   /** An ISO 8601 time, by the clock of the machine that took the backup. */
   readonly started: string
   readonly finished: string | null
+  /** When an unfinished backup last completed a shard. Absent in release 0.8.0 and earlier. */
+  readonly advanced?: string
   /** How long writes were held for a barrier. Null if each shard was copied at its own moment. */
   readonly held_ms: number | null
   /** The revision of each shard before the first copy was made. Absent with a barrier, and in earlier releases. */
@@ -44,6 +46,26 @@ export interface Manifest {
   readonly shards: readonly ShardEntry[]
   /** Present if an archive can roll the backup forward: the run of that archive, and a copy of the meta shard. */
   readonly archive?: { readonly run: string; readonly meta: ShardEntry }
+  /** Present in a scheduled backup, except in those of release 0.8.0 and earlier. */
+  readonly ages?: BackupAges
+}
+
+/** The ages of a schedule's backups at the start of the last one in the list (archive/ages.ts). */
+export interface BackupAges {
+  /** Counts the lists, because names are out of order after a clock has stepped back. */
+  readonly number: number
+  /** By the wall clock. A resumed backup has the time of its last attempt. */
+  readonly started_ms: number
+  readonly backups: readonly BackupAge[]
+}
+
+export interface BackupAge {
+  readonly name: string
+  /** The part of its age that a monotonic clock has measured. Only wall clocks attest to the rest. */
+  readonly measured_ms: number
+  readonly unmeasured_ms: number
+  /** Present for an extra backup: how long it was the newest. */
+  readonly extra_ms?: number
 }
 
 export const physicalFormat = 6

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { StorageError } from '../../objects/ports.ts'
+import { type Fill, StorageError } from '../../objects/ports.ts'
 import type { Storage } from '../../objects/storage.ts'
 
 /** The length and the checksum are those of the content, before any encryption. */
@@ -31,10 +31,11 @@ export async function writeNewFile(
   storage: Storage,
   file: string,
   fill: (out: NewFile) => Promise<void>,
+  expectedBytes?: number,
 ): Promise<FileEntry> {
   const sum = createHash('sha256')
   let bytes = 0
-  const isCreated = await storage.create(file, write =>
+  const summing: Fill = write =>
     fill({
       get bytes() {
         return bytes
@@ -46,9 +47,8 @@ export async function writeNewFile(
           await write(chunk)
         }
       },
-    }),
-  )
-  if (!isCreated) throw new TakenOver(storage)
+    })
+  if (!(await storage.create(file, summing, expectedBytes))) throw new TakenOver(storage)
   return { file, bytes, sha256: sum.digest('hex') }
 }
 

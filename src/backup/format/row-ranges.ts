@@ -1,7 +1,8 @@
 /** Finds rows in a shard of a physical backup. Rows are sorted, so the first row of a part or block bounds the one before. */
-import { join } from 'node:path'
+
 import { endOf } from '../../keyspace/rows/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Storage } from '../../objects/storage.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import type { PartEntry, ShardEntry } from './manifest.ts'
 import { RowCursor } from './row-cursor.ts'
@@ -15,16 +16,16 @@ export const rangeOf = (prefix: string): RowRange => [prefix, endOf(prefix)]
 
 /** Yields the rows in the ranges, which must be ascending and disjoint, a block at a time. Throws CORRUPT. */
 export async function* readRowsIn(
-  directory: string,
+  storage: Storage,
   shard: ShardEntry,
   ranges: readonly RowRange[],
   signal: AbortSignal,
 ) {
   let next = 0
-  for await (const block of readRowBlocksIn(directory, shard, ranges)) {
+  for await (const block of readRowBlocksIn(storage, shard, ranges)) {
     signal.throwIfAborted()
     const rows: (readonly [row: string, value: Bytes])[] = []
-    for (const cursor = new RowCursor(block, join(directory, shard.file)); cursor.next(); ) {
+    for (const cursor = new RowCursor(block, storage.pathOf(shard.file)); cursor.next(); ) {
       const { row } = cursor
       while (next < ranges.length && ranges[next]![1] <= row) next++
       if (next < ranges.length && ranges[next]![0] <= row) rows.push([row, cursor.value])
@@ -35,15 +36,15 @@ export async function* readRowsIn(
 
 /** Yields the blocks that can have rows in the ranges, which must be ascending and disjoint. Throws CORRUPT. */
 export async function* readRowBlocksIn(
-  directory: string,
+  storage: Storage,
   shard: ShardEntry,
   ranges: readonly RowRange[],
 ): AsyncGenerator<Buffer> {
   const parts = shard.snapshot!.parts.filter(({ name }) => isRowsPart(name))
   const blocksOf = (part: PartEntry) =>
-    readRowBlocks(directory, { ...shard, snapshot: { term: 0, parts: [part] } })
+    readRowBlocks(storage, { ...shard, snapshot: { term: 0, parts: [part] } })
   const firstOf = (block: Buffer) => {
-    const cursor = new RowCursor(block, join(directory, shard.file))
+    const cursor = new RowCursor(block, storage.pathOf(shard.file))
     return cursor.next() ? cursor.row : afterAll
   }
   let next = 0

@@ -1,6 +1,4 @@
 import { constants } from 'node:buffer'
-import { createReadStream } from 'node:fs'
-import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
@@ -50,16 +48,16 @@ async function* blocks(lines: Iterable<string>, pace: Pace): AsyncGenerator<stri
 const referenceLine = /^\{"records_in":"(records(?:-\d+){3}\.jsonl\.gz)"\}$/
 
 /** Yields a shard's lines, including those in its record files. The caller has verified the files. */
-export async function* readLines(directory: string, file: string): AsyncGenerator<string> {
-  for await (const line of linesOfFile(directory, file)) {
+export async function* readLines(storage: Storage, file: string): AsyncGenerator<string> {
+  for await (const line of linesOfFile(storage, file)) {
     const records = referenceLine.exec(line)?.[1]
     if (records === undefined) yield line
-    else yield* linesOfFile(directory, records)
+    else yield* linesOfFile(storage, records)
   }
 }
 
-async function* linesOfFile(directory: string, file: string): AsyncGenerator<string> {
-  const packed = createReadStream(join(directory, file), { highWaterMark: 256 * 1024 })
+async function* linesOfFile(storage: Storage, file: string): AsyncGenerator<string> {
+  const packed = Readable.from(storage.read(file), { objectMode: false })
   const unpacked = createGunzip({ chunkSize: 256 * 1024 })
   packed.on('error', error => unpacked.destroy(error))
   try {

@@ -4,17 +4,18 @@
  * A part starts with its *pieces*, each in a file of its own, and the shard's file has the rest. Only record files have
  * pieces. They grow at their ends and never change otherwise, so the next backup links the pieces and adds one.
  */
-import { join } from 'node:path'
+
 import { RoundhouseError } from '../../errors.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
+import type { Storage } from '../../objects/storage.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import { BlockSplitter } from './block-splitter.ts'
-import { readFrame } from './frames.ts'
+import { frameReader } from './frames.ts'
 import type { PartEntry, ShardEntry } from './manifest.ts'
 
 /** Yields the part's original bytes in chunks of at most 1 MiB, each after it is verified. Throws CORRUPT. */
 export async function* readPart(
-  directory: string,
+  storage: Storage,
   shard: ShardEntry,
   part: PartEntry,
 ): AsyncGenerator<Buffer> {
@@ -25,9 +26,10 @@ export async function* readPart(
   let length = 0
   let crc = 0
   for (const run of runs) {
-    const path = join(directory, run.file)
+    const path = storage.pathOf(run.file)
+    const readFrame = frameReader(storage, run.file, run.at, run.end - length)
     for (let { at } = run; length < run.end; ) {
-      const frame = await readFrame(path, at, crc)
+      const frame = await readFrame(at, crc)
       length += frame.bytes.length
       crc = frame.crc
       at = frame.next
@@ -40,10 +42,10 @@ export async function* readPart(
 }
 
 /** Yields the shard's verified blocks of packed rows (storage/state/row-codec.ts), in key order. Throws CORRUPT. */
-export async function* readRowBlocks(directory: string, shard: ShardEntry): AsyncGenerator<Buffer> {
-  const splitter = new BlockSplitter(join(directory, shard.file))
+export async function* readRowBlocks(storage: Storage, shard: ShardEntry): AsyncGenerator<Buffer> {
+  const splitter = new BlockSplitter(storage.pathOf(shard.file))
   for (const part of shard.snapshot!.parts.filter(({ name }) => isRowsPart(name))) {
-    for await (const chunk of readPart(directory, shard, part)) yield* splitter.add(chunk)
+    for await (const chunk of readPart(storage, shard, part)) yield* splitter.add(chunk)
     splitter.endPart()
   }
 }

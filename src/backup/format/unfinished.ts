@@ -34,8 +34,10 @@ export async function readUnfinished(storage: Storage, names: readonly string[])
   const steps = read.filter(step => step !== null)
   const last = steps.at(-1)
   if (last === undefined) return null
-  const shards = steps.flatMap(({ started, shards }) => (started === last.started ? shards : []))
-  return { ...last, shards: [...new Map(shards.map(each => [each.shard, each])).values()] }
+  const own = steps.filter(({ started }) => started === last.started)
+  const shards = new Map(own.flatMap(({ shards }) => shards).map(each => [each.shard, each]))
+  const { advanced = last.started } = own.findLast(({ shards }) => shards.length > 0) ?? {}
+  return { ...last, advanced, shards: [...shards.values()] }
 }
 
 /** The manifest of a complete backup. Throws BACKUP if the directory has no backup or an unfinished one. */
@@ -110,7 +112,8 @@ export class StepWriter {
       this.waiting = batch
       this.last = this.last.then(() => {
         this.waiting = null
-        return writeManifest(this.storage, stepName(this.next++), { ...this.facts, shards: batch })
+        const step = { ...this.facts, advanced: new Date().toISOString(), shards: batch }
+        return writeManifest(this.storage, stepName(this.next++), step)
       })
     }
     this.waiting.push(...shards)

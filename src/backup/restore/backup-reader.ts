@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import type { Storage } from '../../objects/storage.ts'
 import { type DumpChoice, dump } from '../dump/dump.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from '../dump/pull.ts'
 import type { ShardEntry } from '../format/manifest.ts'
@@ -12,12 +13,12 @@ import { readPart } from '../format/snapshot-file.ts'
 
 /** Reads the shards of a backup without a cluster. Those of a physical backup are installed into a temporary state store. */
 export class BackupReader {
-  private readonly directory: string
+  private readonly storage: Storage
   private readonly signal: AbortSignal
   private puller: Promise<Puller> | null = null
 
-  constructor(directory: string, signal: AbortSignal) {
-    this.directory = directory
+  constructor(storage: Storage, signal: AbortSignal) {
+    this.storage = storage
     this.signal = signal
   }
 
@@ -31,7 +32,7 @@ export class BackupReader {
     choice: DumpChoice,
     use: (lines: AsyncIterable<string>) => Promise<void>,
   ): Promise<void> {
-    if (shard.snapshot === undefined) return use(this.interruptible(readLines(this.directory, shard.file)))
+    if (shard.snapshot === undefined) return use(this.interruptible(readLines(this.storage, shard.file)))
     const counts = { keys: 0, places: 0, records: 0, groups: 0 }
     return this.withRows(shard, rows => use(this.interruptible(dump(rows, streams, counts, choice))))
   }
@@ -47,7 +48,7 @@ export class BackupReader {
     shard: ShardEntry,
     use: (rows: RowStore) => Promise<Result>,
   ): Promise<Result> {
-    const read = readerOf(this.directory, shard, this.signal)
+    const read = readerOf(this.storage, shard, this.signal)
     let isOpen = false
     try {
       this.puller ??= openPuller()
@@ -73,8 +74,8 @@ export function copyIn({ snapshot, sha256, index }: ShardEntry): CopyOfShard {
 }
 
 /** A state store reads each part once, from start to end. */
-export function readerOf(directory: string, shard: ShardEntry, signal: AbortSignal): ReadCopy {
-  const parts = new Map(shard.snapshot!.parts.map(part => [part.name, readPart(directory, shard, part)]))
+export function readerOf(storage: Storage, shard: ShardEntry, signal: AbortSignal): ReadCopy {
+  const parts = new Map(shard.snapshot!.parts.map(part => [part.name, readPart(storage, shard, part)]))
   let rest: Buffer = Buffer.alloc(0)
   return async (_copy, name, _position, length) => {
     signal.throwIfAborted()

@@ -88,7 +88,7 @@ export async function restoreByCommands(run: Run, target: CommandTarget): Promis
   }
   const done = shardsIn(note.shards)
   const [groups, fences, ends] = [[] as GroupLine[], [] as FenceLine[], new Map<string, number>()]
-  const reader = new BackupReader(run.directory, run.signal)
+  const reader = new BackupReader(run.storage, run.signal)
   try {
     for (const shard of manifest.shards) {
       // A finished shard is read again, but only for its groups, its fences and the ends of its partitions.

@@ -11,12 +11,12 @@ import type { WriteTarget } from './write-back.ts'
 
 /** Every shard has all fences, as of the moment at which it was copied. This returns the latest of those lists. */
 export async function fencesIn(
-  { directory, manifest }: StreamsSource,
+  { storage, manifest }: StreamsSource,
   signal: AbortSignal,
 ): Promise<FenceLine[]> {
   const rows = new MemoryRows()
   const copy = async (shard: ShardEntry, row: string) => {
-    for await (const found of readRowsIn(directory, shard, [[row, `${row}\0`]], signal))
+    for await (const found of readRowsIn(storage, shard, [[row, `${row}\0`]], signal))
       for (const [, value] of found) rows.put(row, Uint8Array.from(value))
   }
   let latest = 0

@@ -36,7 +36,7 @@ export function withLinesAsRows(
   cluster: Cluster,
   use: (source: StreamsSource, fences: readonly FenceLine[]) => Promise<void>,
 ): Promise<void> {
-  const { directory, manifest, filter, signal } = run
+  const { storage, manifest, filter, signal } = run
   const ids = new Map(run.streams.map(({ entry }) => [entry.name, entry.id]))
   const selection = {
     // The filter renames the keys later.
@@ -50,7 +50,7 @@ export function withLinesAsRows(
     const target = targetOf(shard, entry, run, cluster, 0)
     const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
     const writer = new WriteBack(target, selection, 'replace', counts)
-    await writer.write(readLines(directory, entry.file))
+    await writer.write(readLines(storage, entry.file))
     // The offsets are limited to their partitions later, when all of them are known.
     for (const group of writer.groups) await restoreGroup(group, target, ids, null)
     if (writer.fences.length > fences.length) fences = writer.fences

@@ -1,15 +1,18 @@
 /** Decides whether a restore may start or resume, and runs its stages: keys, streams, fences. */
-import { join } from 'node:path'
+
 import { bytesOfJson } from '../../api/json/bytes.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
+import type { Storage } from '../../objects/storage.ts'
 import type { FenceLine } from '../format/lines.ts'
 import {
+  bytesOf,
   databasesOf,
   isPhysical,
   type Manifest,
   type ShardEntry,
   type StreamEntry,
+  sizeOf,
 } from '../format/manifest.ts'
 import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
 import { type CommandTarget, restoreByCommands } from './by-commands.ts'
@@ -25,6 +28,7 @@ import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
 import { isOwnStream, restoreStreams, shardsOf } from './streams/restore-streams.ts'
+import { requireTemporarySpace } from './temporary-backup.ts'
 
 export interface RestoreTarget extends CommandTarget {
   readonly images: InstallTarget
@@ -82,7 +86,7 @@ const saveIntervalMs = 1_000
 const advice = '--overwrite replaces data that is also in the backup, --keep-existing keeps it'
 
 export async function restore(
-  directory: string,
+  storage: Storage,
   manifest: Manifest,
   target: RestoreTarget,
   options: RestoreOptions,
@@ -90,7 +94,7 @@ export async function restore(
   const { rule, isDryRun, extendsTtl } = options
   const auditStream = await target.auditStream()
   const filter = new Filter({ ...options, auditStream })
-  const rejection = (why: string) => new RoundhouseError('BACKUP', { directory, why })
+  const rejection = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
   for (const name of options.streams)
     if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
   const level = await target.featureLevel()
@@ -134,6 +138,12 @@ export async function restore(
     isResumed || rule !== 'reject' ? null : await findConflict(manifest, target, filter, databases)
   if (conflict !== null) throw rejection(`not restored because ${conflict}`)
 
+  // Commands unpack one shard at a time, and JSON lines become a physical backup. The size of a selection is not known.
+  if (isPhysical(manifest.format) && !usesImages)
+    requireTemporarySpace(Math.max(0, ...manifest.shards.map(sizeOf)))
+  if (!isPhysical(manifest.format) && usesImages && filter.isAll)
+    requireTemporarySpace(bytesOf(manifest.shards))
+
   let saving = Promise.resolve()
   let saves = 0
   const save = (replaced: string[] = []) => {
@@ -173,7 +183,7 @@ export async function restore(
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
   const given = {
     ...options,
-    directory,
+    storage,
     manifest,
     filter,
     note,
@@ -190,7 +200,7 @@ export async function restore(
   // Revisions are raised before the first write, so that no ETag or cursor that a client still holds can match.
   if (!isDryRun) await target.run('KEY.RAISE', [String(revision)])
   if (!usesImages) await restoreByCommands(run, target)
-  else if (isPhysical(manifest.format)) await restoreImages(run, target, { directory, manifest })
+  else if (isPhysical(manifest.format)) await restoreImages(run, target, { storage, manifest })
   else
     await withLinesAsRows(run, { compress: target.compress, level }, (source, fences) =>
       restoreImages(run, target, source, fences),
@@ -209,10 +219,10 @@ async function restoreImages(
   source: StreamsSource,
   givenFences?: readonly FenceLine[],
 ): Promise<void> {
-  const { directory, manifest } = source
+  const { storage, manifest } = source
   const { filter, note, report, rule, isDryRun, signal } = run
   // A backup in JSON lines has made its progress while it was converted.
-  const onProgress = run.directory === directory ? run.onProgress : () => {}
+  const onProgress = run.storage === storage ? run.onProgress : () => {}
   if (note.images?.rule !== rule)
     note.images = {
       rule,
@@ -233,9 +243,9 @@ async function restoreImages(
   }
   const sources = manifest.shards.map(shard => ({
     ...shard,
-    where: join(run.directory, run.manifest.shards.find(each => each.shard === shard.shard)!.file),
+    where: run.storage.pathOf(run.manifest.shards.find(each => each.shard === shard.shard)!.file),
     extension: extensionOf(shard),
-    blocks: () => freeing(readRowBlocks(directory, shard), signal),
+    blocks: () => freeing(readRowBlocks(storage, shard), signal),
   }))
   let savedMs = performance.now()
   const onDone = async (shard: number, part: Partial<Report>) => {
@@ -283,7 +293,7 @@ export function regainsRetention(
  * while they have no records, and says so.
  */
 async function chooseStreams(run: Omit<Run, 'streams'>, target: RestoreTarget): Promise<ChosenStream[]> {
-  const { directory, manifest, filter, rule, note, report } = run
+  const { storage, manifest, filter, rule, note, report } = run
   const existing = await target.streams()
   const intact = new Set(manifest.shards.map(({ shard }) => shard))
   const mayBeOwn = note.hasStreams || note.images !== undefined
@@ -310,7 +320,7 @@ async function chooseStreams(run: Omit<Run, 'streams'>, target: RestoreTarget): 
       continue
     } else if (exists && !isUnwritten && !mayBeOwn)
       throw new RoundhouseError('BACKUP', {
-        directory,
+        directory: storage.path,
         why: `a client has just written to the stream ${name}; ${advice}`,
       })
     chosen.push({ entry, name, isReplacing })

@@ -7,9 +7,11 @@ import { StateMachine } from '../../commands/machine/machine.ts'
 import { commands } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
+import { bytesText } from '../../lib/units.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import { directoryStorage } from '../../objects/storage.ts'
 import type { ReplicaState, StateStore } from '../../shard/ports.ts'
+import { freeBytes } from '../../system/free-bytes.ts'
 import { fullSpeed } from '../dump/pace.ts'
 import { countsOf, positionOf } from '../dump/shard-facts.ts'
 import { writeSnapshot } from '../dump/write-snapshot.ts'
@@ -20,6 +22,14 @@ import type { StreamsSource } from './streams/ports.ts'
 const memtableBytesMax = 16 * 1024 * 1024
 /** Two editions of each shard of the largest cluster. */
 const replicasMax = 2 * (metaGroup + 1)
+
+/** Throws BACKUP. */
+export function requireTemporarySpace(bytes: number): void {
+  const free = freeBytes(tmpdir())
+  if (free >= bytes) return
+  const why = `there is no space to prepare the restore, which needs at least ${bytesText(bytes)} and has ${bytesText(free)}; set TMPDIR to a larger disk`
+  throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+}
 
 /** A shard's state machine outside of any cluster. */
 export class OfflineShard {
@@ -86,7 +96,7 @@ export async function withTemporaryShards<Result>(
       const why = `there is no space to prepare the restore (${error.message}); set TMPDIR to a larger disk`
       throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
     })
-    return await use({ directory, manifest })
+    return await use({ storage: directoryStorage(directory), manifest })
   } finally {
     await rm(directory, { recursive: true, force: true })
   }

@@ -29,7 +29,7 @@ import { ByteBar } from './byte-bar.ts'
 import { follow, followOptions, unfollow } from './follow.ts'
 import { recordBackup } from './record-backup.ts'
 import { hasArchive, withBackup } from './source.ts'
-import { keyFileOption, storageOf } from './storage.ts'
+import { keyFileOption, outageNotice, storageOf } from './storage.ts'
 import { verifyArchives } from './verify-archives.ts'
 
 /** Opens a temporary state store in the given directory. */
@@ -125,7 +125,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
       const archive = isPiped ? await archiveOn(shell.stdout) : null
       const hasBarrier = input.options.barrier === true
       const manifest = await backUp(source, {
-        storage,
+        storage: storage.patient(outageNotice(shell)),
         openState: input.options.format === 'jsonl' ? openState : null,
         signal: shell.signal,
         hasBarrier,

@@ -15,6 +15,7 @@ import {
   type StreamEntry,
 } from '../../backup/format/manifest.ts'
 import { BackupReader } from '../../backup/restore/backup-reader.ts'
+import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
@@ -23,7 +24,7 @@ import type { OpenCopies } from './backup.ts'
 import { sourceOf } from './backup-source.ts'
 import { ExportFile } from './export-file.ts'
 import { Matches, reportMatches } from './matches.ts'
-import { atOf, atOptions, type Source, withSource } from './source.ts'
+import { atOf, atOptions, withSource } from './source.ts'
 import { keyFileOption } from './storage.ts'
 
 const blockChars = 256 * 1024
@@ -118,15 +119,14 @@ async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<Expor
   }
 }
 
-function backupSource({ directory, manifest, damaged }: Source, signal: AbortSignal): ExportSource {
-  if (damaged?.size) throw new RoundhouseError('BACKUP', { directory, why: [...damaged.values()].join('; ') })
+function backupSource({ storage, manifest }: StreamsSource, signal: AbortSignal): ExportSource {
   const { format, cluster_id, started, streams, shards } = manifest
   if (!isPhysical(format))
     throw new RoundhouseError('BACKUP', {
-      directory,
+      directory: storage.path,
       why: 'it is already in JSON lines; read its files with zcat, or restore it if it is encrypted',
     })
-  const reader = new BackupReader(directory, signal)
+  const reader = new BackupReader(storage, signal)
   return {
     id: `${cluster_id} ${started}`,
     shardCount: shards.length,

@@ -1,10 +1,10 @@
 /** `backup DIR --follow` does from any machine what `backup_continuous` does on the nodes. `backup unfollow` ends that for good. */
 import { randomBytes, randomUUID } from 'node:crypto'
+import type { BackupPlan } from '../../archive/ages.ts'
 import { archiveIn, listBackups } from '../../archive/backup-list.ts'
 import { BackupService } from '../../archive/backup-service.ts'
 import { basesAmong } from '../../archive/bases.ts'
 import type { ArchiveSource } from '../../archive/ports.ts'
-import type { ScheduleOptions } from '../../archive/schedule.ts'
 import { archiveIdIn } from '../../archive/tail.ts'
 import type { BackupSource } from '../../backup/dump/backup.ts'
 import { readManifest } from '../../backup/format/manifest.ts'
@@ -29,13 +29,16 @@ export const followOptions: Readonly<Record<string, OptionSpec>> = {
     elsewhere: ['continuous'],
   },
   interval: { kind: 'text', describe: 'With --follow: the time between backups (default: 24h)' },
-  keep: { kind: 'text', describe: 'With --follow: the number of backups to retain (default: 7)' },
+  keep: {
+    kind: 'text',
+    describe: 'With --follow: the number of intervals for which a backup is retained (default: 7)',
+  },
 }
 
 /** How long the last entries may take after a signal. */
 const drainMs = 10_000
 
-function scheduleOf(directory: string, { options }: Input): Pick<ScheduleOptions, 'intervalMs' | 'keep'> {
+function scheduleOf(directory: string, { options }: Input): BackupPlan {
   const [intervalMs, keep] = [parseAge(String(options.interval ?? '24h')) ?? 0, Number(options.keep ?? 7)]
   const others = ['since', 'barrier', 'full-speed'].filter(name => options[name])
   const problems = [
@@ -86,7 +89,7 @@ export async function follow(directory: string, input: Input, shell: Shell, step
 
 async function serviceOf(
   storage: Storage,
-  schedule: Pick<ScheduleOptions, 'intervalMs' | 'keep'>,
+  schedule: BackupPlan,
   nodes: Nodes,
   source: BackupSource,
   output: Output,
@@ -109,7 +112,7 @@ async function serviceOf(
   const latest = basesAmong((await listBackups(storage, clusterId)).backups).slice(-1)
   let backups = latest.map(({ manifest }) => ({ startedMs: Date.parse(manifest.started), error: '' }))
   const service: BackupService = new BackupService({
-    ...schedule,
+    plan: () => schedule,
     storage,
     clusterId,
     reserveBytes: 0,

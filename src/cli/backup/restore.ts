@@ -4,10 +4,10 @@ import { checkShards } from '../../backup/format/checks.ts'
 import { bytesOf, sizeOf } from '../../backup/format/manifest.ts'
 import { Filter } from '../../backup/restore/filter.ts'
 import { restore } from '../../backup/restore/restore.ts'
+import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { AdminClient, RestoreRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { bucketAt } from '../../objects/location.ts'
-import { directoryStorage } from '../../objects/storage.ts'
 import { fetchStatus } from '../core/calls.ts'
 import {
   connectionOptions,
@@ -25,7 +25,7 @@ import { reportMatches, streamsHint } from './matches.ts'
 import { reportJson, reportText } from './restore-report.ts'
 import { restoreTargetOf } from './restore-target.ts'
 import { choiceOf, type Selected, selectionOptions } from './selection.ts'
-import { atOf, atOptions, type Source, withSource } from './source.ts'
+import { atOf, atOptions, withSource } from './source.ts'
 import { keyFileOption } from './storage.ts'
 
 const stepMs = 60_000
@@ -137,7 +137,7 @@ export const restoreSubcommand: Subcommand = {
 }
 
 async function restoreFrom(
-  { directory, manifest, damaged: known }: Source,
+  { storage, manifest }: StreamsSource,
   choice: Selected,
   nodes: Nodes,
   input: Input,
@@ -150,24 +150,22 @@ async function restoreFrom(
     const missing = choice.streams.find(name => !names.includes(name))
     if (missing !== undefined)
       throw new RoundhouseError('BACKUP', {
-        directory,
+        directory: storage.path,
         why: `it has no stream ${missing}: ${streamsHint(missing, names)}`,
       })
     for (const name of names) choice.matches.onStream(name)
     const client = await nodes.connected()
     // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.
-    const check = () =>
-      checkShards(directoryStorage(directory), manifest.shards, {
-        signal: shell.signal,
-        onRead: checking.toward(bytesOf(manifest.shards)),
-      })
-    const damaged = known ?? (await check())
+    const damaged = await checkShards(storage, manifest.shards, {
+      signal: shell.signal,
+      onRead: checking.toward(bytesOf(manifest.shards)),
+    })
     checking.stop()
     if (damaged.size > 0) {
       const reason = [...damaged.values()].join('; ')
       if (input.options['skip-damaged'] !== true)
         throw new RoundhouseError('BACKUP', {
-          directory,
+          directory: storage.path,
           why: `${reason}; --skip-damaged restores the other ${manifest.shards.length - damaged.size} files`,
         })
       shell.stderr.write(`skipped: ${reason}\n`)
@@ -175,7 +173,7 @@ async function restoreFrom(
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }
     const filter = new Filter(choice)
     const { overwrite, 'keep-existing': keepsExisting, 'dry-run': dryRun } = input.options
-    const report = await restore(directory, whole, restoreTargetOf(nodes, client, !filter.isAll), {
+    const report = await restore(storage, whole, restoreTargetOf(nodes, client, !filter.isAll), {
       ...choice,
       rule: overwrite === true ? 'overwrite' : keepsExisting === true ? 'keep' : 'reject',
       isDryRun: dryRun === true,

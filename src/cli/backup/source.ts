@@ -7,20 +7,17 @@ import { archivedClusters } from '../../archive/backup-list.ts'
 import { type Moment, timeText } from '../../archive/moment.ts'
 import { type RolledRequest, withRolledBackup } from '../../archive/rolled-backup.ts'
 import { isOurs } from '../../backup/dump/backup.ts'
-import { bytesOf } from '../../backup/format/manifest.ts'
 import { isOutOfSpace } from '../../backup/format/new-file.ts'
 import { unpack } from '../../backup/format/tar.ts'
 import { finishedManifest } from '../../backup/format/unfinished.ts'
-import { named, withLocalCopy } from '../../backup/restore/local-copy.ts'
 import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
 import { secondsText } from '../../lib/units.ts'
 import { directoryStorage, type Storage } from '../../objects/storage.ts'
 import { ProgressBar } from '../core/progress.ts'
 import { type Input, inputOf, type OptionSpec, type Shell, UsageError } from '../core/shell.ts'
-import { ByteBar } from './byte-bar.ts'
 import { keepHeapSmall } from './small-heap.ts'
-import { keysOf, storageOf } from './storage.ts'
+import { keysOf, outageNotice, storageOf } from './storage.ts'
 
 export const atOptions: Readonly<Record<string, OptionSpec>> = {
   at: {
@@ -74,19 +71,15 @@ function isUniqueLocally(text: string, timeMs: number): boolean {
   return [...offsets].filter(offset => offsetMs(wallMs + offset) === offset).length === 1
 }
 
-export interface Source extends StreamsSource {
-  /** The error of each shard that is missing from the directory. Absent if its files have not been checked. */
-  readonly damaged?: ReadonlyMap<number, string>
-}
-
 export async function withSource<Result>(
   path: string,
   at: At | null,
   input: Input,
   shell: Shell,
-  use: (source: Source) => Promise<Result>,
+  use: (source: StreamsSource) => Promise<Result>,
 ): Promise<Result> {
-  if (at === null) return await withBackup(path, input, shell, storage => withFiles(storage, shell, use))
+  if (at === null)
+    return await withBackup(path, input, shell, async storage => use(await sourceIn(storage, shell)))
   if (path === '-') throw new UsageError(['--at needs a directory, not standard input'])
   const storage = await storageOf(path, input, shell)
   const bar = new ProgressBar(shell.stderr, 'roll forward', null)
@@ -95,6 +88,7 @@ export async function withSource<Result>(
   const request: RolledRequest = {
     ...at,
     storage,
+    onOutage: outageNotice(shell),
     onWait: msMax =>
       shell.stderr.write(`waiting up to ${secondsText(msMax / 1_000)} for the archive to reach that time\n`),
     signal: shell.signal,
@@ -111,33 +105,13 @@ export async function withSource<Result>(
   })
 }
 
-async function withFiles<Result>(
-  storage: Storage,
-  shell: Shell,
-  use: (source: Source) => Promise<Result>,
-): Promise<Result> {
+async function sourceIn(storage: Storage, shell: Shell): Promise<StreamsSource> {
   if (await hasArchive(storage))
     throw new RoundhouseError('BACKUP', {
       directory: storage.path,
       why: 'it has continuous backups; add --at with a time or latest, or name one of its backups',
     })
-  const manifest = await finishedManifest(storage)
-  let bar: ByteBar | undefined
-  let count: (bytes: number) => void
-  const onRead = (bytes: number) => {
-    bar ??= new ByteBar(shell.stderr, 'verify')
-    count ??= bar.toward(bytesOf(manifest.shards))
-    count(bytes)
-  }
-  return await withLocalCopy(
-    storage,
-    manifest.shards,
-    { signal: shell.signal, onRead },
-    (directory, damaged) => {
-      bar?.stop()
-      return use({ directory, manifest, ...(damaged && { damaged }) })
-    },
-  ).finally(() => bar?.stop())
+  return { manifest: await finishedManifest(storage), storage: storage.patient(outageNotice(shell)) }
 }
 
 export const hasArchive = async (storage: Storage) => (await archivedClusters(storage)).length > 0
@@ -179,4 +153,14 @@ export async function withBackup<Result>(
   } finally {
     await rm(path, { recursive: true, force: true })
   }
+}
+
+/** Replaces a temporary directory in an error with the name that the user gave. */
+function named(error: unknown, directory: string, name: string): unknown {
+  if (!isError(error) || !error.message.includes(directory)) return error
+  const facts = Object.entries(error.facts).map(([key, fact]) => [
+    key,
+    typeof fact === 'string' ? fact.replaceAll(directory, () => name) : fact,
+  ])
+  return new RoundhouseError(error.code, Object.fromEntries(facts))
 }

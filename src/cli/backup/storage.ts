@@ -31,6 +31,12 @@ export const storageOf = (
   signal = shell.signal,
 ): Promise<Storage> => openStorage(location, { keys: keysOf(input, shell), signal })
 
+/** For `Storage.patient`. */
+export const outageNotice =
+  ({ stderr }: Shell) =>
+  (why: string) =>
+    stderr.write(`waiting for the storage: ${why}\n`)
+
 /** Tells an operator on another machine where the files are. */
 export const locationText = (location: string) =>
   bucketAt(location) === null ? `${hostname()}:${resolve(location)}` : location

@@ -79,7 +79,7 @@ export async function copyFirst(
   ports.log(`first copy: reading the source into ${directory}`)
   const manifest =
     (await readManifest(directoryStorage(directory))) ?? (await backUpInto(directory, ports, signal))
-  if ((await fencesIn({ directory, manifest }, signal)).length > 0) onFences()
+  if ((await fencesIn({ storage: directoryStorage(directory), manifest }, signal)).length > 0) onFences()
   ports.log('first copy: writing the destination')
   const streams = manifest.streams.filter(({ name }) => isCopied(name))
   await ledger.add(
@@ -104,7 +104,7 @@ export async function copyFirst(
     show(bytes, total)
   }
   const options = { ...selection, rule: 'overwrite', isDryRun: false, signal, onProgress } as const
-  const { skipped } = await restore(directory, uncompacted, restoring, options)
+  const { skipped } = await restore(directoryStorage(directory), uncompacted, restoring, options)
   const names = new Set(selection.streams)
   const groups = await groupsOf(
     target,
@@ -167,7 +167,7 @@ async function recordNames(
     const isLive = (expiresAtMs: number | null) =>
       expiresAtMs === null || expiresAtMs > Date.parse(shard.time)
     let flushes: Uint8Array | undefined
-    for await (const block of readRowBlocks(directory, shard)) {
+    for await (const block of readRowBlocks(directoryStorage(directory), shard)) {
       signal.throwIfAborted()
       const names = new Map<number | 'geo', Buffer[]>()
       const add = (space: number | 'geo', name: Buffer) =>

@@ -3,7 +3,7 @@ import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RestoreRequest } from '../../metadata/backups.ts'
-import type { BackupRecord, RestoreRecord } from '../../metadata/metadata.ts'
+import type { BackupRecord, BackupTarget, RestoreRecord } from '../../metadata/metadata.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
@@ -195,6 +195,10 @@ export class ShardCopies implements CopyService {
   /** Records a scheduled backup of this node in the cluster metadata. */
   async note(backup: Omit<BackupRecord, 'nodeId'>): Promise<void> {
     await this.options.meta('META.BACKUP', { nodeId: this.options.nodeId, ...backup } satisfies BackupRecord)
+  }
+
+  async noteTarget(target: BackupTarget): Promise<void> {
+    await this.options.meta('META.BACKUP.TARGET', target)
   }
 
   async restore(request: RestoreRequest | null, session: Session | null = null): Promise<string> {

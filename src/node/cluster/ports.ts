@@ -93,6 +93,8 @@ export interface NodeStatus {
   readonly rules?: string
   /** The kinds of credential files that have changed and that the node could not reload. */
   readonly failedReloads?: string
+  /** How its backup settings differ from the cluster's. */
+  readonly backupMismatch?: string
   /** Where a second process with a copy of the node's data directory was recently rejected. */
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */

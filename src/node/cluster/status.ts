@@ -15,6 +15,7 @@ import {
 } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
+import { type BackupDuty, backupDutyOf } from '../backup/duty.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { MovePace } from './move-pace.ts'
@@ -159,6 +160,15 @@ export class ClusterView {
     }
   }
 
+  backupDuty(metadata: ClusterMetadata): BackupDuty {
+    const members = metadata.nodes
+      .filter(({ state }) => state !== 'left')
+      .map(({ nodeId }) => this.detector.view.member(nodeId))
+      // This node has not heard of a member whose record is still the one that it was registered with.
+      .map(member => (member?.incarnation === 0 ? undefined : member))
+    return backupDutyOf({ metadata, members, metaLeader: this.leaderOf(metaGroup)?.nodeId ?? null })
+  }
+
   /** Reports by former leaders and on former members are outdated, and a node that is down cannot withdraw its own. */
   private lagging(statusOf: (shard: number) => ShardStatus | undefined): ReplicaLag[] {
     const { view } = this.detector
@@ -226,6 +236,7 @@ export class ClusterView {
 
   private nodes(metadata: ClusterMetadata | null, shards: readonly ShardStatus[]): NodeStatus[] {
     const registered = metadata?.nodes.filter(node => node.state !== 'left') ?? []
+    const mismatches = metadata && this.backupDuty(metadata).mismatches
     return registered.map(node => {
       const { nodeId, storeId, state } = node
       const member = this.detector.view.member(nodeId)
@@ -258,6 +269,7 @@ export class ClusterView {
         ...(version ? { version } : {}),
         ...(member && bytesOf(member, node)),
         ...(member?.failedReloads ? { failedReloads: member.failedReloads } : {}),
+        ...(mismatches?.has(nodeId) && { backupMismatch: mismatches.get(nodeId)! }),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
         ...(member?.divergedReplicas ? { divergedReplicas: member.divergedReplicas } : {}),
         ...((member?.releaseLevel ?? 0) > levelOfNode(node) ? { releaseLevel: member!.releaseLevel! } : {}),

@@ -105,6 +105,16 @@ describe('the verdict', () => {
     )
   })
 
+  it('names the nodes whose backup settings differ', () => {
+    const backupMismatch = 'no backup key instead of the backup key 12'
+    assert.deepEqual(
+      verdict([{}, { backupMismatch }, { backupMismatch }]).findings.map(
+        ({ code, message }) => `${code}: ${message}`,
+      ),
+      [`backup_settings_differ: n2 and n3 cannot take backups, with ${backupMismatch}`],
+    )
+  })
+
   it('warns of old backups that remain, until a later backup has deleted them', () => {
     const backups = [Backup.fromPartial({ nodeId: 'n2', retentionError: 'AccessDenied' })]
     assert.deepEqual(verdict([], [], { backups }).brief, [

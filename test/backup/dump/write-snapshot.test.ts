@@ -69,7 +69,7 @@ describe('a snapshot in a backup', () => {
     return entry as ShardEntry
   }
   const readAll = (shard: ShardEntry) =>
-    Promise.all(shard.snapshot!.parts.map(part => buffer(readPart(directory, shard, part))))
+    Promise.all(shard.snapshot!.parts.map(part => buffer(readPart(directoryStorage(directory), shard, part))))
   const random = new Prng(2)
   const text = (bytes: number) => Buffer.alloc(bytes, 'a record, ')
 

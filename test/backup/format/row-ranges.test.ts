@@ -6,6 +6,7 @@ import { it } from 'node:test'
 import { RowCursor } from '../../../src/backup/format/row-cursor.ts'
 import { type RowRange, readRowBlocksIn } from '../../../src/backup/format/row-ranges.ts'
 import { Prng } from '../../../src/lib/prng.ts'
+import { directoryStorage } from '../../../src/objects/storage.ts'
 import { rowsPartOf, writeShard } from '../rows-part.ts'
 
 const rowOf = (number: number) => `k${String(number).padStart(3, '0')}`
@@ -23,7 +24,7 @@ it('finds every row of the ranges, and yields at most two blocks more for each',
     const ranges = bounds.flatMap((from, i): RowRange[] => (i % 2 === 0 ? [[from, bounds[i + 1]!]] : []))
     const isWanted = (row: string) => ranges.some(([from, to]) => from <= row && row < to)
     const found: string[] = []
-    for await (const block of readRowBlocksIn(directory, shard, ranges))
+    for await (const block of readRowBlocksIn(directoryStorage(directory), shard, ranges))
       for (const cursor = new RowCursor(block, ''); cursor.next(); ) found.push(cursor.row)
     assert.deepEqual(found.filter(isWanted), rows.filter(isWanted))
     assert.ok(found.filter(row => !isWanted(row)).length <= 6 * ranges.length)

@@ -22,6 +22,7 @@ import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cl
 import { AdminClient, WriteImageRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { isPackedAt } from '../../../src/keyspace/rows/rows.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
+import { directoryStorage } from '../../../src/objects/storage.ts'
 import type { ImageChunk } from '../../../src/shard/catch-up/image-uploads.ts'
 import { isHeaderRow } from '../../../src/storage/state/caches/key-index.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
@@ -119,7 +120,7 @@ describe('a restore into as many shards', () => {
       const choice = { prefixes: [], streams: [], as: null }
       const backup = path ?? directory
       const options = { ...choice, rule, extendsTtl, isDryRun: false, signal, onProgress: () => {} }
-      return await restore(backup, await manifestIn(backup), changed, options)
+      return await restore(directoryStorage(backup), await manifestIn(backup), changed, options)
     }
     try {
       await test(to, client, restoreWith)
@@ -314,7 +315,7 @@ describe('a restore into as many shards', () => {
         const { format, shards } = await manifestIn(path)
         let packed = 0
         for (const shard of shards)
-          for await (const block of readRowBlocks(path, shard))
+          for await (const block of readRowBlocks(directoryStorage(path), shard))
             for (const { key, value } of unpackRows(block, what => new Error(what)))
               if (isHeaderRow(key) && isPackedAt(value, 0)) packed++
         return { format, packed }

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import { catalogOf } from '../../../src/backup/restore/streams/read-streams.ts'
 import { decodeGroup, groupKeys } from '../../../src/keyspace/groups/rows.ts'
+import { directoryStorage } from '../../../src/objects/storage.ts'
 import { Shard } from '../../commands/shard.ts'
 import { rowsPartOf, writeShard } from '../rows-part.ts'
 
@@ -18,7 +19,9 @@ it('reads the offsets of a group that shares its rows with a key, as release 0.6
   shard.rows.put(`${prefix}city`, Buffer.from('Oslo, Norway'))
   shard.rows.put(`${prefix}sixteen-bytes-ok`, Buffer.from('abc'))
   const saved = await writeShard(directory, [rowsPartOf([...shard.rows.range('', '\xff')], 2)])
-  const { offsets } = await catalogOf({ directory, signal: t.signal }, saved, { has: () => true })
+  const { offsets } = await catalogOf({ storage: directoryStorage(directory), signal: t.signal }, saved, {
+    has: () => true,
+  })
   assert.deepEqual(
     offsets.map(({ group, stream, partition, offset }) => [group, stream, partition, offset]),
     [['billing', 1, 0, 5]],

@@ -19,6 +19,7 @@ import { Nodes } from '../../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { AdminClient, type RestoreRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { directoryStorage } from '../../../src/objects/storage.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
@@ -201,7 +202,7 @@ describe('a restore', () => {
     const manifest = await manifestIn(directory)
     const given = { prefixes: [], streams: ['orders'], as: null, isDryRun: false, signal, onProgress() {} }
     return await restore(
-      directory,
+      directoryStorage(directory),
       { ...manifest, shards: hasShards ? manifest.shards : [] },
       { ...calls, ...changed },
       { ...given, rule: 'reject', ...options },

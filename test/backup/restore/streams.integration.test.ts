@@ -16,6 +16,7 @@ import { runCli } from '../../../src/cli/core/cli.ts'
 import { Nodes } from '../../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { AdminClient, RestoreRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { directoryStorage } from '../../../src/objects/storage.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
@@ -129,7 +130,7 @@ describe('a restore of streams', () => {
     backup = manifest,
   ) =>
     restoreStreams(
-      { directory, manifest: backup },
+      { storage: directoryStorage(directory), manifest: backup },
       { ...target, ...changed },
       {
         streams: manifest.streams.map(entry => ({ entry, name: entry.name, isReplacing: false })),

@@ -132,7 +132,7 @@ async function sendImage(
     await upload.add(imageParts.patch, packed)
     for (const file of transfer.files) {
       const name = recordPartName({ log: partitionLog(id, transfer.birth), baseOffset: file.baseOffset })
-      for await (const chunk of freeing(readPart(run.directory, transfer.shard, file), run.signal)) {
+      for await (const chunk of freeing(readPart(run.storage, transfer.shard, file), run.signal)) {
         await upload.add(name, chunk)
         onRead(chunk.length)
       }
@@ -157,4 +157,5 @@ export async function check(run: Loading, transfer: Transfer): Promise<void> {
   )
 }
 
-const failure = ({ directory }: Loading, why: string) => new RoundhouseError('BACKUP', { directory, why })
+const failure = ({ storage }: Loading, why: string) =>
+  new RoundhouseError('BACKUP', { directory: storage.path, why })

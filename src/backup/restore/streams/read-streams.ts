@@ -1,4 +1,5 @@
 /** Reads the partitions and consumer groups of a physical backup, and passes over the other rows without decoding them. */
+
 import {
   decodeGroup,
   decodeOffset,
@@ -18,11 +19,12 @@ import {
 } from '../../../keyspace/streams/partitions.ts'
 import { allTimesRows, timesPrefixOf } from '../../../keyspace/streams/producer-times.ts'
 import { type Bytes, fromLatin1 } from '../../../lib/bytes.ts'
+import type { Storage } from '../../../objects/storage.ts'
 import { filesByLog } from '../../../storage/images/image-partitions.ts'
 import type { PartEntry, ShardEntry } from '../../format/manifest.ts'
 import { type RowRange, rangeOf, readRowsIn } from '../../format/row-ranges.ts'
 
-type Reading = { readonly directory: string; readonly signal: AbortSignal }
+type Reading = { readonly storage: Storage; readonly signal: AbortSignal }
 
 export interface SavedPartition extends PartitionId, Partition {
   readonly shard: ShardEntry
@@ -41,7 +43,7 @@ export interface SavedOffset extends PartitionId {
 
 /** Returns the shard's partitions that ever had a record, and its committed offsets, for the streams with these IDs. */
 export async function catalogOf(
-  { directory, signal }: Reading,
+  { storage, signal }: Reading,
   shard: ShardEntry,
   streams: { has(id: number): boolean },
 ) {
@@ -50,7 +52,7 @@ export async function catalogOf(
   const times = new Map<string, Bytes[]>()
   const files = filesByLog(shard.snapshot!.parts)
   const ranges = [allTimesRows, rangeOf(groupKeys.groups), rangeOf(prefixes.partition)]
-  for await (const rows of readRowsIn(directory, shard, ranges, signal))
+  for await (const rows of readRowsIn(storage, shard, ranges, signal))
     for (const [row, value] of rows)
       if (row.startsWith(groupKeys.groups))
         groups.set(groupKeys.offsets(decodeGroup(value).incarnation), row.slice(groupKeys.groups.length))
@@ -72,7 +74,7 @@ export async function catalogOf(
         partitions.push({ ...found, shard, files: needed, times: times.get(timesPrefixOf(found)) ?? [] })
       }
   const offsets: SavedOffset[] = []
-  for await (const rows of readRowsIn(directory, shard, [...groups.keys()].sort().map(rangeOf), signal))
+  for await (const rows of readRowsIn(storage, shard, [...groups.keys()].sort().map(rangeOf), signal))
     for (const [row, value] of rows) {
       // The others belong to a damaged key that shares the group's rows (keyspace/damage.ts).
       if (!isOffsetRow(row)) continue
@@ -90,7 +92,7 @@ export async function catalogOf(
 
 /** Yields the compacted records of some partitions of one shard as items, in offset order and without truncated ones. */
 export async function* compactedOf<Saved extends SavedPartition>(
-  { directory, signal }: Reading,
+  { storage, signal }: Reading,
   shard: ShardEntry,
   partitions: readonly Saved[],
 ): AsyncGenerator<(readonly [Saved, Bytes])[]> {
@@ -102,7 +104,7 @@ export async function* compactedOf<Saved extends SavedPartition>(
   const ranges = [...byPrefix.keys()]
     .sort()
     .map((prefix): RowRange => [prefix + numberKey(byPrefix.get(prefix)!.start), endOf(prefix)])
-  for await (const rows of readRowsIn(directory, shard, ranges, signal))
+  for await (const rows of readRowsIn(storage, shard, ranges, signal))
     yield rows.map(([row, value]) => [byPrefix.get(row.slice(0, -itemHeadBytes))!, itemOf(row, value)])
 }
 

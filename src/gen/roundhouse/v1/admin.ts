@@ -164,7 +164,11 @@ export interface NodeStatus {
     | boolean
     | undefined;
   /** The kinds of credential files that have changed and that the node could not reload, such as "users and rules". */
-  failedReloads?: string | undefined;
+  failedReloads?:
+    | string
+    | undefined;
+  /** How the node's backup location or key differs from the cluster's. Such a node takes no backups. */
+  backupMismatch?: string | undefined;
 }
 
 export interface ShardStatus {
@@ -1601,6 +1605,7 @@ function createBaseNodeStatus(): NodeStatus {
     freeBytes: undefined,
     leaving: undefined,
     failedReloads: undefined,
+    backupMismatch: undefined,
   };
 }
 
@@ -1677,6 +1682,9 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.failedReloads !== undefined) {
       writer.uint32(426).string(message.failedReloads);
+    }
+    if (message.backupMismatch !== undefined) {
+      writer.uint32(482).string(message.backupMismatch);
     }
     return writer;
   },
@@ -1862,6 +1870,14 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.failedReloads = reader.string();
             continue;
           }
+          case 60: {
+            if (tag !== 482) {
+              break;
+            }
+
+            message.backupMismatch = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1906,6 +1922,7 @@ export const NodeStatus: MessageFns<NodeStatus> = {
       : undefined;
     message.leaving = object.leaving ?? undefined;
     message.failedReloads = object.failedReloads ?? undefined;
+    message.backupMismatch = object.backupMismatch ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,79 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { BackupSettings } from '../../../src/gossip/member.ts'
+import { backupDutyOf } from '../../../src/node/backup/duty.ts'
+
+const at = (location: string, ...keyIds: string[]): BackupSettings => ({
+  location,
+  keyIds,
+  keep: 7,
+  intervalMs: 1_000,
+})
+const same = at('/b', 'old')
+const recorded = { location: '/b', keyId: 'old', revision: 1 }
+
+/** The first node leads. Null is a node without `backup_dir`, and undefined one that has not been heard of. */
+function dutyOf(
+  settings: readonly (BackupSettings | null | undefined)[],
+  metadata: object = { backupTarget: recorded },
+) {
+  const members = settings.map((backups, i) =>
+    backups === undefined
+      ? undefined
+      : { nodeId: `n${i + 1}`, state: 'alive' as const, ...(backups && { backups }) },
+  )
+  const duty = backupDutyOf({ metadata: { level: 9, ...metadata }, members, metaLeader: 'n1' })
+  return { ...duty, named: [...duty.mismatches.keys()] }
+}
+
+describe('the duty to take backups', () => {
+  it('is with the leader if it has the settings of the cluster', () => {
+    const { nodeId, named, unrecorded } = dutyOf([same, at('/b', 'old', 'new'), same])
+    assert.deepEqual([nodeId, named, unrecorded], ['n1', [], null])
+  })
+
+  it('passes from nodes that differ to one that does not, even if they are the majority', () => {
+    for (const [other, text] of [
+      [at('/b', ''), 'no backup key instead of the backup key old'],
+      [at('/b', 'new', 'old'), 'the backup key new instead of the backup key old'],
+      [at('/c', 'old'), 'the backup_dir /c instead of /b'],
+      [null, 'no backup_dir instead of /b'],
+    ] as const) {
+      const { nodeId, named, mismatches, unrecorded } = dutyOf([other, other, same])
+      assert.deepEqual([nodeId, named, mismatches.get('n1'), unrecorded], ['n3', ['n1', 'n2'], text, null])
+      assert.equal(dutyOf([other, other, undefined]).nodeId, null)
+    }
+  })
+
+  it('follows a rotation, a new location and a deliberate end of encryption once all nodes have it', () => {
+    for (const next of [at('/b', 'new', 'old'), at('/c', 'old'), at('/c', 'new'), at('/b', '', 'old')]) {
+      const { nodeId, named, unrecorded } = dutyOf([next, next, next])
+      const target = { location: next.location, keyId: next.keyIds[0], revision: 2 }
+      assert.deepEqual([nodeId, named, unrecorded], ['n1', [], target])
+    }
+    assert.equal(dutyOf([same], { backupTarget: { ...recorded, keyId: '' } }).unrecorded?.keyId, 'old')
+  })
+
+  it('is with no node if all have lost the key', () => {
+    for (const lost of [at('/b', ''), at('/c', ''), at('/b', 'new')]) {
+      const { nodeId, named, unrecorded } = dutyOf([lost, lost])
+      assert.deepEqual([nodeId, named, unrecorded], [null, ['n1', 'n2'], null])
+    }
+  })
+
+  it('prefers encryption, and then the majority, until the cluster has recorded a target', () => {
+    assert.deepEqual(dutyOf([at('/b', ''), at('/b', ''), same], {}).unrecorded, recorded)
+    assert.deepEqual(dutyOf([at('/b', 'new'), same, same], {}).unrecorded, recorded)
+    assert.equal(dutyOf([same, undefined, undefined], {}).unrecorded, null)
+  })
+
+  it('stays with a leader of an earlier release, and names no node of a cluster without backups', () => {
+    const { nodeId, named, unrecorded } = dutyOf([null, same, same], { level: 8 })
+    assert.deepEqual([nodeId, named, unrecorded], ['n1', [], null])
+    assert.deepEqual(dutyOf([null, null]).named, [])
+  })
+
+  it('has the longest retention of any node', () => {
+    assert.equal(dutyOf([same, { ...same, keep: 30 }, { ...same, intervalMs: 10 }]).plan?.keep, 30)
+  })
+})
