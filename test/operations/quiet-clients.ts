@@ -36,9 +36,7 @@ export async function withQuietClients(world: World, work: () => Promise<void>):
     }
     read()
       // A new node does not have the changes from before its snapshot.
-      .catch(error =>
-        error instanceof CompactedError ? listen(name, start, textOf) : Promise.reject(error),
-      )
+      .catch(error => (error instanceof CompactedError ? listen(name, start, textOf) : Promise.reject(error)))
       .catch(error => isOver || world.faults.push(new Fault('a quiet client fails', `${name}: ${error}`)))
   }
 

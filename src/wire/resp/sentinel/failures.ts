@@ -28,8 +28,9 @@ export class Failures {
     return this.histories.size === 0
   }
 
-  isStable(nodeId: string, nowMs: number): boolean {
-    return nowMs - (this.histories.get(nodeId)?.failedMs ?? -Infinity) >= stableMs
+  /** The time since the node's last failure, up to `stableMs`. */
+  stableForMs(nodeId: string, nowMs: number): number {
+    return Math.min(stableMs, nowMs - (this.histories.get(nodeId)?.failedMs ?? -Infinity))
   }
 
   /** Call it with every view. */

@@ -21,7 +21,7 @@ export class Masters {
   readonly status: ClusterStatus
   /** The nodes that can serve. Empty if this node cannot serve, because its view is then unreliable. */
   readonly serving: readonly NodeStatus[]
-  /** Those of `serving` that clients are sent to: the ones without a recent failure, if there are any. */
+  /** Those of `serving` that clients are sent to: the ones without a recent failure, or else the one with the oldest. */
   readonly candidates: readonly NodeStatus[]
   /** If this node cannot serve, the others that most likely can. */
   private readonly guesses: readonly NodeStatus[]
@@ -38,7 +38,7 @@ export class Masters {
   constructor(
     node: NodeView,
     { heartbeatIntervalMs, isStopping }: SentinelSettings,
-    isStable: (nodeId: string) => boolean,
+    stableForMs: (nodeId: string) => number,
   ) {
     this.status = node.status()
     const { nodes, shards } = this.status
@@ -68,8 +68,8 @@ export class Masters {
     this.isAtFault = isDiskHung || (this.isStranded && !this.isInTouch)
 
     const preferStable = (all: readonly NodeStatus[]) => {
-      const stable = all.filter(({ nodeId }) => isStable(nodeId))
-      return stable.length > 0 ? stable : all
+      const longestMs = Math.max(...all.map(({ nodeId }) => stableForMs(nodeId)))
+      return all.filter(({ nodeId }) => stableForMs(nodeId) === longestMs)
     }
     this.candidates = preferStable(this.serving)
     // The nodes that a node still hears while it is cut off are on its side of the partition.

@@ -145,7 +145,7 @@ export class Sentinel {
   private observe(): Masters {
     const { failures, options } = this
     const nowMs = options.clock.now()
-    const masters = new Masters(options.node, this.settings, nodeId => failures.isStable(nodeId, nowMs))
+    const masters = new Masters(options.node, this.settings, nodeId => failures.stableForMs(nodeId, nowMs))
     failures.note(masters, nowMs)
     return masters
   }

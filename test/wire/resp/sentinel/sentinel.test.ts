@@ -284,7 +284,7 @@ describe('a node that keeps failing and recovering', () => {
     assert.deepEqual([world.masters(), client.messages], [['b', 'c'], []])
   })
 
-  it('is used if no node is stable, and its next loss is then announced', async () => {
+  it('is used if every other node has failed since, and its next loss is then announced', async () => {
     const world = new World()
     const client = await world.connect()
     for (const id of ['b', 'c', 'a']) {
@@ -292,7 +292,7 @@ describe('a node that keeps failing and recovering', () => {
       world.stopping.add(id)
       await world.pass()
     }
-    assert.deepEqual(world.masters(), ['b', 'c'])
+    assert.deepEqual(world.masters(), ['b'])
     world.stopping.add('b')
     await world.pass()
     assert.equal(client.about('db1 fd00::b').length, 2)
