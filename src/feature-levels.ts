@@ -154,4 +154,6 @@ export const featureLevels = {
   groupElections: 9,
   /** The cluster records the location and key of its backups. */
   backupTargets: 9,
+  /** A forwarded batch can have reads, transactions and writes without a session (node/routing/call-batch.ts). */
+  mixedBatches: 9,
 } as const

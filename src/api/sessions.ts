@@ -31,10 +31,16 @@ export interface SequenceNumber {
 export class Sessions {
   readonly time: ClusterTime
   private readonly sessionsMax: number
+  private readonly newId: (atMs: number) => Buffer
   private readonly open = new Set<Session>()
   private current: Session | null = null
 
-  constructor(wall: () => number = Date.now, sessionsMax: number = sessionsMaxDefault) {
+  constructor(
+    wall: () => number = Date.now,
+    sessionsMax: number = sessionsMaxDefault,
+    newId: (atMs: number) => Buffer = sessionId,
+  ) {
+    this.newId = newId
     this.time = new ClusterTime(wall)
     this.sessionsMax = sessionsMax
   }
@@ -59,7 +65,8 @@ export class Sessions {
       if (session.isIdle) this.open.delete(session)
     }
     if (this.open.size >= this.sessionsMax) return null
-    const session = new Session(this.time.now())
+    const nowMs = this.time.now()
+    const session = new Session(nowMs, this.newId(nowMs))
     this.open.add(session)
     return session
   }
@@ -141,9 +148,9 @@ class Session {
   /** A ring with a 1 for each settled sequence number above `low`. `Sessions` keeps the span within its size. */
   private readonly settled = new Uint8Array(spanMax)
 
-  constructor(wallMs: number) {
+  constructor(wallMs: number, id: Buffer) {
     this.createdMs = wallMs
-    this.id = sessionId(wallMs)
+    this.id = id
   }
 
   get span(): number {

@@ -143,6 +143,8 @@ export function guardedService(service: Service, guard: Guard): Service {
     pops: guardedPops(service.pops, checks),
     scanCursors: {
       encode: (scan, position) => service.scanCursors.encode(scan, position),
+      // A position reaches a client only through its scan, which is authorized.
+      known: (scan, cursor) => service.scanCursors.known(scan, cursor),
       async decode(scan, ...args) {
         if (scan.command === 'SCAN') guard.rights()
         else authorize('read', keyObject(scan.database ?? 0, scan.key))

@@ -212,7 +212,7 @@ export abstract class FeatureParts extends ClusterParts {
       entries_applied: this.host.applier.count,
       keys_expired: this.host.applier.expiredKeys,
       sweep_backlog_ms: this.host.sweepBacklogMs(),
-      proposals: this.router.shards.proposals.count,
+      proposals: this.router.shards.local.proposals.count,
       calls: this.router.counters.calls,
       calls_in_flight: this.router.callsInFlight,
       calls_under_way: this.router.callsInFlight,

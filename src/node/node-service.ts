@@ -6,6 +6,7 @@ import type { ClusterPasswordUse } from './cluster/password-use.ts'
 import type { PlacementChanges } from './cluster/placement-changes.ts'
 import type { StopBlocker } from './cluster/ports.ts'
 import type { EventLog } from './event-log/event-log.ts'
+import type { Scripts } from './scripts/scripts.ts'
 import type { Service } from './service.ts'
 import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
 import type { StreamStaging } from './streams/staging.ts'
@@ -20,6 +21,7 @@ export interface NodeService extends Service {
   readonly archives: Pick<Archives, 'requireCluster' | 'open' | 'read' | 'noteGap' | 'remove' | 'status'>
   readonly images: ImageService
   readonly staging: Pick<StreamStaging, 'stage' | 'publish'>
+  readonly scripts: Pick<Scripts, 'modeOf'>
   /** Throws UNKNOWN_NODE. */
   slowCalls(query: SlowCallsQuery): Promise<SlowCalls>
   /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */

@@ -6,7 +6,7 @@ import type { MemberRecord } from '../gossip/member.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { extended } from '../lib/extended.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
-import type { CallOrder } from './routing/call-order.ts'
+import type { CallOrder, KeptTicket } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
 import type { Trace } from './slow-log/trace.ts'
 
@@ -33,6 +33,8 @@ export interface Call {
   readonly shards?: ReadonlySet<number> | undefined
   /** Calls that share this object keep their order. Absent if order does not matter. */
   readonly order?: CallOrder
+  /** With `order`: the call is one attempt of several, which share a position in their shard. */
+  readonly kept?: KeptTicket
   /** How long the caller waits, capped by the node's `message_timeout`. */
   readonly timeoutMs: number
   readonly signal?: AbortSignal
@@ -117,6 +119,8 @@ export type Scan = { readonly database?: number } & (
 /** Translates between scan positions and the integers below 2^53 that Redis clients use (routing/scan-cursors.ts). */
 export interface ScanCursorService {
   encode(scan: Scan, position: Bytes): number
+  /** Returns the cursor's position if that takes no request, and otherwise null. */
+  known(scan: Scan, cursor: number): Bytes | null
   /** Returns the cursor's position, or an earlier one. */
   decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes>
 }

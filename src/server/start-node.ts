@@ -440,7 +440,7 @@ async function bind(
     measured: {
       commands: node.router.durations,
       failures: node.router.failures,
-      proposalFailures: node.router.shards.proposals.failures,
+      proposalFailures: node.router.shards.local.proposals.failures,
       syncs: journal.syncDurations,
       applies: host.applier.durations,
       checkpoints: host.checkpointer.durations,

@@ -1,18 +1,38 @@
+import { RoundhouseError } from '../../errors.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
+import { Turn } from './turn.ts'
+
+/** The weight of the latest reply in `readBytes`. */
+const latestWeight = 1 / 8
 
 /**
- * Keeps the calls of one client stream in order on each shard. Calls on different shards run concurrently.
+ * Gives the calls of one client stream their positions on each shard. Calls on different shards run concurrently.
  *
- * A call starts once its predecessors on the shard have settled, with two exceptions:
- * - Writes to a locally led shard are pipelined. The replica's queue and the Raft log preserve their order, and a
+ * A call starts once its predecessors on the shard have settled, and takes the calls that wait behind it along in its batch
+ * (call-batch.ts). Two kinds of calls need not wait at all:
+ * - Plain writes to a locally led shard. The replica's queue and the Raft log preserve their order, and a
  *   leader change that rejects one also rejects all later ones.
- * - Consecutive reads of one replica run concurrently, because this stream changes nothing between them. The replica
+ * - Consecutive reads of one replica, because this stream changes nothing between them. The replica
  *   usually serves them in order. A read that has overtaken another is repeated (ordered-reads.ts).
  *
- * A write never overtakes a read, which must not observe it, and no call overtakes one that is being retried.
+ * No call overtakes one that is being retried.
  */
 export class CallOrder {
+  /** The moving average of the replies to reads that have had to wait. */
+  readBytes = 0
   private readonly queues = new QueueTable()
+  private nextTurn = new Turn()
+
+  noteReadBytes(bytes: number): void {
+    this.readBytes += (bytes - this.readBytes) * latestWeight
+  }
+
+  /** The caller must leave the turn. */
+  takeTurn(): Turn {
+    const turn = this.nextTurn
+    this.nextTurn = turn.close()
+    return turn
+  }
 
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
   enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Ticket {
@@ -40,7 +60,36 @@ export class CallOrder {
     queue.isAtFollower = isAtFollower
     // A read that changes the replica waits like a write. After a write, it waits anyway.
     const isAfterWrite = queue.others > 0 && queue.lastOther === queue.last
-    return new Ticket(queue, isBlocking, isRead && (isSameReplica || isAfterWrite))
+    return new Ticket(queue, isBlocking, isRead && (isSameReplica || isAfterWrite), this.nextTurn)
+  }
+}
+
+/** Calls `publish`, which must pass its messages on before it returns, when the client's earlier calls have settled. */
+export async function publishInTurn<Result>(
+  { order, signal }: { readonly order?: CallOrder; readonly signal?: AbortSignal },
+  publish: () => Promise<Result>,
+): Promise<Result> {
+  const turn = order?.takeTurn()
+  try {
+    if (turn?.previous != null) {
+      await turn.previous
+      // The earlier writes of a caller that has gone may have been dropped.
+      if (signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+    }
+    // The turn ends here, before the subscribers are counted.
+    return publish()
+  } finally {
+    turn?.leave()
+  }
+}
+
+/** Holds the position that the first attempt of a call takes, for its further attempts. Its owner leaves it. */
+export class KeptTicket {
+  ticket: Ticket | null = null
+
+  leave(): void {
+    this.ticket?.leave()
+    this.ticket = null
   }
 }
 
@@ -98,25 +147,28 @@ export class Ticket {
   /** The promise to await before starting, or null if the call may start now. */
   readonly previous: Promise<void> | null
   next: Ticket | null = null
-  /** The LocatedCall while it waits for `previous` or for a retry. An earlier write may add it to its batch (write-batch.ts). */
+  /** The LocatedCall while it waits for `previous` or for a retry. An earlier call may add it to its batch (call-batch.ts). */
   waiting: object | null = null
   private readonly queue: ShardQueue
+  private readonly turn: Turn
   /** Null once all predecessors have settled. */
   private before: Ticket | null
   private isBlocking: boolean
   private isOther = false
   private hasLeft = false
   private passed: Deferred<void> | null = null
-  /** Whether all predecessors had settled when the latest attempt started. */
-  private hasStartedFirst = false
+  /** Whether the latest attempt cannot have overtaken a predecessor. */
+  private hasStartedInOrder = false
   /** `queue.unversioned` when the latest attempt started. */
   private unversioned = 0
   /** Set while a read has a result and waits for its predecessors. */
   private held: Deferred<void> | null = null
   private isRepeated = false
 
-  constructor(queue: ShardQueue, isBlocking: boolean, isRead: boolean) {
+  constructor(queue: ShardQueue, isBlocking: boolean, isRead: boolean, turn: Turn) {
     this.queue = queue
+    this.turn = turn
+    turn.addAwaited()
     this.isBlocking = isBlocking
     this.before = queue.last
     if (this.before !== null) this.before.next = this
@@ -133,14 +185,19 @@ export class Ticket {
     return this.previous !== null || this.waiting !== null
   }
 
-  startAttempt(): void {
-    this.hasStartedFirst = this.before === null
+  /** Whether all predecessors have settled. */
+  get isFirst(): boolean {
+    return this.before === null
+  }
+
+  startAttempt(isInBatch = false): void {
+    this.hasStartedInOrder = isInBatch || this.isFirst
     this.unversioned = this.queue.unversioned
   }
 
   /** Whether a read that saw this revision is known to follow all its predecessors. Null is an unknown revision. */
   isInOrder(revision: number | null): boolean {
-    if (this.hasStartedFirst) return true
+    if (this.hasStartedInOrder) return true
     if (this.before !== null || revision === null) return false
     return revision >= this.queue.revision && this.unversioned === this.queue.unversioned
   }
@@ -181,6 +238,7 @@ export class Ticket {
   /** Marks the call as settled. */
   leave(): void {
     this.hasLeft = true
+    this.turn.removeAwaited()
     if (this.isBlocking) this.queue.blocking--
     if (this.isOther) this.queue.others--
     if (this.before !== null) return

@@ -6,9 +6,9 @@ import { Backlog, backlogMsMin } from '../../shard/loop/backlog.ts'
 import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult } from '../ports.ts'
 import { spansOfReport } from '../slow-log/timeline.ts'
+import { bytesOf } from './call-batch.ts'
 import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
-import { bytesOf } from './write-batch.ts'
 
 export interface ForwardedCallsOptions {
   readonly clock: Clock

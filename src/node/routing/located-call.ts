@@ -1,3 +1,4 @@
+import type { SequenceNumber } from '../../api/sessions.ts'
 import type { Command } from '../../commands/command.ts'
 import { asFurtherCopy } from '../../commands/scripts/request.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
@@ -28,6 +29,14 @@ export interface LocatedCall extends Part {
   outcome: CallOutcome | null
   /** The first attempt that may have been applied. */
   unknown: Failure | null
+  /** For a read that has been part of a batch: its number in a session of this node (read-sessions.ts). */
+  sequence: SequenceNumber | null
+  /** Set if the current attempt of a read is part of a batch. */
+  readSession: SessionUse | null
+  /** Set while an earlier call has this one in its batch. It resolves when the batch has a response. */
+  carried: Promise<unknown> | null
+  /** A leader has declined to run the read in a batch. */
+  isDeclined: boolean
   /** The size of a reply that was dropped, which the next attempt reserves (reply-budget.ts). Otherwise 0. */
   replyBytes: number
   /** See `Write.successor`. */
@@ -53,6 +62,10 @@ export function locate(
     isAtFollower: false,
     outcome: null,
     unknown: null,
+    sequence: null,
+    readSession: null,
+    carried: null,
+    isDeclined: false,
     replyBytes: 0,
     successor: null,
     trace,

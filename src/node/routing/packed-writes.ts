@@ -29,13 +29,14 @@ export async function runPacked(
   call: Call,
 ): Promise<CallResult> {
   // The call takes its position among the calls of its connection before the first pause.
-  const ticket = call.order?.enter(shard, null)
+  const ticket = call.kept?.ticket ?? call.order?.enter(shard, null) ?? null
+  if (call.kept !== undefined) call.kept.ticket = ticket
   try {
     const args = await runWithPauses(packWrite(parsed), clock)
     await ticket?.previous
     // Earlier calls of a caller that has gone may have been dropped, and this one must not be applied without them.
     if (call.signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
-    const { order: _, ...unordered } = changedCall(call, {})
+    const { order: _, kept: __, ...unordered } = changedCall(call, {})
     const result = await shards.run({ shard, command: packedWrite, args }, unordered)
     // The calls that have waited behind this one get a new deadline.
     shards.busy.note(shard)
@@ -43,6 +44,6 @@ export async function runPacked(
     const isAbridged = parsed.command.operations !== undefined && result.reply.kind === 'success'
     return isAbridged ? { ...result, reply: atomicReply(parsed.statements.map(() => result.reply)) } : result
   } finally {
-    ticket?.leave()
+    if (call.kept === undefined) ticket?.leave()
   }
 }

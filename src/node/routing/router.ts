@@ -19,7 +19,6 @@ import { Durations } from '../../lib/durations.ts'
 import { extended } from '../../lib/extended.ts'
 import { appended } from '../../lib/short-list.ts'
 import { rejectEarlyDatabase, requireLevel } from '../../metadata/feature-level.ts'
-import type { Pauses } from '../pauses.ts'
 import { type Call, type CallReceiver, type CallResult, changedCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
@@ -38,7 +37,6 @@ import { ShardCalls } from './shard-calls.ts'
 export interface RouterOptions extends TransactionOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalog: (command: Command, args: readonly Bytes[], session: Session | null) => Promise<CallResult>
-  readonly pauses?: Pick<Pauses, 'isWaking'>
   readonly slowLog: Pick<SlowLog, 'end'>
   /** Overrides `callBytesMax`. */
   readonly callBytesMax?: number | undefined

@@ -76,15 +76,29 @@ export class ScanCursors implements ScanCursorService {
     }
   }
 
-  async decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes> {
+  known(scan: Scan, cursor: number): Bytes | null {
     if (!Number.isSafeInteger(cursor) || cursor < cursorMin) return fromLatin1(start)
-    const shard = (cursor - cursorMin) % this.shardsOf(scan)
-    const first = scan.command === 'SCAN' ? toLatin1(writeKeyCursor({ shard, after: null })) : start
-    if (this.cursorOf(scan, shard, first) === cursor) return fromLatin1(first)
-    const id = idOf(scan, cursor)
+    const { shard, first } = this.startOf(scan, cursor)
+    const position = this.cursorOf(scan, shard, first) === cursor ? first : this.cached(idOf(scan, cursor))
+    return position === null ? null : fromLatin1(position)
+  }
+
+  async decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes> {
+    const known = this.known(scan, cursor)
+    if (known !== null) return known
+    const { shard, first } = this.startOf(scan, cursor)
     const position =
-      this.cached(id) ?? (await this.fromPeers(id)) ?? (await this.search(scan, shard, first, cursor, signal))
+      (await this.fromPeers(idOf(scan, cursor))) ?? (await this.search(scan, shard, first, cursor, signal))
     return fromLatin1(position ?? first)
+  }
+
+  /** The cursor's shard, and the first position in it. */
+  private startOf(scan: Scan, cursor: number): { readonly shard: number; readonly first: string } {
+    const shard = (cursor - cursorMin) % this.shardsOf(scan)
+    return {
+      shard,
+      first: scan.command === 'SCAN' ? toLatin1(writeKeyCursor({ shard, after: null })) : start,
+    }
   }
 
   cached(id: string): string | null {

@@ -1,24 +1,22 @@
-import { type Command, destroys, type Reply } from '../../commands/command.ts'
-import type { Operation } from '../../commands/machine/envelope.ts'
+import { bytesOfReply } from '../../commands/machine/operations.ts'
 import { levelOf } from '../../commands/machine/release.ts'
-import { isOnlyCopy } from '../../commands/scripts/request.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
-import { atomicReply } from '../../commands/server/atomic.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
-import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.ts'
-import { featureLevels } from '../../feature-levels.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
+import { featureLevels, supportedLevel } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
-import { rejectAbove, rejectEarlyDatabase } from '../../metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../metadata/metadata.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import { slowDiskError } from '../../shard/loop/prefetcher.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import type { Settled } from '../../shard/writes/proposal.ts'
+import type { Pauses } from '../pauses.ts'
 import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import { isOnStream, LockGate, needsGate } from '../transactions/lock-gate.ts'
+import { batchCommand, decodeBatch, decodeOutcomes, encodeBatch, encodeOutcomes } from './batch-codec.ts'
 import { BusyShards, isPatient } from './busy-shards.ts'
+import { batchOf, isBatch, isRead, mayBeBatched } from './call-batch.ts'
 import type { Ticket } from './call-order.ts'
 import {
   afterUnknown,
@@ -34,23 +32,17 @@ import type { ShardContext } from './context.ts'
 import { ForwardedCalls, forwardedGraceMs } from './forwarded-calls.ts'
 import { type LocatedCall, locate, noteUnknown, type Part } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
+import { endReadSession, ReadSessions, type ReadSessionsOptions } from './read-sessions.ts'
+import { neededBy, ReplicaCalls } from './replica-calls.ts'
 import { ReplyBudget } from './reply-budget.ts'
-import {
-  batchCommand,
-  batchOf,
-  decodeBatch,
-  decodeOutcomes,
-  encodeBatch,
-  encodeOutcomes,
-  mayBeBatched,
-} from './write-batch.ts'
 
 /**
  * Delivers a call to a shard's leader: the local replica, or another node in at most one hop. A linearizable
  * read tries the local follower first. An attempt that was not sent is retried until the call's deadline. An unknown outcome
  * is retried only for a read, or if a session makes the retry safe. The caller gets one outcome for all attempts.
  */
-export interface ShardCallsOptions extends ShardContext {
+export interface ShardCallsOptions extends ShardContext, ReadSessionsOptions {
+  readonly pauses?: Pick<Pauses, 'isWaking'>
   readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
   /** The known leader's term, or 0 if there is none and the first candidate is only a guess. */
   readonly leaderTerm: (shard: number) => number
@@ -63,7 +55,8 @@ export interface ShardCallsOptions extends ShardContext {
 /** Backoff between attempts. It grows to the maximum during an election. */
 const retryPauseMs = { min: 5, max: 100 }
 const dropped = notSent(new RoundhouseError('NOT_READY', { why: 'the reply was waiting for memory' }))
-const proposalFailures: readonly ErrorKind[] = ['unavailable', 'outcome_unknown', 'exhausted', 'data_loss']
+/** The call has not run in its batch, and is sent again at once. */
+const postponed = notSent(new RoundhouseError('NOT_READY', { why: 'the call was left out of its batch' }))
 
 /**
  * Picks the node for each attempt: the most likely leader, then each of the others. It restarts when a new leader is
@@ -86,8 +79,8 @@ class LeaderSearch {
 export class ShardCalls {
   private readonly options: ShardCallsOptions
   private readonly counters: { forwarded: number; retried: number }
-  /** Writes proposed to local leaders, and those that failed to commit, by kind of error. */
-  readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
+  private readonly readSessions: ReadSessions
+  readonly local: ReplicaCalls
   readonly forwarded: ForwardedCalls
   readonly gate: LockGate
   readonly busy: BusyShards
@@ -102,6 +95,15 @@ export class ShardCalls {
     this.gate = new LockGate(clock, options.commands)
     this.busy = new BusyShards(options)
     this.replies = new ReplyBudget(clock, options.replyBytesMax)
+    this.readSessions = new ReadSessions(options)
+    this.local = new ReplicaCalls({
+      host: options.host,
+      commands: options.commands,
+      metadata: options.metadata,
+      gate: this.gate,
+      replies: this.replies,
+      fitted: (located, outcome) => this.fitted(located, outcome),
+    })
     this.forwarded = new ForwardedCalls({
       isLate: located => this.isLate(located),
       onSlow: (shard, node) => this.busy.query(shard, node),
@@ -135,23 +137,29 @@ export class ShardCalls {
     const located = locate(part, call, this.options)
     const replica = this.options.host.group(part.shard)
     const isLeader = replica?.isLeader === true
-    const isRead = part.command.access === 'read'
+    const isReading = part.command.access === 'read'
     const isAtFollower = !isLeader && this.readsAtFollower(part, call)
     located.isAtFollower = isAtFollower
-    const term = isLeader && !isRead ? replica.raft.term : null
-    const ticket = call.order?.enter(part.shard, term, isRead, isAtFollower) ?? null
+    const { kept } = call
+    // A call that may need another attempt is not pipelined: only a batch stops at it.
+    const term = isLeader && !isReading && kept === undefined ? replica.raft.term : null
+    const ticket = kept?.ticket ?? call.order?.enter(part.shard, term, isReading, isAtFollower) ?? null
+    if (kept !== undefined) kept.ticket = ticket
     const isLocal = replica !== undefined && (isLeader || isAtFollower)
-    if (!isLocal || ticket?.previous != null || (isRead && call.read === 'stale')) {
+    if (!isLocal || kept !== undefined || ticket?.previous != null || (isReading && call.read === 'stale')) {
       void this.runInOrder(located, ticket).then(done)
       return
     }
     // Fast path without a promise: the replica is local and there is nothing to wait for.
-    this.startOperation(replica, located, outcome => {
-      if (outcome.status !== 'applied' || (isRead && ticket?.isInOrder(outcome.result.revision) === false)) {
+    this.local.start(replica, located, outcome => {
+      if (
+        outcome.status !== 'applied' ||
+        (isReading && ticket?.isInOrder(outcome.result.revision) === false)
+      ) {
         located.outcome = outcome
         void this.runInOrder(located, ticket).then(done)
       } else {
-        if (isRead) ticket?.noteRead(outcome.result.revision)
+        if (isReading) ticket?.noteRead(outcome.result.revision)
         ticket?.leave()
         done(outcome)
       }
@@ -171,14 +179,18 @@ export class ShardCalls {
   private async runInOrder(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
     const { command, call } = located
     try {
-      // A write yields once even without a predecessor, so that writes from the same socket read can join its batch.
+      // A write yields once even without a predecessor, so that calls from the same socket read can join its batch.
       if (
         ticket !== null &&
         located.outcome === null &&
-        (ticket.previous !== null || mayBeBatched(located))
+        (ticket.previous !== null || command.access === 'write')
       ) {
         ticket.waiting = located
         await ticket.previous
+        // Reads in a row wake together, and the first may have taken this one along.
+        while (located.carried !== null) await located.carried
+        // After a lost response it runs only at its place in a batch, because the writes behind it may have been applied.
+        if (isRead(located) && located.outcome === null && located.unknown !== null) await ticket.retry()
         ticket.waiting = null
         if (located.outcome === null && this.isOver(located))
           return (
@@ -208,6 +220,8 @@ export class ShardCalls {
         ticket === null || command.access !== 'read' || call.read === 'stale'
           ? await this.runWithRetries(located, ticket)
           : await readInOrder([ticket], () => this.runWithRetries(located, ticket), revisionOf)
+      if (isRead(located) && ticket?.previous != null && outcome.status === 'applied')
+        call.order!.noteReadBytes(bytesOfReply(outcome.result.reply))
       // The calls that have waited behind this one are moving, although the leader sees no backlog.
       if (ticket?.next?.hasWaited === true && outcome.status === 'applied') this.busy.note(located.shard)
       return outcome
@@ -215,7 +229,8 @@ export class ShardCalls {
       // Only a bug gets here.
       return failureOf(error as Error, false)
     } finally {
-      ticket?.leave()
+      endReadSession(located)
+      if (call.kept === undefined) ticket?.leave()
     }
   }
 
@@ -242,6 +257,7 @@ export class ShardCalls {
       located.outcome = null
       let last = early ?? (await this.attempt(located, ticket, search))
       if (last === dropped) last = await this.attemptReserved(located, ticket)
+      if (last === postponed) continue
       if (last.status === 'applied') {
         // Without a session, nothing tells whether the earlier attempt was applied too.
         const isUncertain =
@@ -298,6 +314,8 @@ export class ShardCalls {
   private fitted(located: LocatedCall, outcome: CallOutcome): CallOutcome {
     const { command, call } = located
     if (command.access !== 'read' || outcome.status !== 'applied' || located.replyBytes > 0) return outcome
+    // A read in a batch has a small reply.
+    if (located.readSession !== null) return outcome
     const isOfClient =
       call.trace !== undefined && (command.isInternal !== true || command.name === internalNames.read)
     if (!isOfClient || isOnStream(command)) return outcome
@@ -386,37 +404,53 @@ export class ShardCalls {
       const { reply, index, lagMs } = replica.readStale(command, args, call.database)
       return this.fitted(located, applied({ reply, revision: index, lagMs }))
     }
-    const batch =
-      ticket !== null && this.level >= featureLevels.largeLimits
-        ? batchOf(located, ticket, each => this.isOver(each))
-        : [located]
+    const batch = this.takeBatch(located, ticket)
     // A deadline cannot be renewed once it has been passed on, and a call that has waited in line may have only a moment left.
     const nowMs = this.options.clock.now()
     for (const each of batch) this.renew(each, nowMs)
-    if (replica !== null && (replica.isLeader || located.isAtFollower))
-      return this.startAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
-    located.isAtFollower = false
-    const leader = this.findLeader(located, search)
-    if (batch.length === 1) {
-      const sent = this.forward(leader, batch, command.name, args)
-      return command.access === 'read' ? sent.then(outcome => this.fitted(located, outcome)) : sent
+    const isAlone = !isBatch(batch)
+    const isLocal = replica !== null && (replica.isLeader || (isAlone && located.isAtFollower))
+    if (isAlone && !isLocal) {
+      located.isAtFollower = false
+      return this.forwardAlone(this.findLeader(located, search), located)
     }
-    this.counters.forwarded += batch.length - 1
-    return this.forward(leader, batch, batchCommand, [encodeBatch(batch)]).then(outcome => {
-      if (outcome.status === 'applied') {
-        const each = decodeOutcomes(outcome.result.reply, batch.length)
-        return shareOut(
-          batch,
-          each.map(one => (one instanceof Error ? failureOf(one) : applied(one))),
-        )
-      }
-      if (hasCode(outcome.error, 'UNKNOWN_COMMAND'))
-        return this.forward(leader, [located], command.name, args)
-      return shareOut(
-        batch,
-        batch.map(() => outcome),
-      )
+    const sent = isLocal
+      ? this.local.startAll(replica, batch)
+      : this.forwardBatch(this.findLeader(located, search), batch)
+    const settled = sent.then(outcomes => shareOut(batch, outcomes))
+    for (let i = 1; i < batch.length; i++) batch[i]!.carried = settled
+    return settled
+  }
+
+  private takeBatch(located: LocatedCall, ticket: Ticket | null): LocatedCall[] {
+    located.readSession = null
+    if (ticket === null) return [located]
+    const batch = batchOf(located, ticket, {
+      level: this.level,
+      commands: this.options.commands,
+      readBytes: located.call.order!.readBytes,
+      isOver: each => this.isOver(each),
     })
+    if (batch.length > 1 || located.unknown !== null) this.readSessions.assign(batch)
+    for (let i = 1, next = ticket.next; i < batch.length; i++, next = next!.next) next!.startAttempt(true)
+    return batch
+  }
+
+  private forwardAlone(leader: Leader, located: LocatedCall): Promise<CallOutcome> {
+    const sent = this.forward(leader, [located], located.command.name, located.args)
+    return isRead(located) ? sent.then(outcome => this.fitted(located, outcome)) : sent
+  }
+
+  private async forwardBatch(leader: Leader, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
+    this.counters.forwarded += batch.length - 1
+    const outcome = await this.forward(leader, batch, batchCommand, [encodeBatch(batch)])
+    if (outcome.status === 'applied')
+      return decodeOutcomes(outcome.result.reply, batch.length).map(each =>
+        each instanceof Error ? failureOf(each) : applied(each),
+      )
+    if (!hasCode(outcome.error, 'UNKNOWN_COMMAND') || isRead(batch[0]!)) return batch.map(() => outcome)
+    const first = await this.forwardAlone(leader, batch[0]!)
+    return batch.map((_, i) => (i === 0 ? first : postponed))
   }
 
   /** Returns the node to forward to. Throws if there is none or the call may not be forwarded. */
@@ -446,7 +480,7 @@ export class ShardCalls {
     this.counters.forwarded++
     const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
     const sent = this.options.peers.execute(leader.address, call, forwardedGraceMs)
-    return this.forwarded.waitFor(sent, batch, isRepeatable(located), leader)
+    return this.forwarded.waitFor(sent, batch, batch.every(isRepeatable), leader)
   }
 
   /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
@@ -468,125 +502,29 @@ export class ShardCalls {
     // The writes get one response, so they wait for the same.
     for (const each of batch) each.trace = call.trace
     call.trace?.visit(shard)
-    if (!batch.every(mayBeBatched))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'batch',
-        accepted: 'key writes with sessions',
-      })
-    for (let i = 1; i < batch.length; i++) batch[i - 1]!.successor = batch[i]!.call.session
-    const outcomes = await this.startAll(replica, batch)
+    this.checkBatch(batch)
+    for (const [i, each] of batch.entries()) {
+      if (isRead(each)) each.readSession = each.call.session
+      each.successor = batch[i + 1]?.call.session ?? null
+    }
+    const outcomes = await this.local.startAll(replica, batch)
     return encodeOutcomes(outcomes.map(each => (each.status === 'applied' ? each.result : each.error)))
   }
 
-  /**
-   * Proposes the writes in order, and withdraws all that follow a rejected one. If the response is lost, the rejected
-   * write is retried, and it must not be applied after its successor.
-   */
-  private startAll(replica: Replica, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
-    return new Promise(resolve => {
-      const outcomes = new Array<CallOutcome>(batch.length)
-      let left = batch.length
-      let firstRejected = batch.length
-      for (const [i, located] of batch.entries()) {
-        const settle = (outcome: CallOutcome) => {
-          if (outcome.status !== 'applied') firstRejected = Math.min(firstRejected, i)
-          outcomes[i] = outcome
-          if (--left === 0) resolve(outcomes)
-        }
-        this.startOperation(replica, located, settle, () => firstRejected < i, located.call.order ?? batch)
-      }
-    })
-  }
-
-  /** Submits the call to the local replica, after any locks on its keys are released. Writes keep the order of their `orderKey`. */
-  private startOperation(
-    replica: Replica,
-    located: LocatedCall,
-    done: (outcome: CallOutcome) => void,
-    isWithdrawn?: () => boolean,
-    orderKey: object | undefined = located.call.order,
-  ): void {
-    const settle = (outcome?: CallOutcome) => {
-      if (outcome !== undefined && (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')))
-        return done(outcome)
-      const submit = (next: typeof done) => this.submit(replica, located, next, isWithdrawn, orderKey)
-      this.gate.enter(replica, { located, orderKey, submit, done })
-    }
-    if (this.gate.isOpen(replica, located.command))
-      this.submit(replica, located, settle, isWithdrawn, orderKey)
-    else settle()
-  }
-
-  private submit(
-    replica: Replica,
-    located: LocatedCall,
-    done: (outcome: CallOutcome) => void,
-    isWithdrawn: (() => boolean) | undefined,
-    orderKey: object | undefined,
-  ): void {
-    const { command, args, call, deadline, isAtFollower, successor, trace } = located
-    const settle = (result: Settled) => {
-      if (!result.ok) this.countProposal(command, result.error)
-      else if (command.access === 'write' && trace !== undefined)
-        for (const reply of result.replies) this.replies.keep(reply)
-      done(
-        result.ok
-          ? this.fitted(located, applied(resultOf(command, result, isStamped ? replica : null)))
-          : failureOf(result.error, result.isDefinite),
-      )
-    }
-    let isStamped = false
-    const { database = 0 } = call
-    if (command.access === 'read')
-      replica.enqueueRead({
-        command,
-        args,
-        database,
-        mayFollow: isAtFollower,
-        client: call.order,
-        deadline,
-        trace,
-        settle,
+  private checkBatch(batch: readonly LocatedCall[]): void {
+    const { commands, pauses } = this.options
+    const isValidAt = (level: number) => batch.every(each => mayBeBatched(each, { level, commands }))
+    const sessionless = batch.filter(({ call }) => call.session === null)
+    const isValid = isValidAt(this.level)
+    if (sessionless.some(isRead) || !(isValid || isValidAt(supportedLevel)))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: 'batch',
+        accepted: 'key writes, and key reads with sessions',
       })
-    else {
-      const operations = command.operations?.(args) ?? [{ command: command.name, args }]
-      try {
-        rejectEarlyDatabase(this.options.metadata(), database)
-        rejectAbove(this.options.metadata(), neededBy(command, operations), this.options.commands)
-      } catch (error) {
-        done(notSent(error as Error))
-        return
-      }
-      const { level } = this
-      isStamped =
-        level >= featureLevels.restoreTimes &&
-        (command.destroys ??
-          (command.operations !== undefined && destroys(operations, this.options.commands)))
-      const isIndependent = command.isIndependent === true
-      this.proposals.count++
-      replica.enqueueWrite({
-        operations,
-        session: call.session,
-        level,
-        isIndependent,
-        database,
-        isOnlyCopy: command.name === internalNames.run && isOnlyCopy(args),
-        successor,
-        isWithdrawn,
-        orderKey,
-        deadline,
-        trace,
-        settle,
-      })
-    }
-    this.options.host.touch(replica)
-  }
-
-  /** Counts a failed proposal. A rejection by the command itself is not a failure to commit. */
-  private countProposal(command: Command, error: Error): void {
-    const { failures } = this.proposals
-    if (command.access === 'read' || !isError(error) || !proposalFailures.includes(error.kind)) return
-    failures.set(error.kind, (failures.get(error.kind) ?? 0) + 1)
+    if (!isValid) throw new RoundhouseError('NOT_READY', { why: 'it has not yet learned the feature level' })
+    // As for a single call (router.ts), the sender may have given these up.
+    if (sessionless.length > 0 && pauses?.isWaking === true)
+      throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })
   }
 }
 
@@ -610,26 +548,23 @@ interface Leader {
 
 /** Returns the first call's outcome. The other calls pick up their outcomes when they are next, or are retried then. */
 function shareOut(batch: readonly LocatedCall[], outcomes: readonly CallOutcome[]): CallOutcome {
-  for (let i = 1; i < batch.length; i++) {
+  if (!isBatch(batch)) return outcomes[0]!
+  for (const [i, located] of batch.entries()) {
     const outcome = outcomes[i]!
-    if (outcome.status === 'applied' || !mayResend(outcome, true)) batch[i]!.outcome = outcome
-    else if (outcome.status === 'unknown') noteUnknown(batch[i]!, outcome)
+    located.carried = null
+    if (outcome.status === 'unknown') noteUnknown(located, outcome)
+    if (isRead(located) && isDeclined(located, outcome)) {
+      located.isDeclined = true
+      located.unknown = null
+      endReadSession(located)
+    } else if (i > 0 && (outcome.status === 'applied' || !mayResend(outcome, isRepeatable(located))))
+      located.outcome = outcome
   }
-  return outcomes[0]!
+  return batch[0]!.isDeclined ? postponed : outcomes[0]!
 }
 
-/** Returns the operations that determine the required feature level, including the call that wraps them. */
-function neededBy(command: Command, operations: readonly Operation[]): readonly Operation[] {
-  return command.operations === undefined ? operations : [{ command: command.name, args: [] }, ...operations]
-}
-
-/** A write is settled as soon as its entry is applied, so the log clock of `stamper` is the time of that entry. */
-function resultOf(
-  command: Command,
-  { replies, index, isDuplicate }: Settled & { readonly ok: true },
-  stamper: Replica | null,
-): CallResult {
-  const reply = command.operations === undefined ? (replies[0] as Reply) : atomicReply(replies)
-  if (stamper === null) return { reply, revision: index, lagMs: 0 }
-  return { reply, revision: index, lagMs: 0, stampMs: isDuplicate === true ? 0 : stamper.logClockMs }
+/** Whether no copy of the read's batch can get past it: its session has stored that, or there is no other copy. */
+function isDeclined({ unknown }: LocatedCall, outcome: CallOutcome): boolean {
+  if (outcome.status === 'applied') return false
+  return hasCode(outcome.error, 'REPLY_TOO_LARGE') || (unknown === null && !mayResend(outcome, true))
 }

@@ -7,7 +7,6 @@
  * attempt is recognized by the same shard, which is also the primary shard of the transaction. The script is therefore
  * applied at most once.
  */
-import { LRUCache } from 'lru-cache'
 import { shardOfDatabase } from '../../api/databases.ts'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
@@ -17,7 +16,13 @@ import type { Grants } from '../../commands/scripts/grants.ts'
 import { type Finished, finishedIn, retryRequestIn } from '../../commands/scripts/outcome.ts'
 import { requestArgs } from '../../commands/scripts/request.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
-import { type Evaluation, isEvaluation, isScriptFlush, isScriptKill } from '../../commands/scripts/scripts.ts'
+import {
+  type Evaluation,
+  evaluationOf,
+  isEvaluation,
+  isScriptFlush,
+  isScriptKill,
+} from '../../commands/scripts/scripts.ts'
 import type { ScriptSource } from '../../commands/scripts/source.ts'
 import { atomicArgs } from '../../commands/server/atomic.ts'
 import { rejectedReply, rejectionIn } from '../../commands/server/exec.ts'
@@ -30,16 +35,18 @@ import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { ChannelService } from '../pubsub/ports.ts'
 import { requireJoined } from '../require.ts'
-import type { CallOrder } from '../routing/call-order.ts'
+import { type CallOrder, KeptTicket, type Ticket } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { Turn } from '../routing/turn.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import { SharedTrace } from '../slow-log/trace.ts'
 import { type Interaction, retriedSessionOf } from '../transactions/transactions.ts'
 import { procedureOf } from './across.ts'
 import { confirmationMs, ScriptBodies } from './bodies.ts'
 import { findEarlierResult, missingSha } from './earlier-result.ts'
+import type { ScriptMode } from './ports.ts'
 import { ScriptCall } from './script-call.ts'
-import { type Mode, ScriptOrder } from './script-order.ts'
+import { ScriptModes } from './script-modes.ts'
 
 export interface ScriptsOptions
   extends Pick<NodeContext, 'commands' | 'shardCount' | 'metadata' | 'random' | 'clock' | 'subscribers'> {
@@ -55,20 +62,24 @@ export interface ScriptsOptions
 
 /** The attempts of one call. Only a custom access model needs more than three. */
 const attemptsMax = 64
-/** The scripts whose behavior a node remembers. */
-const observedMax = 4_096
 
-/** The scripts of one connection. */
+/** The scripts across shards of one connection. */
 interface ScriptQueue {
-  readonly order: ScriptOrder
   /** Its transactions claim this name in the node's queue as if it were a key, which keeps them in order. */
   readonly name: Bytes
   /** Settles once its transactions so far have entered that queue. */
   queued: Promise<unknown>
 }
 
+/** A call's place among those of its client: in its shard, and for its messages. */
+interface Position {
+  readonly kept: KeptTicket
+  readonly turn: Turn | undefined
+}
+
 /** What the attempts of a call have found out so far. */
 interface ScriptState {
+  readonly position: Position
   readonly shardCount: number
   readonly caller: number
   deadline: number
@@ -84,12 +95,12 @@ export class Scripts {
   readonly bodies: ScriptBodies
   private readonly queues = new WeakMap<CallOrder, ScriptQueue>()
   private lineCount = 0
-  /** By SHA-1: whether the script has ever left the shard of its declared keys. It is absent until the script has run. */
-  private crossesShards: LRUCache<string, boolean> | null = null
+  private readonly modes: ScriptModes
 
   constructor(options: ScriptsOptions) {
     this.options = options
     this.bodies = new ScriptBodies(options.execute, options.clock, options.cacheBytes)
+    this.modes = new ScriptModes(options)
   }
 
   /** Runs a client's call if it contains a script, and returns null otherwise. */
@@ -131,73 +142,69 @@ export class Scripts {
     return result
   }
 
-  private start(scriptCall: ScriptCall): Promise<CallResult> {
-    const queue = this.queueOf(scriptCall.call)
-    if (queue === null) return this.runInStream(scriptCall)
-    return queue.order.run(
-      () => this.modeOf(scriptCall),
-      () => this.run(scriptCall),
-    )
-  }
-
-  /** A gRPC stream mixes scripts with other commands, so a script holds its position in each shard that it names. */
-  private async runInStream(scriptCall: ScriptCall): Promise<CallResult> {
-    const { call, keys } = scriptCall
-    const { order } = call
-    if (order === undefined || this.modeOf(scriptCall) === 'in-shard') return this.run(scriptCall)
-    const shardCount = requireJoined(this.options.shardCount())
-    const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
-    const tickets = [...shards].map(shard => order.enter(shard, null))
+  /** The mode of EVAL or one of its variants in database 0. */
+  modeOf(command: Command, args: readonly Bytes[]): ScriptMode {
     try {
-      for (const { previous } of tickets) if (previous !== null) await previous
-      return await this.run(scriptCall, changedCall(unordered(call), { forward: call.forward }))
-    } finally {
-      for (const ticket of tickets) ticket.leave()
+      const script = evaluationOf(command, args)
+      return this.modes.of({ scripts: [script], keys: script.keys.filter(key => key.length > 0) }, 0)
+    } catch {
+      // The call is malformed, which it reports when it runs.
+      return 'alone'
     }
   }
 
-  /** Returns null unless the call is from a Redis connection, which runs no other commands while its scripts are in flight. */
+  /** Takes the call's position among those of its client at once. */
+  private async start(scriptCall: ScriptCall): Promise<CallResult> {
+    const { call, keys } = scriptCall
+    const { order } = call
+    const shardCount = requireJoined(this.options.shardCount())
+    const position = { kept: new KeptTicket(), turn: order?.takeTurn() }
+    let tickets: Ticket[] = []
+    try {
+      if (order === undefined || !this.mustRunAlone(scriptCall))
+        return await this.run(scriptCall, position, call)
+      const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
+      tickets = [...shards].map(shard => order.enter(shard, null))
+      for (const { previous } of tickets) if (previous !== null) await previous
+      return await this.run(scriptCall, position, changedCall(unordered(call), { forward: call.forward }))
+    } finally {
+      for (const ticket of tickets) ticket.leave()
+      position.kept.leave()
+      position.turn?.leave()
+    }
+  }
+
+  /** Whether the call holds up the later ones in each shard that it names, instead of joining a batch. */
+  private mustRunAlone(scriptCall: ScriptCall): boolean {
+    const { call, keys } = scriptCall
+    const mode = this.modes.of(scriptCall, call.database ?? 0)
+    if (mode === 'across') return this.queueOf(call) === null
+    // The leader of an earlier release would run the next script while this one asks for a right.
+    const stopsBatches = (this.options.metadata()?.level ?? 1) >= featureLevels.mixedBatches
+    return mode === 'alone' || (!stopsBatches && call.access?.grants(keys).isComplete === false)
+  }
+
+  /** Returns null unless the call is from a Redis connection, which runs nothing else while scripts across shards are in flight. */
   private queueOf({ order, isSessionOwn }: Call): ScriptQueue | null {
     if (order === undefined || isSessionOwn !== true) return null
     let queue = this.queues.get(order)
     if (queue === undefined) {
       const name = fromLatin1(`\0connection ${this.lineCount++}`)
-      queue = { order: new ScriptOrder(), name, queued: Promise.resolve() }
+      queue = { name, queued: Promise.resolve() }
       this.queues.set(order, queue)
     }
     return queue
   }
 
-  private modeOf(scriptCall: ScriptCall): Mode {
-    const { call, scripts, keys } = scriptCall
-    if (this.spansShards(scriptCall)) return 'across'
-    const mayCrossShards =
-      (call.database ?? 0) === 0 && scripts.some(({ sha }) => this.crossesShards?.get(sha) !== false)
-    return mayCrossShards || call.access?.grants(keys).isComplete === false ? 'alone' : 'in-shard'
-  }
-
-  private spansShards({ call, keys }: ScriptCall): boolean {
-    if (keys.length < 2) return false
-    const shardCount = this.options.shardCount() ?? 1
-    const first = shardOf(keys[0]!, call, shardCount)
-    return keys.some(key => shardOf(key, call, shardCount) !== first)
-  }
-
-  private observe({ call, scripts }: ScriptCall, hasCrossedShards: boolean): void {
-    if ((call.database ?? 0) !== 0) return
-    this.crossesShards ??= new LRUCache({ max: observedMax })
-    for (const { sha } of scripts)
-      if (hasCrossedShards || !this.crossesShards.has(sha)) this.crossesShards.set(sha, hasCrossedShards)
-  }
-
   /** The first attempt starts synchronously, or holds the call's place, so that a connection's calls keep their order. */
-  private async run(scriptCall: ScriptCall, call = scriptCall.call): Promise<CallResult> {
+  private async run(scriptCall: ScriptCall, position: Position, call: Call): Promise<CallResult> {
     const { scripts, keys } = scriptCall
     const { clock, random } = this.options
     const shardCount = requireJoined(this.options.shardCount())
     const routingKey = keys[0] ?? fromLatin1(scripts[0]!.sha)
     const shard = shardOf(routingKey, call, shardCount)
     const state: ScriptState = {
+      position,
       shardCount,
       caller: random.below(2 ** 48),
       deadline: clock.now() + call.timeoutMs,
@@ -206,7 +213,8 @@ export class Scripts {
       grants: call.access?.grants(keys) ?? null,
       bodies: new Map(),
     }
-    if (this.spansShards(scriptCall)) return this.across(scriptCall, state)
+    for (const { sha, body } of scripts) if (body !== null) this.modes.learn(sha, body)
+    if (this.modes.spansShards(keys, call.database ?? 0)) return this.across(scriptCall, state)
     const absent = scripts.filter(
       ({ sha, body }) => body !== null || !this.bodies.isAt(shard, sha, call.order),
     )
@@ -214,21 +222,25 @@ export class Scripts {
     for (const { sha, body } of absent) if (body !== null) state.bodies.set(sha, body)
     const ends = absent.map(({ sha, body }) => this.bodies.bring(shard, sha, body, call.order))
     const mustFetch = absent.some(({ sha }) => !state.bodies.has(sha))
-    const ticket = mustFetch ? call.order?.enter(shard, null) : undefined
     try {
-      if (!mustFetch) return await this.attemptAll(scriptCall, state, call)
-      await ticket?.previous
-      await this.fetchBodies(absent, state)
-      return await this.attemptAll(scriptCall, state, unordered(call))
+      if (mustFetch) {
+        position.kept.ticket = call.order?.enter(shard, null) ?? null
+        await position.kept.ticket?.previous
+        await this.fetchBodies(absent, state)
+      }
+      return await this.attemptAll(scriptCall, state, call)
     } finally {
-      ticket?.leave()
       for (const end of ends) end()
     }
   }
 
   private async fetchBodies(scripts: readonly Evaluation[], state: ScriptState): Promise<void> {
     const wanted = new Set(scripts.map(({ sha }) => sha).filter(sha => !state.bodies.has(sha)))
-    for (const sha of wanted) state.bodies.set(sha, await this.bodies.fetch(sha, this.timeLeft(state)))
+    for (const sha of wanted) {
+      const body = await this.bodies.fetch(sha, this.timeLeft(state))
+      state.bodies.set(sha, body)
+      if (body !== null) this.modes.learn(sha, body)
+    }
   }
 
   private timeLeft({ deadline }: ScriptState): number {
@@ -238,8 +250,8 @@ export class Scripts {
   private async attemptAll(scriptCall: ScriptCall, state: ScriptState, first: Call): Promise<CallResult> {
     const { call, scripts, keys, statements } = scriptCall
     let mayMove = keys.length === 0 && statements.length === 1
+    let next = first.order === undefined ? first : changedCall(first, { kept: state.position.kept })
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
-      const next = attempt === 0 ? first : unordered(call)
       // A later attempt may follow one that is still on its way, and a client with its own session may retry at any time.
       const isOnlyCopy = attempt === 0 && call.isSessionOwn === true && scriptCall.transaction === null
       const running = this.attempt(scriptCall, state, next, isOnlyCopy)
@@ -249,10 +261,11 @@ export class Scripts {
       const replies = scriptCall.split(result.reply)
       const retryRequest = retryRequestIn(replies[0]!)
       if (retryRequest === null) {
-        this.observe(scriptCall, false)
+        this.modes.observe(scriptCall, false)
         const reply = await this.finish(scriptCall, state, replies, true)
         return { ...result, reply }
       }
+      next = changedCall(next, { forward: true })
       if (retryRequest.kind === 'script') {
         // The scripts were probably flushed at another node.
         this.bodies.forgetAll()
@@ -262,10 +275,11 @@ export class Scripts {
         state.grants = { list, isComplete: false }
       } else if (retryRequest.kind === 'moved' && mayMove) {
         mayMove = false
+        next = unordered(call)
         state.routingKey = retryRequest.key
         state.shard = shardOf(retryRequest.key, call, state.shardCount)
       } else {
-        this.observe(scriptCall, true)
+        this.modes.observe(scriptCall, true)
         return this.across(scriptCall, state)
       }
     }
@@ -355,17 +369,23 @@ export class Scripts {
     isInShard: boolean,
   ): Promise<Reply> {
     const { call, statements, transaction } = scriptCall
+    const { kept, turn } = state.position
+    kept.leave()
     const pending: Promise<unknown>[] = []
+    const outcomes: Finished[] = []
     const results = statements.map(({ script }, i): Reply | RoundhouseError => {
       const reply = replies[i]!
       if (script === null || rejectionIn(reply) !== undefined) return reply
       const outcome = finishedIn(reply)
       if (outcome.flush !== null) call.onFlush?.(call, outcome.flush)
-      if (outcome.caller === state.caller) pending.push(...this.deliver(outcome, call))
+      if (outcome.caller === state.caller) outcomes.push(outcome)
       if (outcome.isNew) pending.push(this.spread(script, state, script.isReadOnly && transaction === null))
       else if (isInShard) this.bodies.noteAt(state.shard, script.sha)
       return replyOf(outcome.value)
     })
+    if (outcomes.some(({ messages }) => messages.length > 0)) await turn?.previous
+    for (const outcome of outcomes) pending.push(...this.deliver(outcome, call))
+    turn?.leave()
     if (pending.length > 0) await Promise.all(pending)
     if (transaction === null && results[0] instanceof Error) throw results[0]
     return scriptCall.join(results.map(result => (result instanceof Error ? rejectedReply(result) : result)))
@@ -422,7 +442,9 @@ export class Scripts {
     if (queue !== null) keys.push(queue.name)
     const session = transaction === null && scripts[0]!.isReadOnly ? null : call.session
     // A delayed copy of an attempt in one shard may still arrive there. Only the session can tell it that the script has run.
-    const isSessionOwn = this.spansShards(scriptCall) ? call.isSessionOwn : undefined
+    const isSessionOwn = this.modes.spansShards(scriptCall.keys, call.database ?? 0)
+      ? call.isSessionOwn
+      : undefined
     const fetching = this.sourcesOf(scripts, state)
     const queued = Promise.allSettled([fetching, queue?.queued]).then(async () => {
       const procedure = procedureOf(scriptCall, { ...state, sources: await fetching }, this.options)

@@ -150,11 +150,12 @@ class ShardQueue {
 
   private admit(call: GatedCall): void {
     const { command, args } = call.located
-    const isRead = command.access === 'read'
+    // A read in a batch runs like a write, and has its place among them.
+    const isRead = command.access === 'read' && call.located.readSession === null
     this.hasMetLock ||= this.replica.locks.size > 0 || isCaughtUp(this.replica)
     const { database = 0 } = call.located.call
     // Only database 0 has locks.
-    const needs = database === 0 ? needsOf(command, args, this.table) : noNeeds()
+    const needs = database === 0 ? needsOf(command, args, this.table, isRead) : noNeeds()
     // Copied field by field, because spreading would cost more than the rest of the gate.
     const waiter: Waiter = {
       located: call.located,
@@ -370,7 +371,7 @@ export const isOnStream = ({ name }: Command) => name.startsWith('STREAM.')
 
 const noNeeds = (): Needs => ({ locks: new Map(), id: '', mayWait: true, touchesAnyKey: false })
 
-function needsOf(command: Command, args: readonly Bytes[], table: CommandTable): Needs {
+function needsOf(command: Command, args: readonly Bytes[], table: CommandTable, isRead: boolean): Needs {
   const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
   const request = command === prepare || command === commit || command === readPiece ? decode(args) : null
   const own = stepsByName.has(command.name) ? [] : [{ command: command.name, args }]
@@ -378,7 +379,7 @@ function needsOf(command: Command, args: readonly Bytes[], table: CommandTable):
   const locks = addLocksOf(operations, table)
   // An ordinary entry waits for every lock, whatever it does with the key.
   if (request === null || request.isDry || command === readPiece)
-    for (const key of locks.keys()) locks.set(key, request === null && command.access === 'write')
+    for (const key of locks.keys()) locks.set(key, request === null && !isRead)
   if (request !== null && 'locks' in request)
     for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
   return {

@@ -106,7 +106,8 @@ export class Transactions {
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
     const isRead = !isStored && !split.statements.some(({ command }) => isWriting(command))
     const mayOverlap = isRead && !split.hasDataFlow
-    const { order } = call
+    // A further ticket would wait for the one that the call already holds.
+    const order = call.kept?.ticket == null ? call.order : undefined
     // The call takes its position among the calls of its connection on all its shards at once.
     const shards = [...split.pieces.keys()]
     const tickets = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))

@@ -7,13 +7,14 @@ import { isLargeWrite } from '../../commands/machine/large-writes.ts'
 import type { StateMachine } from '../../commands/machine/machine.ts'
 import type { SubscriberCounts } from '../../commands/scripts/receivers.ts'
 import { runsScript } from '../../commands/scripts/run.ts'
+import { decodeResult } from '../../commands/shared/entry-result.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { type Write, withdraw } from '../writes/proposal.ts'
-import { type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
+import { batchedReplyBytesMax, type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { runShort } from './short-runs.ts'
 
 const batchLimits = {
@@ -86,12 +87,12 @@ export class BatchRunner {
       if (!isShared && (!isFirst || !runsAtLeader(write, table))) break
       const job = this.jobOf(write, batch, isOutOfSpace)
       if (job === null) continue
-      const effects =
-        this.resultInSession(write, job) ??
-        (this.long.has(write) || isLargeWrite(job.operations) ? null : this.runShort(runner, job))
+      const effects = this.resultInSession(write, job) ?? this.run(runner, write, job)
       if (
         effects === null ||
-        (effects.isFinal && effects.changes.length + effects.result.length > bytesMax)
+        (write.isRead !== true &&
+          effects.isFinal &&
+          effects.changes.length + effects.result.length > bytesMax)
       ) {
         this.long.add(write)
         return isFirst ? { write: this.queue.queued().shift()!, job } : null
@@ -149,6 +150,30 @@ export class BatchRunner {
     const check = session === null ? null : this.options.machine.checkSession(session, nowMs)
     if (check === null || check.kind === 'new') return null
     return onlyResult(check.kind === 'repeated' ? check.result : rejectionOf(check.error, revision), false)
+  }
+
+  /** Returns null if the write must run in another thread. */
+  private run(runner: JobRunner, write: Write, job: Job): Effects | null {
+    if (write.isRead === true) return this.runRead(runner, job)
+    return this.long.has(write) || isLargeWrite(job.operations) ? null : this.runShort(runner, job)
+  }
+
+  /** Declines a read that is better served outside of the log, where it holds up no write and takes no space. */
+  private runRead(runner: JobRunner, job: Job): Effects {
+    const effects = job.isOutOfSpace ? null : this.runShort(runner, job)
+    // A read changes nothing, not even a key that it finds expired.
+    runner.drop()
+    if (
+      effects?.isFinal === true &&
+      effects.result.length <= batchedReplyBytesMax &&
+      decodeResult(effects.result).kind === 'replies'
+    )
+      return { ...onlyResult(effects.result, true), needsClock: effects.needsClock }
+    const declined = new RoundhouseError('REPLY_TOO_LARGE', {
+      max: batchedReplyBytesMax,
+      hint: 'read it alone',
+    })
+    return onlyResult(rejectionOf(declined, job.revision), true)
   }
 
   /** Returns null if the job is too long for the main thread. */

@@ -4,6 +4,7 @@ import type { ComputedWrite, ComputedWrites } from '../../commands/effects/entry
 import type { Effects } from '../../commands/effects/job.ts'
 import { isLargeWrite } from '../../commands/machine/large-writes.ts'
 import { storedBytesMax } from '../../commands/machine/operations.ts'
+import { retryRequestIn } from '../../commands/scripts/outcome.ts'
 import { runsScript } from '../../commands/scripts/run.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../../commands/shared/entry-result.ts'
 import { featureLevels } from '../../feature-levels.ts'
@@ -11,16 +12,25 @@ import type { SessionUse } from '../../keyspace/sessions.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import type { Write } from '../writes/proposal.ts'
 
+/** The largest reply that a session stores for a read. It is below the size that needs the reply budget. */
+export const batchedReplyBytesMax = 32 * 1024
+
 /** Whether only the leader runs the write, and the other replicas store its effects. */
-export function runsAtLeader({ level = 1, operations }: Write, table: CommandTable): boolean {
+export function runsAtLeader(write: Write, table: CommandTable): boolean {
+  const { level = 1, operations } = write
   if (level < featureLevels.effects) return false
+  if (write.onComputed !== undefined && mayShareBatch(write, table)) return true
   for (const operation of operations)
     if (runsScript(operation) || table.get(operation.command)?.mayBeLarge === true) return true
   return isLargeWrite(operations)
 }
 
-/** Whether the write may be one of several in a batch: it has only scripts, guards and Redis commands on keys. */
-export function mayShareBatch({ level = 1, operations }: Write, table: CommandTable): boolean {
+/** Whether the write may be one of several in a batch: it is a read, or has only scripts, guards and Redis commands on keys. */
+export function mayShareBatch(
+  { level = 1, operations, isRead }: Pick<Write, 'level' | 'operations' | 'isRead'>,
+  table: CommandTable,
+): boolean {
+  if (isRead === true) return true
   return (
     level >= featureLevels.effects &&
     operations.every(operation => {
@@ -63,7 +73,10 @@ export class ComputedBatch implements ComputedWrites {
   add(caller: Write, effects: Effects, table: CommandTable): void {
     const session = effects.isFinal ? caller.session : null
     const result = decodeResult(effects.result)
-    const bytesMax = storedBytesMax(caller.operations, table, featureLevels.effects)
+    const bytesMax =
+      caller.isRead === true
+        ? batchedReplyBytesMax
+        : storedBytesMax(caller.operations, table, featureLevels.effects)
     const whole = effects.result.length <= bytesMax ? effects.result : encodeResult(result, bytesMax)
     const stored = session === null ? emptyBytes : whole
     this.writes.push({ session, result: stored, changes: effects.changes })
@@ -76,5 +89,12 @@ export class ComputedBatch implements ComputedWrites {
     this.hasLastingWrite ||= effects.changes.length > 0 || effects.needsClock || mayHaveCopy
     this.laterWrites.delete(caller.session)
     if (caller.successor != null) this.laterWrites.add(caller.successor)
+    caller.onComputed?.(effects.result.length, isSentAgain(caller, result, effects.isFinal))
   }
+}
+
+/** Whether the caller may send the write again, with another result. The rejection of a read means that it was declined. */
+function isSentAgain({ isRead }: Write, result: EntryResult, isFinal: boolean): boolean {
+  if (result.kind === 'rejected') return isRead === true || !isFinal
+  return !isFinal && retryRequestIn(result.replies[0]!) !== null
 }

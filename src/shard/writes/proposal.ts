@@ -21,6 +21,13 @@ export interface Write {
   readonly successor?: SessionUse | null
   /** Returns true once an earlier write that this one must not overtake was rejected. */
   readonly isWithdrawn?: (() => boolean) | undefined
+  /**
+   * Set if the writes behind this one depend on its result, so that the leader runs it by itself if it can. `mustStop` means that
+   * the write will be sent again, so they must be withdrawn.
+   */
+  readonly onComputed?: ((resultBytes: number, mustStop: boolean) => void) | undefined
+  /** The only operation is a read, whose reply the session stores. It needs `onComputed`. */
+  readonly isRead?: boolean
   /** Shared by the writes of one client, which keep their order. Writes without it keep their order among themselves. */
   readonly orderKey?: object | undefined
   /** On the node's monotonic clock. */

@@ -18,7 +18,6 @@ import {
 import { encodeOnce, sharedBytesMin } from '../shared/shared-messages.ts'
 import type { Tally } from './client-totals.ts'
 import { failedBeforeExecution } from './command-stats.ts'
-import { concurrencyOf } from './concurrency.ts'
 import { KeyCall } from './key-call.ts'
 import { ProtocolError, RespParser, respLimits } from './parser.ts'
 import type {
@@ -198,7 +197,7 @@ export class RespClient implements PipelineProtocol<Request> {
 
   concurrencyOf(request: Request): ConcurrencyClass {
     if (request.kind !== 'command') return exclusiveClass
-    return concurrencyOf(request, this.transaction)
+    return this.dispatcher.concurrencyOf(this, request)
   }
 
   start(request: Request, respond: (response: Buffer) => void): void {

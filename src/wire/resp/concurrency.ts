@@ -1,7 +1,7 @@
 /**
- * Decides which commands of a pipeline may overlap. Key commands can, because the router keeps their order on each
- * shard (node/routing/call-order.ts), but only if they reach all of their shards in one step. Every other command waits
- * for its predecessors and blocks its successors.
+ * Decides which commands of a pipeline may overlap. Those that take their position in all of their shards as they start can,
+ * because the router keeps that order (node/routing/call-order.ts). Every other command waits for its predecessors and blocks
+ * its successors.
  *
  * Libraries send unrelated requests through one connection, and a strict order across shards would limit it to one Raft
  * round at a time.
@@ -9,17 +9,26 @@
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { slotOf } from '../../api/slot.ts'
 import type { Command } from '../../commands/command.ts'
+import { usesDatabase } from '../../commands/shared/databases.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { ScriptMode } from '../../node/scripts/ports.ts'
 import { type ConcurrencyClass, exclusiveClass, localClass } from '../shared/pipeline.ts'
+import type { RespClient } from './client.ts'
+import { isScan, withKnownPosition } from './cursors.ts'
 import type { RedisRequest } from './ports.ts'
 
 const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }
 const writeClass: ConcurrencyClass = { group: 'keys', returnsData: false }
-/** A script may need a second attempt (node/scripts/scripts.ts), which other commands must not overtake. */
-const scriptClass: ConcurrencyClass = { group: 'scripts', returnsData: true, firstLimit: 64 }
-/** A node delivers the messages of one publisher in order. */
-const publishClass: ConcurrencyClass = { group: 'publish', returnsData: false }
+/** The group of the scripts that could still use a key of another shard, where a later command would overtake them. */
+const scripts = 'scripts'
+const script = { returnsData: true, firstLimit: 64 }
+const scriptClasses: Readonly<Record<ScriptMode, ConcurrencyClass>> = {
+  'one-shard': { group: 'keys', otherGroup: scripts, ...script },
+  'one-shard-so-far': { group: scripts, ...script },
+  across: { group: 'scripts across shards', ...script },
+  alone: exclusiveClass,
+}
 
 /** Inside MULTI these run at once instead of being queued. */
 export const neverQueued: ReadonlySet<string> = new Set([
@@ -33,35 +42,45 @@ export const neverQueued: ReadonlySet<string> = new Set([
 
 const fixedClasses: ReadonlyMap<string, ConcurrencyClass> = new Map([
   ...['MULTI', 'DISCARD', 'UNWATCH'].map(name => [name, localClass] as const),
-  ...['PUBLISH', 'SPUBLISH'].map(name => [name, publishClass] as const),
-  // Their cursor may have to be looked up at another node before they reach their shard.
-  ...['HSCAN', 'SSCAN', 'ZSCAN'].map(name => [name, exclusiveClass] as const),
+  // A message waits for its turn (node/routing/turn.ts).
+  ...['PUBLISH', 'SPUBLISH'].map(name => [name, writeClass] as const),
 ])
 
-export function concurrencyOf(
-  { name, known, args }: RedisRequest,
-  transaction: { readonly isOneEntry: boolean } | null,
-): ConcurrencyClass {
+export function concurrencyOf({ name, known, args }: RedisRequest, client: RespClient): ConcurrencyClass {
+  const { transaction, database } = client
   if (transaction !== null) {
     if (!neverQueued.has(name)) return localClass
-    if (name === 'EXEC' && transaction.isOneEntry) return readClass
+    if (name === 'EXEC' && transaction.isOneEntry)
+      return transaction.hasScripts ? scriptClasses['one-shard'] : readClass
   }
   const fixed = fixedClasses.get(name)
   if (fixed !== undefined) return fixed
   if (known?.isOwn === true || isBlockingRead(name, args)) return exclusiveClass
   const command = known?.command
   if (command === undefined || command.keys === 'none') return localClass
-  // A script without keys finds its shard only by running.
-  if (command.keys === 'script') return keysOf(command, args).length > 0 ? scriptClass : exclusiveClass
-  if (!reachesShardsAtOnce(command, args)) return exclusiveClass
+  if (command.keys === 'script') return scriptClassOf(command, args, client)
+  if (!reachesShardsAtOnce(command, args, database)) return exclusiveClass
+  if (isScan(name) && withKnownPosition(client, name, args) === null) return exclusiveClass
   return command.access === 'read' || command.takes === true || command.isReplyLong === true
     ? readClass
     : writeClass
 }
 
-function reachesShardsAtOnce(command: Command, args: readonly Bytes[]): boolean {
-  if (command.plan !== undefined || command.keys === 'catalogue' || command.keys === 'every-shard')
-    return false
+function scriptClassOf(
+  command: Command,
+  args: readonly Bytes[],
+  { database, dispatcher }: RespClient,
+): ConcurrencyClass {
+  if (database !== 0) return scriptClasses['one-shard']
+  // A script without keys finds its shard only by running.
+  if (keysOf(command, args).length === 0) return exclusiveClass
+  return scriptClasses[dispatcher.options.node.scripts.modeOf(command, args)]
+}
+
+function reachesShardsAtOnce(command: Command, args: readonly Bytes[], database: number): boolean {
+  if (command.plan !== undefined || command.keys === 'catalogue') return false
+  if (database !== 0 && usesDatabase(command)) return true
+  if (command.keys === 'every-shard') return false
   if (command.across === undefined) return true
   try {
     return new Set(keysOf(command, args).map(key => slotOf(key))).size === 1

@@ -18,22 +18,37 @@ function scanOf(command: Scan['command'], args: readonly Bytes[], database: numb
   return command === 'SCAN' ? { command, database } : { command, database, key: args[0]! }
 }
 
-/** Returns the arguments with the position in place of the cursor. The caller must have checked the argument count. */
+const cursorIndexOf = (name: Scan['command']) => (name === 'SCAN' ? 0 : 1)
+
+/** Like `withPosition`, but returns null if the cursor must first be looked up at other nodes or in the data. */
+export function withKnownPosition(
+  { principal, database }: RespClient,
+  name: Scan['command'],
+  args: readonly Bytes[],
+): readonly Bytes[] | null {
+  const at = cursorIndexOf(name)
+  const cursor = args[at]
+  // The command itself rejects anything else that is not a position.
+  if (cursor === undefined || cursor.length > 20 || !/^\d+$/.test(toLatin1(cursor))) return args
+  const position = principal.service.scanCursors.known(scanOf(name, args, database), Number(toLatin1(cursor)))
+  return position && args.with(at, position)
+}
+
+/** Returns the arguments with the position in place of the cursor. */
 export async function withPosition(
-  { principal, signal, database }: RespClient,
+  client: RespClient,
   name: Scan['command'],
   args: readonly Bytes[],
 ): Promise<readonly Bytes[]> {
-  const at = name === 'SCAN' ? 0 : 1
-  const cursor = args[at]!
-  // The command itself rejects anything else that is not a position.
-  if (cursor.length > 20 || !/^\d+$/.test(toLatin1(cursor))) return args
-  const position = await principal.service.scanCursors.decode(
-    scanOf(name, args, database),
-    Number(toLatin1(cursor)),
-    signal,
+  const known = withKnownPosition(client, name, args)
+  if (known !== null) return known
+  const { principal, signal, database } = client
+  const at = cursorIndexOf(name)
+  const cursor = Number(toLatin1(args[at]!))
+  return args.with(
+    at,
+    await principal.service.scanCursors.decode(scanOf(name, args, database), cursor, signal),
   )
-  return args.with(at, position)
 }
 
 /** Returns the page with a cursor in place of its position. */

@@ -20,13 +20,14 @@ import type { Call } from '../../node/ports.ts'
 import type { SlowLog } from '../../node/slow-log/slow-log.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
+import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { RespClient } from './client.ts'
 import { ClientTotals } from './client-totals.ts'
 import { hostFor } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
 import { CommandStats } from './command-stats.ts'
-import { neverQueued } from './concurrency.ts'
-import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
+import { concurrencyOf, neverQueued } from './concurrency.ts'
+import { isScan, shardsCovered, withCursor, withKnownPosition, withPosition } from './cursors.ts'
 import { ExpiryCounts } from './expiry-counts.ts'
 import { helpFor } from './help.ts'
 import { KeyCall } from './key-call.ts'
@@ -110,6 +111,10 @@ export class Dispatcher {
     this.totals.reset()
   }
 
+  concurrencyOf(client: RespClient, request: RedisRequest): ConcurrencyClass {
+    return concurrencyOf(request, client)
+  }
+
   /** Pass any error or rejection to `errorText`. */
   run(client: RespClient, request: RedisRequest): RespReply | Promise<RespReply> | KeyCall {
     const { name, written, known, args } = request
@@ -170,7 +175,10 @@ export class Dispatcher {
   async execute(client: RespClient, name: string, given: readonly Bytes[]): Promise<RedisValue> {
     const upper = name.toUpperCase()
     const command = this.findLocal(client, name, given)
-    const args = isScan(upper) ? await withPosition(client, upper, given) : given
+    // With a known position, the scan takes its place among the connection's calls at once.
+    const args = isScan(upper)
+      ? (withKnownPosition(client, upper, given) ?? (await withPosition(client, upper, given)))
+      : given
     const reply = await this.call(client, command, args, shardsCovered(client, upper, args))
     rejectLostReply(command, args, reply)
     const value = redisValue(command, args, reply)

@@ -11,6 +11,7 @@ import type { SlowLog } from '../../node/slow-log/slow-log.ts'
 import type { Trace } from '../../node/slow-log/trace.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
+import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { ClientTotals } from './client-totals.ts'
 import type { ClusterMap } from './cluster-map.ts'
 import type { CommandStats } from './command-stats.ts'
@@ -91,6 +92,7 @@ export interface DispatcherPort<Client> {
   lookUp(written: string): CommandName | null
   fullNameOf(request: RedisRequest): string | null
   resetStats(expiredKeys: number): void
+  concurrencyOf(client: Client, request: RedisRequest): ConcurrencyClass
   run(client: Client, request: RedisRequest): RespReply | Promise<RespReply> | KeyCall
   execute(client: Client, name: string, args: readonly Bytes[]): Promise<RedisValue>
   call(
@@ -108,6 +110,7 @@ export interface DispatcherPort<Client> {
 /** Implemented by transaction.ts. */
 export interface TransactionPort<Client> {
   readonly isOneEntry: boolean
+  readonly hasScripts: boolean
   readonly length: number
   queue(name: string, args: readonly Buffer[], own: LocalCommand<Client> | undefined): RedisValue
   readonly isAborted: boolean

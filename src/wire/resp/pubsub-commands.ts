@@ -3,11 +3,12 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
+import { publishInTurn } from '../../node/routing/call-order.ts'
+import type { RespClient } from './client.ts'
 import {
   container,
   describe,
   type OwnCommand,
-  plain,
   type Run,
   unknownSubcommand,
   wrongArity,
@@ -67,9 +68,15 @@ const unsubscribe =
   }
 
 const publish =
-  (isSharded: boolean): Run<ReturnType<typeof integer>> =>
-  async ({ principal }, [channel, message]) =>
+  (isSharded: boolean) =>
+  async ({ principal }: RespClient, [channel, message]: readonly Buffer[]) =>
     integer(await principal.service.channels.publish(channel!, message!, isSharded))
+
+/** Inside EXEC, the transaction takes the turn. */
+function publishCommand(info: OwnCommand['info'], isSharded: boolean): OwnCommand {
+  const runQueued = publish(isSharded)
+  return { info, run: (client, args) => publishInTurn(client, () => runQueued(client, args)), runQueued }
+}
 
 const pubsub: Run<RedisValue> = async ({ principal, mode }, [first, ...args]) => {
   // As in Redis Cluster, the cluster port reports one node: cluster clients add up the replies of all nodes.
@@ -116,13 +123,13 @@ export const pubsubCommands: readonly OwnCommand[] = [
     info: of(`sunsubscribe -1 1 -1 1 ${flags}`, 'Unsubscribes from shard channels'),
     run: unsubscribe('sharded'),
   },
-  plain(
+  publishCommand(
     of('publish 3 0 0 0 pubsub loading stale fast', 'Sends a message to the subscribers of a channel'),
-    publish(false),
+    false,
   ),
-  plain(
+  publishCommand(
     of('spublish 3 1 1 1 pubsub loading stale fast', 'Sends a message to a shard channel'),
-    publish(true),
+    true,
   ),
   container(
     of('pubsub -2 0 0 0', 'Reports channels and their subscribers'),

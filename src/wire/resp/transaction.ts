@@ -38,7 +38,7 @@ interface Keyed {
 /** A command that runs outside the entry. */
 interface Single {
   readonly kind: 'single'
-  readonly isFlush: boolean
+  readonly role: 'flush' | 'publish' | 'other'
   readonly run: () => RedisValue | Promise<RedisValue>
 }
 
@@ -95,15 +95,19 @@ export class Transaction {
     checkSize('transaction', this.argumentBytes, commandLimits.argumentBytesMax)
   }
 
-  /** Whether EXEC consists of one call, which it submits at once: no cursor has to be resolved first. */
+  /**
+   * Whether EXEC consists of one call that takes its position at once, and of messages. A cursor may have to be resolved first,
+   * and a script in database 0 may use further shards.
+   */
   get isOneEntry(): boolean {
-    return (
-      this.commands.length > 0 &&
-      this.commands.length <= stepCommandsMax &&
-      this.commands.every(
-        each => each.kind === 'keyed' && !isScan(each.name) && !each.name.startsWith('EVAL'),
-      )
-    )
+    const { commands } = this
+    if (commands.length > stepCommandsMax || !commands.some(({ kind }) => kind === 'keyed')) return false
+    if (this.hasScripts && this.client.database === 0) return false
+    return commands.every(each => (each.kind === 'keyed' ? !isScan(each.name) : each.role === 'publish'))
+  }
+
+  get hasScripts(): boolean {
+    return this.commands.some(each => each.kind === 'keyed' && each.name.startsWith('EVAL'))
   }
 
   /** Makes EXEC fail. Any error while commands are being queued does this. */
@@ -134,7 +138,8 @@ export class Transaction {
       checkArity(own.info, args)
       const run = own.runQueued
       if (run === undefined) throw new RespError('ERR Command not allowed inside a transaction')
-      return { kind: 'single', isFlush: false, run: () => run(client, args) }
+      const role = name === 'PUBLISH' || name === 'SPUBLISH' ? 'publish' : 'other'
+      return { kind: 'single', role, run: () => run(client, args) }
     }
     const command = dispatcher.find(name, args)
     // A flush runs apart from the other commands, which must not be applied without it.
@@ -142,8 +147,8 @@ export class Transaction {
     const keys = keysOf(command, args)
     dispatcher.checkRedirect(client, keys)
     if (keys.length > 0 || command.keys === 'script') return { kind: 'keyed', name, args, toReply: unchanged }
-    const isFlush = name === 'FLUSHALL' || name === 'FLUSHDB'
-    return { kind: 'single', isFlush, run: () => dispatcher.execute(client, name, args) }
+    const role = name === 'FLUSHALL' || name === 'FLUSHDB' ? 'flush' : 'other'
+    return { kind: 'single', role, run: () => dispatcher.execute(client, name, args) }
   }
 
   /** `watched` is a result of `revisionsOf`. */
@@ -185,9 +190,13 @@ export class Transaction {
     const responses = new Map<Queued, RedisValue>()
     const firstKeyed = commands.findIndex(({ kind }) => kind === 'keyed')
     const isAhead = (command: Queued, i: number) =>
-      command.kind === 'single' && command.isFlush && i < firstKeyed
+      command.kind === 'single' && command.role === 'flush' && i < firstKeyed
     const lastKeyed = commands.findLastIndex(({ kind }) => kind === 'keyed')
-    if (commands.some((each, i) => each.kind === 'single' && each.isFlush && i > firstKeyed && i < lastKeyed))
+    if (
+      commands.some(
+        (each, i) => each.kind === 'single' && each.role === 'flush' && i > firstKeyed && i < lastKeyed,
+      )
+    )
       throw new RespError('ERR FLUSHALL is supported only at the start or end of a transaction')
 
     const run = async (command: Queued) => {
@@ -200,9 +209,22 @@ export class Transaction {
     // A leading FLUSHALL must not run in an aborted transaction, and must not abort its own transaction.
     if (flushes.length > 0 && !(await this.areUnchanged(watched))) return changed
     for (const command of flushes) await run(command)
-    if (!(await this.runKeyed(flushes.length > 0 ? new Map() : watched, responses, trace))) return changed
-    for (const [i, command] of commands.entries())
-      if (command.kind === 'single' && !isAhead(command, i)) await run(command)
+    const applying = this.runKeyed(flushes.length > 0 ? new Map() : watched, responses, trace)
+    const later = commands.filter((command, i) => command.kind === 'single' && !isAhead(command, i))
+    // Later commands may be running, so the messages take their turn now.
+    const turn = later.length > 0 && this.isOneEntry ? client.order.takeTurn() : null
+    let publishing: Promise<void>[] = []
+    try {
+      if (!(await applying)) return changed
+      if (turn === null) for (const command of later) await run(command)
+      else {
+        await turn.previous
+        publishing = later.map(run)
+      }
+    } finally {
+      turn?.leave()
+    }
+    if (turn !== null) await Promise.all(publishing)
     return { kind: 'array', items: commands.map(command => responses.get(command)!) }
   }
 

@@ -47,7 +47,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
 /** What a protocol may know about the node without a caller: no user data, and nothing that changes stored state. */
 export type NodeView = Pick<
   NodeService,
-  'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'checkStop' | 'announceTermination'
+  'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'checkStop' | 'announceTermination' | 'scripts'
 >
 
 /** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */

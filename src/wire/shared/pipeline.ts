@@ -43,6 +43,8 @@ export interface ConcurrencyClass {
    * nothing. A `local` one touches only its connection, so it waits only for an exclusive one.
    */
   readonly group: string
+  /** The request may also overlap with those of this group, but not with both groups at once. */
+  readonly otherGroup?: string
   /** Whether the response can be large. */
   readonly returnsData: boolean
   /** How many may run at once until their cost is known (pace.ts). Defaults to `requestsMax`. */
@@ -104,8 +106,9 @@ export class Pipeline<Request> implements Session {
   private readonly backlog = new Fifo<Queued<Request>>()
   private readonly slots = new Fifo<Slot>()
   private incompleteBytes = 0
-  /** The group of the running requests. Meaningless while `running` is 0. */
+  /** The groups that all running requests belong to. Meaningless while `running` is 0. */
   private group = ''
+  private otherGroup: string | undefined
   private running = 0
   private runningLimit: Pace
   private runningReads = 0
@@ -332,12 +335,14 @@ export class Pipeline<Request> implements Session {
     const { request, bytes } = this.backlog.first!
     const {
       group,
+      otherGroup,
       returnsData,
       firstLimit = pipelineLimits.requestsMax,
     } = this.protocol.concurrencyOf(request)
     const isLocal = group === localClass.group
-    if (this.running > 0 && (this.group === exclusiveClass.group || (!isLocal && group !== this.group)))
-      return false
+    const mayOverlap =
+      isLocal || group === this.group || group === this.otherGroup || otherGroup === this.group
+    if (this.running > 0 && (this.group === exclusiveClass.group || !mayOverlap)) return false
     if (this.bufferedBytes + this.runningReads * this.expectedBytes >= pipelineLimits.responseBytesMax)
       return false
     // The end of a running request starts the next one, so every connection has at least one in flight.
@@ -351,9 +356,14 @@ export class Pipeline<Request> implements Session {
     const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
     this.slots.push(slot)
     if (!isLocal) {
-      if (firstLimit !== this.runningLimit.firstLimit)
+      // Among requests that overlap, the lowest limit holds.
+      const { firstLimit: current } = this.runningLimit
+      if (firstLimit < current || (firstLimit > current && this.running === 0))
         this.runningLimit = new Pace(this.clock, firstLimit, pipelineLimits.requestsMax)
-      this.group = group
+      if (this.running === 0 || otherGroup === undefined) {
+        this.group = group
+        this.otherGroup = otherGroup
+      }
       this.running++
     }
     if (returnsData) this.runningReads++

@@ -11,10 +11,11 @@ import { deferred } from '../../../src/lib/deferred.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { NodeRecord } from '../../../src/metadata/metadata.ts'
 import { type Call, type CallResult, type Peers, plainCall } from '../../../src/node/ports.ts'
+import { batchCommand, responseBytesMax } from '../../../src/node/routing/batch-codec.ts'
+import { batchLimits } from '../../../src/node/routing/call-batch.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { replyLimits } from '../../../src/node/routing/reply-budget.ts'
 import { Router } from '../../../src/node/routing/router.ts'
-import { batchCommand, batchLimits } from '../../../src/node/routing/write-batch.ts'
 import { Trace } from '../../../src/node/slow-log/trace.ts'
 import { Delays } from '../../../src/shard/loop/delays.ts'
 import type { Host } from '../../../src/shard/loop/host.ts'
@@ -1115,7 +1116,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
 
   it('are sent in batches of limited size', async () => {
     const { send, sent } = pair()
-    await send('x'.repeat(2 * batchLimits.writesMax + 1))
+    await send('x'.repeat(2 * batchLimits.callsMax + 1))
     assert.deepEqual(sent(), [batchCommand, batchCommand, 'SET'])
   })
 
@@ -1141,7 +1142,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
 
   it('are batched if they were first pipelined to a local leader', async () => {
     const nodes = pair()
-    const values = 'abcdefgh'.repeat(batchLimits.writesMax / 4)
+    const values = 'abcdefgh'.repeat(batchLimits.callsMax / 4)
     assert.deepEqual(await sendToDeposed(nodes, values), [...values])
     assert.equal(nodes.accepted.join(''), values)
     assert.deepEqual(nodes.sent(), [batchCommand, batchCommand])
@@ -1181,7 +1182,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
   })
 
   it('are resent if their replies did not fit into the response', async () => {
-    const { send, sent } = pair(value => responded(value.repeat(batchLimits.responseBytes)))
+    const { send, sent } = pair(value => responded(value.repeat(responseBytesMax)))
     assert.deepEqual(
       (await send('ab')).map(reply => reply?.at(-1)),
       ['a', 'b'],

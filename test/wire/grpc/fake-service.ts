@@ -111,7 +111,12 @@ export class FakeService implements NodeService {
   readonly watches = new FakeWatches()
   geoWatches: GeoWatchService = { open: () => Promise.reject(new Error('no things here')) }
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
-  readonly scanCursors: NodeService['scanCursors'] = { encode: () => 0, decode: async () => fromUtf8('0') }
+  readonly scripts: NodeService['scripts'] = { modeOf: () => 'alone' }
+  readonly scanCursors: NodeService['scanCursors'] = {
+    encode: () => 0,
+    known: () => null,
+    decode: async () => fromUtf8('0'),
+  }
   readonly replication: NodeService['replication'] = { wait: async () => 0 }
   readonly slowCalls: NodeService['slowCalls'] = async () => ({ calls: [], missing: [] })
   readonly pops: PopService = { take: pop => pop.pop() }

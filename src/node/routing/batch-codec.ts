@@ -1,0 +1,83 @@
+/**
+ * A batch of calls (call-batch.ts) as it is forwarded to the leader of its shard.
+ *
+ * ```
+ *  argument   the calls, concatenated (commands/machine/call-codec.ts)
+ *  response   one value: their outcomes in the same order, as many as fit
+ * ```
+ */
+import type { Reply } from '../../commands/command.ts'
+import {
+  type Outcome,
+  readCall,
+  readOutcome,
+  writeCall,
+  writeOutcome,
+} from '../../commands/machine/call-codec.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
+import { ByteWriter } from '../../lib/byte-writer.ts'
+import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import type { Call, CallResult } from '../ports.ts'
+import { batchLimits } from './call-batch.ts'
+import type { LocatedCall } from './located-call.ts'
+
+export const batchCommand = 'SHARD.WRITES'
+
+/** No more replies are added to a response beyond this size. Those of a computed batch always fit. */
+export const responseBytesMax = 2 * batchLimits.replyBytes
+
+export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
+  const writer = new ByteWriter()
+  for (const { command, args, call, shard, readSession } of batch)
+    writeCall(writer, {
+      command: command.name,
+      args,
+      database: call.database,
+      session: readSession ?? call.session,
+      read: call.read,
+      shard,
+    })
+  return writer.finish()
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function decodeBatch({ args, timeoutMs }: Pick<Call, 'args' | 'timeoutMs'>): Call[] {
+  const reader = new ByteReader(args[0] ?? emptyBytes)
+  const calls: Call[] = []
+  try {
+    do calls.push(readCall(reader, timeoutMs))
+    while (!reader.isAtEnd && calls.length < batchLimits.callsMax)
+    reader.end()
+    return calls
+  } catch (error) {
+    if (!(error instanceof Malformed)) throw error
+    const accepted = `1 to ${batchLimits.callsMax} packed calls`
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'batch', accepted })
+  }
+}
+
+export function encodeOutcomes(outcomes: readonly Outcome[]): CallResult {
+  const writer = new ByteWriter()
+  for (const outcome of outcomes) {
+    if (writer.written > responseBytesMax && !(outcome instanceof Error)) break
+    writeOutcome(writer, outcome)
+  }
+  return { reply: { kind: 'value', value: writer.finish() }, revision: 0, lagMs: 0 }
+}
+
+/** Returns `count` outcomes. Those missing from the response are OUTCOME_UNKNOWN. */
+export function decodeOutcomes(reply: Reply, count: number): Outcome[] {
+  const reader = new ByteReader(reply.kind === 'value' ? reply.value : emptyBytes)
+  const outcomes: Outcome[] = []
+  try {
+    while (outcomes.length < count) outcomes.push(readOutcome(reader))
+  } catch (error) {
+    if (!(error instanceof Malformed)) throw error
+    const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
+      why: 'the batch response has no outcome for this call',
+    })
+    while (outcomes.length < count) outcomes.push(unknown)
+  }
+  return outcomes
+}
