@@ -2,7 +2,14 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-export const metricNames = ['instructions', 'bytes', 'messages', 'socketWrites', 'syncs'] as const
+export const metricNames = [
+  'instructions',
+  'bytes',
+  'messages',
+  'socketWrites',
+  'syncs',
+  'roundTrips',
+] as const
 
 /** The cost of one operation on all three nodes together. `bytes` are allocated on the JavaScript heap. */
 export type CostMetrics = Readonly<Partial<Record<(typeof metricNames)[number], number>>>

@@ -7,6 +7,7 @@ import vm from 'node:vm'
 import koffi from 'koffi'
 import type { Client, Request } from './clients.ts'
 import { startCluster } from './cluster.ts'
+import { latencyMs } from './network.ts'
 import { allocationsByFunction, type Profile } from './profiles.ts'
 import { workloads } from './workloads.ts'
 import { elapse, hold, nowMs, postponeTimers, reseed } from './world.ts'
@@ -25,7 +26,9 @@ export interface Job {
 /** The totals of the measured part. */
 export interface Measurement {
   readonly operations: number
-  readonly counters: Readonly<Record<'bytes' | 'messages' | 'socketWrites' | 'syncs', number>>
+  readonly counters: Readonly<Record<'bytes' | 'messages' | 'socketWrites' | 'syncs', number>> & {
+    readonly roundTrips?: number
+  }
   readonly allocations: Profile | null
 }
 
@@ -33,6 +36,8 @@ const warmUpRounds = 3
 /** The messages that the last periodic timers have sent get their responses within this time. */
 const drainMs = 20
 const sampleBytes = 2_048
+/** A round trip that is so long that syncs hardly count. */
+const longTripMs = 40
 
 const job = JSON.parse(process.argv[2]!) as Job
 const workload = workloads[job.workload]!
@@ -85,7 +90,12 @@ async function collectIncrementally(): Promise<void> {
   setFlagsFromString('--no-incremental-marking')
 }
 
-const run = (round: readonly Request[][]) => Promise.all(clients.map((each, i) => sendAll(each, round[i]!)))
+async function run(round: readonly Request[][]): Promise<void> {
+  const usual = { ...latencyMs }
+  if (workload.countsRoundTrips === true) Object.assign(latencyMs, { min: longTripMs / 2, spread: 0 })
+  await Promise.all(clients.map((each, i) => sendAll(each, round[i]!)))
+  Object.assign(latencyMs, usual)
+}
 
 for (let round = 0; round < warmUpRounds; round++) {
   if (round === warmUpRounds - 1) await collectIncrementally()
@@ -108,8 +118,11 @@ await sampler?.post('HeapProfiler.startSampling', {
 const collections = new GCProfiler()
 collections.start()
 const before = { ...cluster.counters(), heapBytes: getHeapStatistics().used_heap_size }
+const startedMs = nowMs()
 startCounting?.()
 await run(measured)
+// Each request also travels between its client and the node.
+const roundTrips = (nowMs() - startedMs) / longTripMs - workload.requests
 collectGarbage({ type: 'minor' })
 stopCounting?.()
 const after = { ...cluster.counters(), heapBytes: getHeapStatistics().used_heap_size }
@@ -125,6 +138,7 @@ const measurement: Measurement = {
     messages: after.messages - before.messages,
     socketWrites: after.socketWrites - before.socketWrites,
     syncs: after.syncs - before.syncs,
+    ...(workload.countsRoundTrips === true && { roundTrips }),
   },
   allocations: sampled === undefined ? null : allocationsByFunction(sampled.profile.head),
 }

@@ -4,7 +4,7 @@ import { Duplex } from 'node:stream'
 import { frameHeaderBytes, frameTypes } from '../../src/net/http2/frame.ts'
 import { after, nowMs, random } from './world.ts'
 
-const latencyMs = { min: 0.1, spread: 0.2 }
+export const latencyMs = { min: 0.1, spread: 0.2 }
 const host = '127.0.0.1'
 
 /** `socketWrites` counts what nodes and Node.js clients write. Each would be one system call. */

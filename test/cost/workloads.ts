@@ -1,7 +1,10 @@
 /** The fixed workloads of the cost meter. Clients are spread evenly over the nodes, and keys over all shards. */
+
 import { CommandRequest } from '../../src/gen/clusterpb/cluster.ts'
+import { sha1Hex } from '../../src/lib/digest.ts'
 import {
   type Client,
+  type Connection,
   grpcConnection,
   grpcRequest,
   type Request,
@@ -22,6 +25,8 @@ export interface Workload {
   readonly requests: number
   /** Whether the nodes' ticks, heartbeats and polls continue during a round. */
   readonly hasPeriodicWork?: boolean
+  /** Whether the network is slow, and its round trips between nodes are counted. The workload must have one client. */
+  readonly countsRoundTrips?: boolean
   readonly setUp: (cluster: Cluster) => Promise<readonly Client[]>
 }
 
@@ -82,6 +87,44 @@ function unary(command: 'SET' | 'GET', requests: number): Workload {
   }
 }
 
+const limiter =
+  "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 3600) end return n"
+
+/** One pipeline at a time, at each node in turn. */
+function mixed(database: number, more: (user: number) => readonly Words[]): Workload {
+  const callsOf = (user: number): Words[] => [
+    ['SET', `session:${user}`, value],
+    ['GET', `session:${user}`],
+    ['EVALSHA', sha1Hex(Buffer.from(limiter)), '1', `limit:${user}`],
+    ['MULTI'],
+    ['INCR', `visits:${user}`],
+    ['EXEC'],
+    ['PUBLISH', 'visits', String(user)],
+    ...more(user),
+  ]
+  return {
+    operation: `a pipeline of 20 times SET, GET, a script, MULTI and PUBLISH in database ${database}`,
+    operationsPerRequest: 1,
+    requests: 18,
+    countsRoundTrips: true,
+    async setUp() {
+      const connections = ports.map(respConnection)
+      for (const each of connections)
+        await responseTo(
+          each,
+          respRequest([
+            ['SELECT', String(database)],
+            ['SCRIPT', 'LOAD', limiter],
+          ]),
+        )
+      let sent = 0
+      const connection: Connection = (request, done) =>
+        connections[sent++ % connections.length]!(request, done)
+      return [{ connection, next: () => respRequest(times(20, callsOf).flat()) }]
+    },
+  }
+}
+
 const perBatch = (operation: string, setUp: Workload['setUp']): Workload => ({
   operation: `a batch of 100 records ${operation}`,
   operationsPerRequest: 1,
@@ -117,6 +160,11 @@ export const workloads: Readonly<Record<string, Workload>> = {
     ['DECRBY', anyKey(), '1'],
     ['INCRBY', anyKey(), '1'],
     ['EXEC'],
+  ]),
+  mixed: mixed(0, () => []),
+  'mixed-database': mixed(1, user => [
+    ['MGET', `session:${user}`, `limit:${user}`],
+    ['HSCAN', 'none', '0'],
   ]),
   job: { operation: 'a BullMQ job in database 1', operationsPerRequest: 1, requests: 240, setUp: jobClients },
   'grpc-produce': perBatch('by unary gRPC', grpcProducers),

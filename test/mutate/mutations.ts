@@ -4,6 +4,7 @@ import { effectsMutations } from './effects-mutations.ts'
 import { imageMutations } from './image-mutations.ts'
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
 import { mixMutations } from './mix-mutations.ts'
+import { pipelineMutations } from './pipeline-mutations.ts'
 import { producerMutations } from './producer-mutations.ts'
 import { rollbackMutations } from './rollback-mutations.ts'
 import { rowMutations } from './row-mutations.ts'
@@ -31,6 +32,7 @@ export const mutations: readonly Mutation[] = [
   ...imageMutations,
   ...rowMutations,
   ...effectsMutations,
+  ...pipelineMutations,
   ...kafkaGroupMutations,
   ...producerMutations,
   ...mixMutations,
@@ -1278,29 +1280,6 @@ export const mutations: readonly Mutation[] = [
     reason: 'A clone that advertises the address of the original keeps running.',
     file: 'src/node/cluster/process-guard.ts',
     find: 'void this.probe(self.peerAddress, 1)',
-    replace: '',
-  },
-  // --- Pipelines ------------------------------------------------------------------------------------------------------
-  {
-    name: 'batch-passes-a-read',
-    reason: 'A batch includes writes that follow a read in the pipeline, so the read sees later writes.',
-    file: 'src/node/routing/write-batch.ts',
-    find: '|| isOver(write)) break',
-    replace: '|| isOver(write)) continue',
-  },
-  {
-    name: 'lost-batch-is-refused',
-    reason:
-      'When a batch gets no response, only its first write is reported as unknown: the others are applied but reported as rejected.',
-    file: 'src/node/routing/shard-calls.ts',
-    find: "else if (outcome.status === 'unknown') noteUnknown(batch[i]!, outcome)",
-    replace: '',
-  },
-  {
-    name: 'retry-leaves-the-line',
-    reason: 'Pipelined writes that were rejected together are retried in arbitrary order.',
-    file: 'src/node/routing/shard-calls.ts',
-    find: 'if (before !== null) await before',
     replace: '',
   },
   {

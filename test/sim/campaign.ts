@@ -13,6 +13,7 @@ import { leaveBehind } from './behind.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
+import { checkMixedBatches } from './effects/mixed-batches.ts'
 import { checkEffects } from './effects/races.ts'
 import { wrongEventLog } from './event-log.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
@@ -425,7 +426,10 @@ async function run(
   if (isWhole && violations.length === 0 && mix.erasures !== 'all keys') {
     const race = swarm.transactions === null ? null : await checkRaces(cluster)
     const wrong =
-      race ?? (await checkEffects(cluster, new Prng(seed))) ?? (await checkRetries(cluster, new Prng(seed)))
+      race ??
+      (await checkEffects(cluster, new Prng(seed))) ??
+      (await checkMixedBatches(cluster, new Prng(seed))) ??
+      (await checkRetries(cluster, new Prng(seed)))
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('retries')

@@ -13,7 +13,7 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 const bodyBytesMax = 8 * 1024
 
 /** The globals that give access to other globals, or run code that is not in the source. */
-export const indirect: readonly string[] = ['_G', 'getfenv', 'setfenv', 'load', 'loadstring']
+const indirect: readonly string[] = ['_G', 'getfenv', 'setfenv', 'load', 'loadstring']
 
 /** A long comment or string, a short comment, a short string, a name or number, an operator. Each may end with the source. */
 const token =

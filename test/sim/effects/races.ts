@@ -7,14 +7,12 @@ import { RoundhouseError } from '../../../src/errors.ts'
 import { limits } from '../../../src/keyspace/limits.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
-import type { Peers } from '../../../src/node/ports.ts'
-import { batchCommand } from '../../../src/node/routing/batch-codec.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import type { Write } from '../../../src/shard/writes/proposal.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import { reloadBetweenChunks, watchLargeWrite } from './chunks.ts'
-import { evalOf, type Scene, sceneOn, sendPipeline, withLongRuns } from './scene.ts'
+import { evalOf, type Scene, sceneOn, sendPipeline, withLongRuns, withLostResponse } from './scene.ts'
 
 const append = "return redis.call('append', KEYS[1], ARGV[1])"
 const get = "return redis.call('get', KEYS[1])"
@@ -186,21 +184,14 @@ async function loseBatchResponse(scene: Scene): Promise<string | null> {
   if (other?.node == null) return null
   await store(scene, appendIfPresent, other)
   await store(scene, append, other)
-  const { peers } = (other.node.router.shards as unknown as { readonly options: { peers: Peers } }).options
-  const { execute } = peers
-  peers.execute = async (address, call, ...rest) => {
-    const result = await execute.call(peers, address, call, ...rest)
-    if (call.command !== batchCommand || peers.execute === execute) return result
-    peers.execute = execute
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the response is lost' })
-  }
   const calls = [evalOf(appendIfPresent, key, 'b'), evalOf(append, key, 'a')]
-  const sent = await withLongRuns(
-    scene,
-    () => {},
-    () => sendPipeline(scene, other, calls),
+  const sent = await withLostResponse(other, () =>
+    withLongRuns(
+      scene,
+      () => {},
+      () => sendPipeline(scene, other, calls),
+    ),
   )
-  peers.execute = execute
   const read = await run(callOf('GET', key))
   return areDone(...sent, read) && read.text !== 'a' ? `a script has run after the next one on ${key}` : null
 }

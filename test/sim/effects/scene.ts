@@ -1,8 +1,10 @@
 /** The setting of a scripted scenario about effects: a healed cluster, and the leader of one shard. */
 import { sessionId } from '../../../src/api/sessions.ts'
+import { RoundhouseError } from '../../../src/errors.ts'
 import type { SessionUse } from '../../../src/keyspace/sessions.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
-import type { Call } from '../../../src/node/ports.ts'
+import type { Call, Peers } from '../../../src/node/ports.ts'
+import { batchCommand } from '../../../src/node/routing/batch-codec.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { leaderRunLimits } from '../../../src/shard/jobs/leader-runs.ts'
 import type { LongRunner } from '../../../src/shard/jobs/long-runner.ts'
@@ -64,6 +66,26 @@ export async function sendPipeline(
   )
   await settle(cluster, sent)
   return sent
+}
+
+/** Runs `play` while the node loses the response to the next batch that it forwards. */
+export async function withLostResponse<Result>(
+  { node }: SimMachine,
+  play: () => Promise<Result>,
+): Promise<Result> {
+  const { peers } = (node!.router.shards as unknown as { readonly options: { peers: Peers } }).options
+  const { execute } = peers
+  peers.execute = async (address, call, ...rest) => {
+    const result = await execute.call(peers, address, call, ...rest)
+    if (call.command !== batchCommand || peers.execute === execute) return result
+    peers.execute = execute
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the response is lost' })
+  }
+  try {
+    return await play()
+  } finally {
+    peers.execute = execute
+  }
 }
 
 /**

@@ -1,0 +1,68 @@
+/** Mutations of the code that keeps the calls of a pipeline in order. */
+import type { Mutation } from './mutations.ts'
+
+const calls = 'src/node/routing/shard-calls.ts'
+const local = 'src/node/routing/replica-calls.ts'
+const computed = 'src/shard/jobs/computed-batch.ts'
+
+export const pipelineMutations: readonly Mutation[] = [
+  {
+    name: 'batch-passes-a-read',
+    reason: 'A batch leaves out a read and includes the writes behind it, so the read sees later writes.',
+    file: 'src/node/routing/call-batch.ts',
+    find: '    batch.push(call)',
+    replace: '    if (!isRead(call)) batch.push(call)',
+  },
+  {
+    name: 'batched-read-runs-early',
+    reason:
+      'A read in a batch is served beside the log instead of at its place, and misses the writes before it.',
+    file: local,
+    find: "command.access === 'read' && readSession === null",
+    replace: "command.access === 'read'",
+  },
+  {
+    name: 'batched-read-runs-late',
+    reason: 'No session stores the reply of a read in a batch, so its retry sees the writes behind it.',
+    file: local,
+    find: 'session: readSession ?? call.session',
+    replace: 'session: readSession === null ? call.session : null',
+  },
+  {
+    name: 'batched-read-unconfirmed',
+    reason: 'A read in a batch returns what a leader has computed, although its entry is lost.',
+    file: computed,
+    find: 'this.callers.push(caller)',
+    replace:
+      "this.callers.push(caller.isRead && result.kind === 'replies' ? (caller.settle({ ok: true, replies: result.replies, index: result.revision }), { ...caller, settle() {} }) : caller)",
+  },
+  {
+    name: 'batch-passes-declined-read',
+    reason: 'The writes behind a large read are applied before it runs on its own.',
+    file: computed,
+    find: 'isRead === true || !isFinal',
+    replace: 'isRead !== true && !isFinal',
+  },
+  {
+    name: 'batch-passes-missing-script',
+    reason: 'The calls behind a script that the shard lacks run before its second attempt.',
+    file: computed,
+    find: 'return !isFinal && retryRequestIn(result.replies[0]!) !== null',
+    replace: 'return false',
+  },
+  {
+    name: 'lost-batch-is-refused',
+    reason:
+      'When a batch gets no response, only its first write is reported as unknown: the others are applied but reported as rejected.',
+    file: calls,
+    find: "if (outcome.status === 'unknown') noteUnknown(located, outcome)",
+    replace: '',
+  },
+  {
+    name: 'retry-leaves-the-line',
+    reason: 'Pipelined writes that were rejected together are retried in arbitrary order.',
+    file: calls,
+    find: 'if (before !== null) await before',
+    replace: '',
+  },
+]

@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict'
+import { before, describe, it } from 'node:test'
+import { Prng } from '../../../src/lib/prng.ts'
+import type { Call } from '../../../src/node/ports.ts'
+import { CallOrder } from '../../../src/node/routing/call-order.ts'
+import { batchedReplyBytesMax } from '../../../src/shard/jobs/computed-batch.ts'
+import { callOf, send, settle } from '../scripted-calls.ts'
+import { SimCluster, type SimMachine } from '../sim-cluster.ts'
+import { plays } from './mixed-batches.ts'
+import { evalOf, type Scene, sceneOn, sendPipeline } from './scene.ts'
+
+describe('a pipeline of reads, writes, scripts and transactions', () => {
+  const cluster = new SimCluster(3, { isWatched: true, shardCount: 2 })
+  const sceneOf = (name: string) => sceneOn(cluster, new Prng(name.length), name)!
+  const incr = "return redis.call('incr', KEYS[1])"
+  before(async () => assert.ok(await cluster.boot(3)))
+
+  async function entriesOf<Result>(
+    { replica }: Scene,
+    run: () => Promise<Result>,
+  ): Promise<[number, Result]> {
+    const { lastIndex } = replica.raft
+    const result = await run()
+    return [replica.raft.lastIndex - lastIndex, result]
+  }
+
+  const rounds = (count: number, calls: readonly Call[]) =>
+    new Array<readonly Call[]>(count).fill(calls).flat()
+
+  for (const where of ['leader', 'other'] as const)
+    it(`takes one entry if it is sent to the ${where === 'other' ? 'follower' : where}`, async () => {
+      const scene = sceneOf(`one entry ${where}`)
+      const { key, run } = scene
+      await run(evalOf(incr, key), scene[where])
+      const multi = callOf('KEY.EXEC', key, 'INCR', '1', key)
+      const calls = rounds(10, [evalOf(incr, key), callOf('GET', key), multi, callOf('INCR', key)])
+      const [entries, sent] = await entriesOf(scene, () => sendPipeline(scene, scene[where]!, calls))
+      assert.deepEqual(
+        sent.filter((_, i) => i % 4 === 1).map(({ text }) => Number(text)),
+        Array.from({ length: 10 }, (_, i) => 2 + 3 * i),
+      )
+      assert.equal(entries, 1)
+    })
+
+  it('is forwarded as one batch even without a session', async () => {
+    const scene = sceneOf('no session')
+    const { key, other } = scene
+    const order = new CallOrder()
+    const calls = rounds(10, [callOf('RPUSH', key, 'a', 'b'), callOf('LLEN', key), callOf('LPOP', key)])
+    const [entries, sent] = await entriesOf(scene, async () => {
+      const sent = calls.map(call => send(other!, { ...call, order }))
+      await settle(cluster, sent)
+      return sent
+    })
+    assert.deepEqual([entries, sent.at(-2)!.text, sent.at(-1)!.text], [1, '11', 'b'])
+  })
+
+  it('adds nothing to the log for reads that no write precedes, or none follows', async () => {
+    const scene = sceneOf('plain reads')
+    const { key, other, replica } = scene
+    const { revision } = replica
+    const reads = rounds(5, [callOf('GET', key)])
+    const sent = await sendPipeline(scene, other!, [...reads, callOf('INCR', key), ...reads])
+    assert.deepEqual([sent[4]!.text, sent[10]!.text, replica.revision - revision], ['', '1', 1])
+  })
+
+  it('keeps large replies out of the log', async () => {
+    const scene = sceneOf('large replies')
+    const { key, run, other, replica } = scene
+    await run(callOf('SET', key, '.'.repeat(2 * batchedReplyBytesMax)))
+    const { appliedBytes } = replica
+    const sent = await sendPipeline(
+      scene,
+      other!,
+      rounds(20, [callOf('INCR', `${key}n`), callOf('GET', key)]),
+    )
+    assert.deepEqual(new Set(sent.map(({ outcome }) => outcome)), new Set(['done']))
+    assert.ok(replica.appliedBytes - appliedBytes < batchedReplyBytesMax)
+  })
+
+  it('returns the error of a read, and continues', async () => {
+    const scene = sceneOf('wrong type')
+    const { key, other } = scene
+    const sent = await sendPipeline(
+      scene,
+      other!,
+      rounds(2, [callOf('INCR', key), callOf('LLEN', key), callOf('INCR', key)]),
+    )
+    assert.deepEqual(
+      sent.map(({ outcome, text }) => text || outcome),
+      ['1', 'rejected', '2', '3', 'rejected', '4'],
+    )
+  })
+
+  it('returns replies that exceed one response in full', async () => {
+    const scene = sceneOf('long replies')
+    const { key, run, other } = scene
+    const value = '.'.repeat(1024 * 1024)
+    await run(callOf('SET', key, value))
+    const sent = await sendPipeline(scene, other as SimMachine, rounds(7, [callOf('GETEX', key, 'PERSIST')]))
+    assert.deepEqual(
+      sent.map(({ text }) => text.length),
+      new Array(7).fill(value.length),
+    )
+  })
+
+  for (const [name, play] of Object.entries(plays))
+    it(`survives the race ${name}`, async () => {
+      const scene = sceneOf(name)
+      assert.equal(await play(scene), null)
+      // A scenario checks nothing if its calls fail.
+      if (name !== 'deposeLeader') assert.match((await scene.run(callOf('GET', scene.key))).text, /^\.*abc$/)
+      assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+    })
+})
