@@ -25,7 +25,8 @@ class Pipe {
   /** The bytes must not change afterward. */
   send(bytes: Buffer): void {
     // When HTTP/2 updates a window depends on all bytes since the connection opened, so an update must not shift any latency.
-    if (this.chunks.length === 0 && isWindowUpdate(bytes))
+    // If round trips are counted, bytes must not arrive early with those before them.
+    if (this.chunks.length === 0 && (latencyMs.spread === 0 || isWindowUpdate(bytes)))
       after(latencyMs.min, this.receive.bind(null, bytes))
     else if (this.chunks.push(bytes) === 1) this.depart()
   }

@@ -103,8 +103,8 @@ export interface BatchOptions extends BatchRules {
 }
 
 /**
- * Returns the call and those directly behind it that can be sent with it. It leaves out reads that no write follows, and so many
- * in a row that storing their replies would cost more than the round trip that it saves.
+ * Returns the call and those directly behind it that can be sent with it. It leaves out so many reads in a row that storing
+ * their replies would cost more than the round trip that it saves, and reads at the end unless the batch is computed anyway.
  */
 export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOptions): LocatedCall[] {
   const batch = [first]
@@ -114,12 +114,9 @@ export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOption
   const readsMax = batchedReplyBytesMax / (options.readBytes + batchLimits.readOverheadBytes)
   let bytes = bytesOf(first)
   let lastWrite = isRead(first) ? null : first
+  /** The length of the batch without the reads at its end. */
   let length = isRead(first) && first.unknown === null ? 0 : 1
-  for (
-    let next: Ticket | null = ticket.next;
-    next !== null && batch.length < batchLimits.callsMax;
-    next = next.next
-  ) {
+  for (let next: Ticket | null = ticket.next; next !== null && batch.length < batchLimits.callsMax; next = next.next) {
     const call = next.waiting as LocatedCall | null
     if (call === null || call.outcome !== null || options.isOver(call)) break
     if (call.call.forward !== first.call.forward || !mayBeBatched(call, options)) break
@@ -130,6 +127,7 @@ export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOption
     if (!isRead(call)) lastWrite = call
     if (!isRead(call) || call.unknown !== null) length = batch.length
   }
-  batch.length = Math.max(1, length)
-  return batch
+  if (batch.length === length) return batch
+  const needed = batch.slice(0, Math.max(1, length))
+  return length > 0 && batch.length - length <= readsMax && isComputed(needed) ? batch : needed
 }

@@ -22,7 +22,7 @@ const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }
 const writeClass: ConcurrencyClass = { group: 'keys', returnsData: false }
 /** The group of the scripts that could still use a key of another shard, where a later command would overtake them. */
 const scripts = 'scripts'
-const script = { returnsData: true, firstLimit: 64 }
+const script = { returnsData: true, isCostly: true }
 const scriptClasses: Readonly<Record<ScriptMode, ConcurrencyClass>> = {
   'one-shard': { group: 'keys', otherGroup: scripts, ...script },
   'one-shard-so-far': { group: scripts, ...script },

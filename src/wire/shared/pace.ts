@@ -13,7 +13,7 @@ const shrinkMax = 16
  * It measures only while the limit is reached, by timing as many completions as there are requests in flight.
  */
 export class Pace {
-  readonly firstLimit: number
+  private readonly firstLimit: number
   private readonly limitMax: number
   private readonly clock: Clock
   private limit: number

@@ -20,6 +20,7 @@ import { sharedBytesMin } from './shared-messages.ts'
 export const pipelineLimits = {
   /** Started requests whose responses are not written yet. Beyond it, no further input is parsed. */
   requestsMax: 1_024,
+  firstCostlyRequests: 64,
   /** Responses that are buffered or expected. Beyond it, no further request starts. */
   responseBytesMax: 8 * 1024 * 1024,
   /** The assumed size of a response that returns data, until real ones have been seen. */
@@ -47,8 +48,8 @@ export interface ConcurrencyClass {
   readonly otherGroup?: string
   /** Whether the response can be large. */
   readonly returnsData: boolean
-  /** How many may run at once until their cost is known (pace.ts). Defaults to `requestsMax`. */
-  readonly firstLimit?: number
+  /** Whether the request may take long, so that only `firstCostlyRequests` run at once until their cost is known (pace.ts). */
+  readonly isCostly?: boolean
 }
 
 export const exclusiveClass: ConcurrencyClass = { group: 'exclusive', returnsData: false }
@@ -110,7 +111,9 @@ export class Pipeline<Request> implements Session {
   private group = ''
   private otherGroup: string | undefined
   private running = 0
-  private runningLimit: Pace
+  private readonly runningLimit: Pace
+  private runningCostly = 0
+  private readonly costlyLimit: Pace
   private runningReads = 0
   /** What the running exclusive request holds of the request budget. */
   private exclusiveBytes = 0
@@ -147,6 +150,7 @@ export class Pipeline<Request> implements Session {
     this.source = this.memory.source
     this.source.onReady = () => this.advance()
     this.runningLimit = new Pace(clock, pipelineLimits.requestsMax, pipelineLimits.requestsMax)
+    this.costlyLimit = new Pace(clock, pipelineLimits.firstCostlyRequests, pipelineLimits.requestsMax)
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
     socket.on('end', () => {
@@ -333,12 +337,7 @@ export class Pipeline<Request> implements Session {
 
   private startNext(): boolean {
     const { request, bytes } = this.backlog.first!
-    const {
-      group,
-      otherGroup,
-      returnsData,
-      firstLimit = pipelineLimits.requestsMax,
-    } = this.protocol.concurrencyOf(request)
+    const { group, otherGroup, returnsData, isCostly = false } = this.protocol.concurrencyOf(request)
     const isLocal = group === localClass.group
     const mayOverlap =
       isLocal || group === this.group || group === this.otherGroup || otherGroup === this.group
@@ -352,14 +351,12 @@ export class Pipeline<Request> implements Session {
       (this.runningLimit.isFull(this.running) || this.connection.isNodeFull)
     )
       return false
+    if (isCostly && this.costlyLimit.isFull(this.runningCostly)) return false
     this.backlog.shift()
     const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
     this.slots.push(slot)
     if (!isLocal) {
-      // Among requests that overlap, the lowest limit holds.
-      const { firstLimit: current } = this.runningLimit
-      if (firstLimit < current || (firstLimit > current && this.running === 0))
-        this.runningLimit = new Pace(this.clock, firstLimit, pipelineLimits.requestsMax)
+      if (isCostly) this.runningCostly++
       if (this.running === 0 || otherGroup === undefined) {
         this.group = group
         this.otherGroup = otherGroup
@@ -376,6 +373,10 @@ export class Pipeline<Request> implements Session {
       if (!isLocal) {
         this.running--
         this.runningLimit.ended()
+      }
+      if (isCostly) {
+        this.runningCostly--
+        this.costlyLimit.ended()
       }
       if (returnsData) {
         this.runningReads--
