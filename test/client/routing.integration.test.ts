@@ -357,6 +357,21 @@ describe('calls made in the same tick', () => {
     assert.equal(new Set(nodes[0]!.calls.map(call => call.order)).size, 1)
   })
 
+  it('do not repeat a read of a pipeline after a write of its key that may have been applied', async () => {
+    for (const node of nodes)
+      node.onExecute = async ({ command }) => {
+        if (nodes.flatMap(each => each.calls).length <= 3)
+          throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'it is lost' })
+        return command === 'GET' ? value('new') : done
+      }
+    const client = await connected()
+    const outcomes = await client.pipeline().get('{k}a').get('{k}b').set('{k}a', 'new').settle()
+    assert.deepEqual(
+      outcomes.map(each => each.status),
+      ['rejected', 'fulfilled', 'fulfilled'],
+    )
+  })
+
   it('each report their own outcome in a pipeline', async () => {
     nodes[0]!.onExecute = async ({ command }) => {
       if (command === 'INCR') throw new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })

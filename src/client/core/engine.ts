@@ -410,7 +410,7 @@ export class Engine {
     if (goesWithout) {
       call.sequence!.settle()
       call.sequence = null
-    } else if (!mayRetry(call, !isOnce(call))) {
+    } else if (!mayRetry(call, !isOnce(call)) || maySeeLaterWrite(call, failure)) {
       this.abandon(call)
       return
     }
@@ -552,6 +552,15 @@ export class Engine {
   private settled(): void {
     if (this.isIdle) this.onIdle?.()
   }
+}
+
+/** True for a read in a pipeline whose response is lost, if a write behind it may since have changed one of its keys. */
+function maySeeLaterWrite(call: Call, { outcome }: Failure): boolean {
+  if (call.access !== 'read' || !call.isOrdered || outcome !== 'unknown' || call.queue === null) return false
+  const isRead = (key: Buffer) => call.keys.some(each => each.equals(key))
+  return call.queue
+    .behind(call)
+    .some(later => later.access === 'write' && later.attempts > 0 && later.keys.some(isRead))
 }
 
 /** True for a write without a session, which a shard could not recognize if it were repeated. */

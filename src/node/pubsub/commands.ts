@@ -17,7 +17,7 @@ import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
-import { publishInTurn } from '../routing/call-order.ts'
+import { publishInOrder } from '../routing/call-order.ts'
 import type { Service } from '../service.ts'
 import { lengthCommands } from './waiting-pops.ts'
 
@@ -152,7 +152,7 @@ async function publish(service: Ports, name: string, call: Call): Promise<CallRe
       command: name.toLowerCase(),
       usage: `${name} channel message`,
     })
-  const count = await publishInTurn(call, () =>
+  const count = await publishInOrder(call, () =>
     service.channels.publish(channel, message, name === 'SPUBLISH'),
   )
   return { reply: { kind: 'count', count }, revision: 0, lagMs: 0 }

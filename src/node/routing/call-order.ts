@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
-import { Turn } from './turn.ts'
+import { PublishTicket } from './publish-ticket.ts'
 
 /** The weight of the latest reply in `readBytes`. */
 const latestWeight = 1 / 8
@@ -21,17 +21,17 @@ export class CallOrder {
   /** The moving average of the replies to reads that have had to wait. */
   readBytes = 0
   private readonly queues = new QueueTable()
-  private nextTurn = new Turn()
+  private nextPublish = new PublishTicket()
 
   noteReadBytes(bytes: number): void {
     this.readBytes += (bytes - this.readBytes) * latestWeight
   }
 
-  /** The caller must leave the turn. */
-  takeTurn(): Turn {
-    const turn = this.nextTurn
-    this.nextTurn = turn.close()
-    return turn
+  /** The caller must leave the ticket. */
+  enterPublish(): PublishTicket {
+    const publishing = this.nextPublish
+    this.nextPublish = publishing.close()
+    return publishing
   }
 
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
@@ -60,26 +60,26 @@ export class CallOrder {
     queue.isAtFollower = isAtFollower
     // A read that changes the replica waits like a write. After a write, it waits anyway.
     const isAfterWrite = queue.others > 0 && queue.lastOther === queue.last
-    return new Ticket(queue, isBlocking, isRead && (isSameReplica || isAfterWrite), this.nextTurn)
+    return new Ticket(queue, isBlocking, isRead && (isSameReplica || isAfterWrite), this.nextPublish)
   }
 }
 
 /** Calls `publish`, which must pass its messages on before it returns, when the client's earlier calls have settled. */
-export async function publishInTurn<Result>(
+export async function publishInOrder<Result>(
   { order, signal }: { readonly order?: CallOrder; readonly signal?: AbortSignal },
   publish: () => Promise<Result>,
 ): Promise<Result> {
-  const turn = order?.takeTurn()
+  const publishing = order?.enterPublish()
   try {
-    if (turn?.previous != null) {
-      await turn.previous
+    if (publishing?.previous != null) {
+      await publishing.previous
       // The earlier writes of a caller that has gone may have been dropped.
       if (signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
     }
-    // The turn ends here, before the subscribers are counted.
+    // The ticket is left here, before the subscribers are counted.
     return publish()
   } finally {
-    turn?.leave()
+    publishing?.leave()
   }
 }
 
@@ -150,7 +150,7 @@ export class Ticket {
   /** The LocatedCall while it waits for `previous` or for a retry. An earlier call may add it to its batch (call-batch.ts). */
   waiting: object | null = null
   private readonly queue: ShardQueue
-  private readonly turn: Turn
+  private readonly publishing: PublishTicket
   /** Null once all predecessors have settled. */
   private before: Ticket | null
   private isBlocking: boolean
@@ -165,10 +165,10 @@ export class Ticket {
   private held: Deferred<void> | null = null
   private isRepeated = false
 
-  constructor(queue: ShardQueue, isBlocking: boolean, isRead: boolean, turn: Turn) {
+  constructor(queue: ShardQueue, isBlocking: boolean, isRead: boolean, publishing: PublishTicket) {
     this.queue = queue
-    this.turn = turn
-    turn.addAwaited()
+    this.publishing = publishing
+    publishing.addAwaited()
     this.isBlocking = isBlocking
     this.before = queue.last
     if (this.before !== null) this.before.next = this
@@ -238,7 +238,7 @@ export class Ticket {
   /** Marks the call as settled. */
   leave(): void {
     this.hasLeft = true
-    this.turn.removeAwaited()
+    this.publishing.removeAwaited()
     if (this.isBlocking) this.queue.blocking--
     if (this.isOther) this.queue.others--
     if (this.before !== null) return

@@ -37,7 +37,7 @@ import type { ChannelService } from '../pubsub/ports.ts'
 import { requireJoined } from '../require.ts'
 import { type CallOrder, KeptTicket, type Ticket } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Turn } from '../routing/turn.ts'
+import type { PublishTicket } from '../routing/publish-ticket.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import { SharedTrace } from '../slow-log/trace.ts'
 import { type Interaction, retriedSessionOf } from '../transactions/transactions.ts'
@@ -74,7 +74,7 @@ interface ScriptQueue {
 /** A call's place among those of its client: in its shard, and for its messages. */
 interface Position {
   readonly kept: KeptTicket
-  readonly turn: Turn | undefined
+  readonly publishing: PublishTicket | undefined
 }
 
 /** What the attempts of a call have found out so far. */
@@ -158,7 +158,7 @@ export class Scripts {
     const { call, keys } = scriptCall
     const { order } = call
     const shardCount = requireJoined(this.options.shardCount())
-    const position = { kept: new KeptTicket(), turn: order?.takeTurn() }
+    const position = { kept: new KeptTicket(), publishing: order?.enterPublish() }
     let tickets: Ticket[] = []
     try {
       if (order === undefined || !this.mustRunAlone(scriptCall))
@@ -170,7 +170,7 @@ export class Scripts {
     } finally {
       for (const ticket of tickets) ticket.leave()
       position.kept.leave()
-      position.turn?.leave()
+      position.publishing?.leave()
     }
   }
 
@@ -369,7 +369,7 @@ export class Scripts {
     isInShard: boolean,
   ): Promise<Reply> {
     const { call, statements, transaction } = scriptCall
-    const { kept, turn } = state.position
+    const { kept, publishing } = state.position
     kept.leave()
     const pending: Promise<unknown>[] = []
     const outcomes: Finished[] = []
@@ -383,9 +383,9 @@ export class Scripts {
       else if (isInShard) this.bodies.noteAt(state.shard, script.sha)
       return replyOf(outcome.value)
     })
-    if (outcomes.some(({ messages }) => messages.length > 0)) await turn?.previous
+    if (outcomes.some(({ messages }) => messages.length > 0)) await publishing?.previous
     for (const outcome of outcomes) pending.push(...this.deliver(outcome, call))
-    turn?.leave()
+    publishing?.leave()
     if (pending.length > 0) await Promise.all(pending)
     if (transaction === null && results[0] instanceof Error) throw results[0]
     return scriptCall.join(results.map(result => (result instanceof Error ? rejectedReply(result) : result)))

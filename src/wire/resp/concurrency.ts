@@ -42,7 +42,7 @@ export const neverQueued: ReadonlySet<string> = new Set([
 
 const fixedClasses: ReadonlyMap<string, ConcurrencyClass> = new Map([
   ...['MULTI', 'DISCARD', 'UNWATCH'].map(name => [name, localClass] as const),
-  // A message waits for its turn (node/routing/turn.ts).
+  // A message waits for earlier calls by itself (node/routing/publish-ticket.ts).
   ...['PUBLISH', 'SPUBLISH'].map(name => [name, writeClass] as const),
 ])
 

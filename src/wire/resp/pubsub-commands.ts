@@ -3,7 +3,7 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
-import { publishInTurn } from '../../node/routing/call-order.ts'
+import { publishInOrder } from '../../node/routing/call-order.ts'
 import type { RespClient } from './client.ts'
 import {
   container,
@@ -72,10 +72,10 @@ const publish =
   async ({ principal }: RespClient, [channel, message]: readonly Buffer[]) =>
     integer(await principal.service.channels.publish(channel!, message!, isSharded))
 
-/** Inside EXEC, the transaction takes the turn. */
+/** Inside EXEC, the transaction keeps the order. */
 function publishCommand(info: OwnCommand['info'], isSharded: boolean): OwnCommand {
   const runQueued = publish(isSharded)
-  return { info, run: (client, args) => publishInTurn(client, () => runQueued(client, args)), runQueued }
+  return { info, run: (client, args) => publishInOrder(client, () => runQueued(client, args)), runQueued }
 }
 
 const pubsub: Run<RedisValue> = async ({ principal, mode }, [first, ...args]) => {

@@ -211,20 +211,20 @@ export class Transaction {
     for (const command of flushes) await run(command)
     const applying = this.runKeyed(flushes.length > 0 ? new Map() : watched, responses, trace)
     const later = commands.filter((command, i) => command.kind === 'single' && !isAhead(command, i))
-    // Later commands may be running, so the messages take their turn now.
-    const turn = later.length > 0 && this.isOneEntry ? client.order.takeTurn() : null
-    let publishing: Promise<void>[] = []
+    // Later commands may be running, so the messages take their position now.
+    const publishing = later.length > 0 && this.isOneEntry ? client.order.enterPublish() : null
+    let published: Promise<void>[] = []
     try {
       if (!(await applying)) return changed
-      if (turn === null) for (const command of later) await run(command)
+      if (publishing === null) for (const command of later) await run(command)
       else {
-        await turn.previous
-        publishing = later.map(run)
+        await publishing.previous
+        published = later.map(run)
       }
     } finally {
-      turn?.leave()
+      publishing?.leave()
     }
-    if (turn !== null) await Promise.all(publishing)
+    if (publishing !== null) await Promise.all(published)
     return { kind: 'array', items: commands.map(command => responses.get(command)!) }
   }
 

@@ -114,7 +114,7 @@ export class FakeService implements NodeService {
   readonly scripts: NodeService['scripts'] = { modeOf: () => 'alone' }
   readonly scanCursors: NodeService['scanCursors'] = {
     encode: () => 0,
-    known: () => null,
+    known: () => fromUtf8('0'),
     decode: async () => fromUtf8('0'),
   }
   readonly replication: NodeService['replication'] = { wait: async () => 0 }

@@ -37,8 +37,10 @@ async function open(t: TestContext): Promise<Session> {
 /** Makes every command wait until the result is resolved, and then fail. */
 function holdCommands({ service }: TestNode): Deferred<void> {
   const release = deferred<void>()
-  service.onExecute = async () => {
+  service.onExecute = async ({ order }) => {
+    const ticket = order?.enter(0, null)
     await release.promise
+    ticket?.leave()
     throw new RoundhouseError('SHUTTING_DOWN', {})
   }
   return release
@@ -94,6 +96,39 @@ describe('a pipeline', () => {
       'SET a 1\r\nGET b\r\nPING\r\nMULTI\r\nINCR c\r\nEXEC\r\nMGET a b\r\nSUNIONSTORE {x}a {x}b\r\n',
     )
     await until('all have started', () => commands().length === 6)
+    release.resolve()
+  })
+
+  it('runs scans, scripts and commands on several keys of one database without waiting for each other', async t => {
+    const { node, socket, commands } = await open(t)
+    socket.write('SELECT 1\r\n')
+    await once(socket, 'data')
+    const before = commands().length
+    const release = holdCommands(node)
+    const lines = [
+      'SET a 1',
+      'HSCAN h 0',
+      'EVAL return 0',
+      'PUBLISH c m',
+      'SINTER a b',
+      'DBSIZE',
+      'MULTI',
+      'EVAL return 0',
+      'PUBLISH c m',
+      'EXEC',
+      'GET a',
+    ]
+    socket.write(`${lines.join('\r\n')}\r\n`)
+    await until('all have started', () => commands().length === before + 7)
+    assert.deepEqual(commands().slice(before), [
+      'SET',
+      'HSCAN',
+      'EVAL',
+      'SINTER',
+      'DBSIZE',
+      'KEY.EXEC',
+      'GET',
+    ])
     release.resolve()
   })
 

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { CallOrder, publishInTurn } from '../../../src/node/routing/call-order.ts'
+import { CallOrder, publishInOrder } from '../../../src/node/routing/call-order.ts'
 
 describe('the messages of a client', () => {
   function client(signal?: AbortSignal) {
     const order = new CallOrder()
     const published: string[] = []
     const publish = (text: string) =>
-      publishInTurn({ order, ...(signal && { signal }) }, () => {
+      publishInOrder({ order, ...(signal && { signal }) }, () => {
         published.push(text)
         // The subscribers are never counted.
         return new Promise<never>(() => {})
@@ -41,7 +41,7 @@ describe('the messages of a client', () => {
 
   it('wait for an earlier script, which may publish too', async () => {
     const { order, published, publish } = client()
-    const script = order.takeTurn()
+    const script = order.enterPublish()
     void publish('a')
     await setImmediate()
     assert.deepEqual(published, [])
