@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
+import { supportedLevel } from '../../../src/feature-levels.ts'
 import { commandLimits } from '../../../src/keyspace/limits.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import { ManualClock } from '../../lib/manual-clock.ts'
@@ -101,11 +102,11 @@ describe('a pipeline', () => {
 
   it('runs scans, scripts and commands on several keys of one database without waiting for each other', async t => {
     const { node, socket, commands } = await open(t)
-    socket.write('SELECT 1\r\n')
-    await once(socket, 'data')
-    const before = commands().length
+    const status = node.service.status()
+    node.service.status = () => ({ ...status, level: supportedLevel })
     const release = holdCommands(node)
     const lines = [
+      'SELECT 1',
       'SET a 1',
       'HSCAN h 0',
       'EVAL return 0',
@@ -119,16 +120,8 @@ describe('a pipeline', () => {
       'GET a',
     ]
     socket.write(`${lines.join('\r\n')}\r\n`)
-    await until('all have started', () => commands().length === before + 7)
-    assert.deepEqual(commands().slice(before), [
-      'SET',
-      'HSCAN',
-      'EVAL',
-      'SINTER',
-      'DBSIZE',
-      'KEY.EXEC',
-      'GET',
-    ])
+    await until('all have started', () => commands().length === 7)
+    assert.deepEqual(commands(), ['SET', 'HSCAN', 'EVAL', 'SINTER', 'DBSIZE', 'KEY.EXEC', 'GET'])
     release.resolve()
   })
 
