@@ -116,7 +116,11 @@ export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOption
   let lastWrite = isRead(first) ? null : first
   /** The length of the batch without the reads at its end. */
   let length = isRead(first) && first.unknown === null ? 0 : 1
-  for (let next: Ticket | null = ticket.next; next !== null && batch.length < batchLimits.callsMax; next = next.next) {
+  for (
+    let next: Ticket | null = ticket.next;
+    next !== null && batch.length < batchLimits.callsMax;
+    next = next.next
+  ) {
     const call = next.waiting as LocatedCall | null
     if (call === null || call.outcome !== null || options.isOver(call)) break
     if (call.call.forward !== first.call.forward || !mayBeBatched(call, options)) break
