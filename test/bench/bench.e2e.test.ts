@@ -277,8 +277,8 @@ describe('the bench', () => {
       },
     })
     try {
-      await runCli(['bench', 'get', '--keys', '300', '--node', node.address], shell, [subcommand])
-      assert.equal(shell.stderr.text(), '')
+      const args = ['bench', 'get', '--keys', '300', '--node', node.address]
+      assert.deepEqual([await runCli(args, shell, [subcommand]), shell.stderr.text()], [130, 'interrupted\n'])
     } finally {
       node.close()
     }
