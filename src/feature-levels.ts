@@ -156,4 +156,7 @@ export const featureLevels = {
   backupTargets: 9,
   /** A forwarded batch can have reads, transactions and writes without a session (node/routing/call-batch.ts). */
   mixedBatches: 9,
+
+  /** XREAD takes `+`, and BLOCK in a script. A distant expiry is accepted, and malformed calls get the errors of Redis 7.4. */
+  redis74Forms: 9,
 } as const

@@ -108,9 +108,9 @@ export interface Command {
   readonly plan?: (args: readonly Bytes[], shardCount: number, random: Random) => Plan
   /**
    * Validates what it can without the state or the clock. It runs on the node that receives the call, so that a
-   * malformed call is not forwarded. Throws RoundhouseError.
+   * malformed call is not forwarded. `level` is that of the entry if a script makes the call. Throws RoundhouseError.
    */
-  readonly check?: (args: readonly Bytes[], database: number) => void
+  readonly check?: (args: readonly Bytes[], database: number, level: number) => void
   /**
    * Runs once, on the leader, before the entry is created: it makes relative times absolute and draws random numbers.
    * `run` receives the arguments that it returns. Throws RoundhouseError.
@@ -180,6 +180,8 @@ export interface PrepareContext {
   /** The entry's timestamp in Unix milliseconds: the leader's wall clock, or the log clock if that is ahead. */
   readonly wallMs: number
   readonly random: Random
+  /** Present if every replica prepares the call, as in a piece or a script. */
+  readonly level?: number
 }
 
 /** One shard's part of a scattered call. `positions` are the indexes of its keys among the call's keys. */

@@ -1,5 +1,5 @@
 import { invalid, LimitError, RoundhouseError } from '../errors.ts'
-import { commandLimits, largeLimits, limits } from '../keyspace/limits.ts'
+import { commandLimits, largeLimits, limits, readLevel } from '../keyspace/limits.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { nearest } from '../lib/nearest.ts'
 import { bitmapCommands } from './bitmaps/bitmaps.ts'
@@ -78,6 +78,7 @@ export function parseSpanningCall(
   isChecked = false,
   database = 0,
   mayBeLarge = true,
+  level = readLevel,
 ): ResolvedCall {
   const command = table.get(name) ?? table.get(name.toUpperCase())
   if (command === undefined || (command.isInternal === true && command.isRouted !== true))
@@ -110,7 +111,7 @@ export function parseSpanningCall(
   // The size of a packed write is checked without its framing, when it is unpacked.
   const { argumentBytesMax } = mayBeLarge && command.carriesElements === true ? commandLimits : max
   if (command !== packedWrite) checkSize(isTransaction ? 'transaction' : 'command', bytes, argumentBytesMax)
-  if (!isChecked) command.check?.(args, database)
+  if (!isChecked) command.check?.(args, database, level)
   if (command.operations === undefined) return new ResolvedCall(command, args, keyArgs)
   const given = command.operations(args)
   checkCount('commands', given.length, max.operationsMax)
@@ -152,10 +153,10 @@ function parseOperations(
 }
 
 /** Throws what `parseCall` throws. */
-function checkInScript(command: Command, args: readonly Bytes[], database: number): void {
+function checkInScript(command: Command, args: readonly Bytes[], database: number, level: number): void {
   command.redis?.check?.(args)
   // Scripts in entries of feature level 4 must get the same errors whenever they are replayed.
-  parseSpanningCall(command.name, args, commands, false, database, false)
+  parseSpanningCall(command.name, args, commands, false, database, false, level)
 }
 
 export function checkCount(what: 'arguments' | 'commands', count: number, max: number): void {

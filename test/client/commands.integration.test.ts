@@ -563,6 +563,7 @@ describe("the client's commands", () => {
     assert.deepEqual(await client.xrevrange('x', '+', '(3'), [entry(5), entry(4)])
     assert.deepEqual(await client.xread({ x: '4', missing: '0' }), [{ key: 'x', entries: [entry(5)] }])
     assert.deepEqual(await client.xread({ x: '$' }, { block: 20 }), [])
+    assert.deepEqual(await client.xread({ missing: '+' }, { block: 20 }), [])
     assert.deepEqual(await client.xreadgroup('g', 'a', { x: '>' }, { count: 2 }), [
       { key: 'x', entries: [entry(3), entry(4)] },
     ])

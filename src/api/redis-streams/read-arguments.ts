@@ -39,6 +39,9 @@ export function splitRead<Arg extends Uint8Array>(
   return 'syntax'
 }
 
+/** Whether the ID is `+`, with which XREAD returns the last entry. A wait for it ends with any entry. */
+export const isLastEntry = (id: Uint8Array): boolean => id.length === 1 && id[0] === 0x2b
+
 /** Whether a call is an XREAD or XREADGROUP that may wait. `name` is in upper case. */
 export function isBlockingRead(name: string, args: readonly Uint8Array[]): boolean {
   if (name !== 'XREAD' && name !== 'XREADGROUP') return false

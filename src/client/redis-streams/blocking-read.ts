@@ -3,7 +3,7 @@
  * and a wait that changes nothing. XREADGROUP therefore runs under the client's session, and a retry delivers nothing twice.
  */
 import { waitMsMax } from '../../api/pubsub/blocking-pops.ts'
-import { type ReadArguments, splitRead, withoutBlock } from '../../api/redis-streams/read-arguments.ts'
+import { isLastEntry, type ReadArguments, splitRead, withoutBlock } from '../../api/redis-streams/read-arguments.ts'
 import { WaitForElementRequest_Type } from '../../gen/roundhouse/v1/pubsub.ts'
 import { aborted, type CallSpec, type EngineReply, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
@@ -28,7 +28,7 @@ export async function blockingRead(engine: Engine, spec: CallSpec): Promise<Engi
   const wanted = {
     type: WaitForElementRequest_Type.STREAM,
     keys: split.keys as Buffer[],
-    afterIds: group === undefined ? ids.map(String) : [],
+    afterIds: group === undefined ? ids.map(id => (isLastEntry(id) ? '0-0' : String(id))) : [],
     group,
     count: Math.min(Math.max(0, Number(String(option('COUNT'))) || 0), 2 ** 32 - 1),
   }

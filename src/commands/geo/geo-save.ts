@@ -21,7 +21,7 @@ export const geoSave = write({
     readPosition(args[2]!, args[3]!)
     readExpiry(args)
   },
-  prepare(args, { wallMs }) {
+  prepare(args, context) {
     const { latitude, longitude } = readPosition(args[2]!, args[3]!)
     // The entry stores the shortest form that round-trips, so every replica parses the same number.
     const objectArgs = [
@@ -34,7 +34,7 @@ export const geoSave = write({
     if (expiry !== null)
       objectArgs.push(
         fromLatin1('PXAT'),
-        integerBytes(absoluteMs('geo.save', expiry.amount, expiry.unit, wallMs)),
+        integerBytes(absoluteMs('geo.save', expiry.amount, expiry.unit, context)),
       )
     return hasNx(args) ? [...objectArgs, args.at(-1)!] : objectArgs
   },

@@ -57,11 +57,22 @@ export function parseFields(args: readonly Bytes[], form: FieldsForm): FieldArgu
   return { options, expiry, fields: fields ?? rejectOptions('missing FIELDS argument') }
 }
 
+/** Like `parseFields`, with the errors of Redis 7.4, which takes at most one option and only before the fields. */
+export function checkConditionalFields(args: readonly Bytes[], form: FieldsForm): void {
+  try {
+    parseFields(args, form)
+  } catch (error) {
+    const hasOption = form.groups.some(([words]) => words.includes(wordOf(args[form.from]!)))
+    onlyFields(args.slice(form.from - (hasOption ? 0 : 1)), form.invalidCount)
+    throw error
+  }
+}
+
 /** Returns the fields of `key FIELDS numfields field [field …]`. Throws SYNTAX. */
-export function onlyFields(args: readonly Bytes[]): readonly Bytes[] {
+export function onlyFields(args: readonly Bytes[], invalidCount = 'Number of fields must be a positive integer'): readonly Bytes[] {
   if (wordOf(args[1]!) !== 'FIELDS')
     rejectOptions('Mandatory argument FIELDS is missing or not at the right position')
-  if (fieldCount(args[2], 'Number of fields must be a positive integer') !== args.length - 3)
+  if (fieldCount(args[2], invalidCount) !== args.length - 3)
     rejectOptions('The `numfields` parameter must match the number of arguments')
   return args.slice(3)
 }
@@ -78,7 +89,7 @@ function fieldCount(text: Bytes | undefined, invalid: string): number {
 export function fieldExpiry(command: string, text: Bytes, unit: TimeUnit, wallMs: number): Bytes {
   const amount = parseAmount(text)
   if (amount < 0n) rejectOptions('invalid expire time, must be >= 0')
-  const ms = absoluteMs(command, amount, unit, wallMs)
+  const ms = absoluteMs(command, amount, unit, { wallMs })
   if (ms > expiresAtMsMax)
     throw new RoundhouseError('INVALID_EXPIRE', { command, what: `${amount} is too far ahead` })
   return integerBytes(ms <= wallMs ? 0 : ms)

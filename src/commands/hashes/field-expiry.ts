@@ -1,4 +1,5 @@
 /** Commands for the expiry of hash fields. Each reply has one item per field argument, as in Redis. */
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Reply, read, write } from '../command.ts'
@@ -8,6 +9,7 @@ import { expiryUnits, readAbsoluteMs, type TimeUnit } from '../shared/expiry.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { count, valueList } from '../shared/replies.ts'
 import {
+  checkConditionalFields,
   type FieldArguments,
   type FieldsForm,
   fieldExpiry,
@@ -84,9 +86,10 @@ function expireCommand(name: string, unit: TimeUnit): Command {
     redis: { since: '7.4.0', group: 'hash', flags: 'fast', reply: 'integers' },
     since: 4,
     isReplyLong: true,
-    check(args) {
+    check(args, _database, level) {
       fieldExpiry(name, args[1]!, unit, 0)
-      parseFields(args, expireForm)
+      if (level >= featureLevels.redis74Forms) checkConditionalFields(args, expireForm)
+      else parseFields(args, expireForm)
     },
     prepare: ([key, amount, ...rest], { wallMs }) => [
       key!,

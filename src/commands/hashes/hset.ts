@@ -24,11 +24,11 @@ export const hset = write({
     if (args.length === 4) parseTtl(args[3]!)
     else rejectOdd(args)
   },
-  prepare(args, { wallMs }) {
+  prepare(args, context) {
     if (args.length !== 4) return args
     const ttl = parseTtl(args[3]!)
     if (ttl === 0n) return args.slice(0, 3)
-    return [...args.slice(0, 3), integerBytes(absoluteMs('hset', ttl, seconds, wallMs))]
+    return [...args.slice(0, 3), integerBytes(absoluteMs('hset', ttl, seconds, context))]
   },
   run(keyspace, args) {
     const pairs: [Bytes, Bytes][] = []

@@ -51,13 +51,13 @@ export class InnerCalls {
       if (savepoint === null) return reply
       events.applied(command, args)
       this.hasAddedData ||= !isFreeing(command, args)
-      rows.release(savepoint)
       return reply
     } catch (error) {
       if (savepoint !== null) rows.rollBack(savepoint)
       events.discard()
       throw error
     } finally {
+      if (savepoint !== null) rows.release(savepoint)
       rows.meter = outer
     }
   }

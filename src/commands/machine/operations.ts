@@ -122,15 +122,15 @@ export class OperationRunner {
     const savepoint = this.rows.savepoint()
     const { position } = this.events
     try {
-      const reply = command.run(keyspace, args, this.inner)
-      this.rows.release(savepoint)
-      return reply
+      return command.run(keyspace, args, this.inner)
     } catch (error) {
       if (!(isRejection(error) || isContention(error)) || command.isGuard === true) throw error
       if (keyspace.level >= featureLevels.limitsRejectAll && isLimitError(error)) throw error
       this.rows.rollBack(savepoint)
       this.events.discard(position)
       return rejectedReply(error)
+    } finally {
+      this.rows.release(savepoint)
     }
   }
 }

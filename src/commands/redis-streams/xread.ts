@@ -2,10 +2,12 @@
  * XREAD and XREADGROUP. They never wait here: BLOCK is validated and then ignored, as Redis does in transactions and
  * scripts. node/redis-streams/blocking-read.ts builds the wait from these commands and KEY.TAIL.
  */
-import { type ReadArguments, splitRead } from '../../api/redis-streams/read-arguments.ts'
+import { isLastEntry, type ReadArguments, splitRead } from '../../api/redis-streams/read-arguments.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keys } from '../../keyspace/keys.ts'
+import { readLevel } from '../../keyspace/limits.ts'
 import { type Consumer, StreamGroup } from '../../keyspace/redis-streams/group.ts'
-import { type EntryId, idText, maxId, minId, nextId } from '../../keyspace/redis-streams/ids.ts'
+import { type EntryId, idText, maxId, minId, nextId, previousId } from '../../keyspace/redis-streams/ids.ts'
 import { advance } from '../../keyspace/redis-streams/progress.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import { assert } from '../../lib/assert.ts'
@@ -26,15 +28,16 @@ export const xread = read({
   keys: 'streams',
   redis: { since: '5.0.0', group: 'stream', flags: 'blocking', reply: 'array' },
   since: 4,
-  check: args => void parseRead(args, false),
+  check: (args, _database, level) => void parseRead(args, false, level),
   gather,
   run({ keys }, args) {
-    const { split, positions, count } = parseRead(args, false)
+    const { split, positions, count } = parseRead(args, false, keys.level)
     const space = ReplySpace.ofPage()
     return replyOf(split.keys, (key, i) => {
       const stream = Stream.find(keys, key)
-      const after = positions[i]!
-      if (stream === undefined || after === null) return null
+      const position = positions[i]!
+      if (stream === undefined || position === null) return null
+      const after = isLastEntry(split.ids[i]!) ? (previousId(stream.topId ?? minId) ?? minId) : position
       const entries = [...entriesAfter(stream, after, count, space)]
       return entries.length === 0 ? null : entries.map(entryValue)
     })
@@ -51,7 +54,7 @@ export const xreadgroup = write({
   since: 4,
   // The group has moved past these entries, so a retry must get the same reply.
   takes: true,
-  check: args => void parseRead(args, true),
+  check: (args, _database, level) => void parseRead(args, true, level),
   gather,
   preconditions(args) {
     const { split, group } = parseRead(args, true)
@@ -105,7 +108,7 @@ export const tail = read({
 
 export interface ReadQuery {
   readonly split: ReadArguments<Bytes>
-  /** For each key, the ID to read after. Null stands for `$` in XREAD and for `>` in XREADGROUP. */
+  /** For each key, the ID to read after. Null stands for `$` in XREAD and for `>` in XREADGROUP, and `+` counts as 0-0. */
   readonly positions: readonly (EntryId | null)[]
   /** The most entries per key. */
   readonly count: number
@@ -116,11 +119,14 @@ export interface ReadQuery {
   readonly isNoAck: boolean
 }
 
-export function parseRead(args: readonly Bytes[], isGroup: boolean): ReadQuery {
+export function parseRead(args: readonly Bytes[], isGroup: boolean, level = readLevel): ReadQuery {
+  const hasRedis74Forms = level >= featureLevels.redis74Forms
   const split = splitRead(args)
   if (split === 'syntax') rejectSyntax('expected options, then STREAMS with keys and their IDs')
-  if (split === 'unbalanced')
-    rejectOptions("Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.")
+  if (split === 'unbalanced') {
+    const [name, id] = !hasRedis74Forms ? ['XREAD', '$'] : isGroup ? ["'xreadgroup'", '>'] : ["'xread'", '$']
+    rejectOptions(`Unbalanced ${name} list of streams: for each stream key an ID or '${id}' must be specified.`)
+  }
   const query = { count: 0, waitMs: 0, group: null as Bytes | null, consumer: '', isNoAck: false }
   for (const [name, value, consumer] of split.options) {
     if (name === 'COUNT') query.count = readInteger(value!)
@@ -137,16 +143,18 @@ export function parseRead(args: readonly Bytes[], isGroup: boolean): ReadQuery {
     }
   }
   if (isGroup && query.group === null) rejectOptions('Missing GROUP option for XREADGROUP')
-  const positions = split.ids.map(id => readPosition(id, isGroup))
+  const positions = split.ids.map(id => readPosition(id, isGroup, hasRedis74Forms))
   return { ...query, split, positions, count: query.count > 0 ? query.count : Number.POSITIVE_INFINITY }
 }
 
-function readPosition(arg: Bytes, isGroup: boolean): EntryId | null {
+function readPosition(arg: Bytes, isGroup: boolean, hasLastEntry: boolean): EntryId | null {
   const word = wordOf(arg)
   if (word === (isGroup ? '>' : '$')) return null
-  if (word === '$')
+  const isLast = hasLastEntry && isLastEntry(arg)
+  if (isLast && !isGroup) return minId
+  if (word === '$' || isLast)
     rejectOptions(
-      'The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.',
+      `The ${word} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The ${word} ID would just return an empty result set.`,
     )
   if (word === '>')
     rejectOptions(

@@ -1,7 +1,9 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable } from '../command.ts'
+import { rejectSyntax } from '../shared/errors.ts'
 import { commands } from '../table.ts'
+import { hasSurplusOption } from './error.ts'
 import { checkSubcommand } from './subcommands.ts'
 
 /**
@@ -15,6 +17,7 @@ export function redisCommand(name: string, args: readonly Bytes[], table: Comman
     throw new RoundhouseError('UNKNOWN_COMMAND', { command: name.slice(0, 128) })
   checkSubcommand(command, args)
   const { min, max } = command.redis?.arity ?? command.arity
+  if (hasSurplusOption(command, args)) rejectSyntax(`expected ${command.usage}`)
   if (args.length < min || args.length > max)
     throw new RoundhouseError('WRONG_ARITY', {
       command: command.name,

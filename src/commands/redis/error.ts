@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../../errors.ts'
 import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
+import type { Command } from '../command.ts'
 
 /** The messages of these codes start with Redis's exact text. Our other protocols add details after the first `: `. */
 const redisCodes: ReadonlySet<ErrorCode> = new Set([
@@ -22,6 +23,15 @@ export function redisError(error: { readonly code: ErrorCode; readonly message: 
   const end = redisCodes.has(error.code) && !isWhole ? line.indexOf(': ') : -1
   const words = end === -1 ? line : line.slice(0, end)
   return /^[A-Z]+(_[A-Z]+)* /.test(words) ? words : `ERR ${words}`
+}
+
+const openEnded: ReadonlySet<string> = new Set(
+  'BITCOUNT BITPOS GETEX HRANDFIELD SPOP SRANDMEMBER ZPOPMAX ZPOPMIN ZRANDMEMBER'.split(' '),
+)
+
+/** Whether the call has too many arguments, and Redis reports that as a syntax error. */
+export function hasSurplusOption({ name, arity }: Command, args: readonly Bytes[]): boolean {
+  return args.length > arity.max && openEnded.has(name)
 }
 
 /** Returns Redis's message for an unknown command. */

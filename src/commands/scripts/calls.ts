@@ -10,7 +10,7 @@ import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../lib/bytes.ts'
 import { LimitExceeded } from '../../lua/budget.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
-import { redisError } from '../redis/error.ts'
+import { hasSurplusOption, redisError } from '../redis/error.ts'
 import { redisValue } from '../redis/reply.ts'
 import { lacksSubcommand } from '../redis/subcommands.ts'
 import type { RedisValue } from '../redis/value.ts'
@@ -100,13 +100,15 @@ export class ScriptCalls implements ScriptHost {
     meter.spend(callCosts.command + callCosts.argument * words.length)
     const name = nameOf(words)
     const args = words.slice(1)
-    const command = this.find(name, args)
+    const command = this.find(name)
     if (command === undefined) return this.callOther(name, args, meter)
     const { min, max } = command.redis!.arity ?? command.arity
     const isCurrent = this.backend.level >= featureLevels.scriptErrors
+    const hasRedis74Forms = this.backend.level >= featureLevels.redis74Forms
+    if (hasRedis74Forms && hasSurplusOption(command, args)) return failure('syntax error')
     if (args.length < min || args.length > max) return isCurrent ? arityErrorOf(command, args) : wrongArity
     if (command.redis!.group === 'scripting') return notFromScript
-    if (wouldBlock(name, args))
+    if (!hasRedis74Forms && wouldBlock(name, args))
       return failure(`${name.toLowerCase()} command is not allowed with BLOCK option from scripts`)
     if (this.backend.may !== null) {
       const rejection = this.authorize(scriptNeedsOf(command, args), meter)
@@ -150,7 +152,7 @@ export class ScriptCalls implements ScriptHost {
     const { may } = this.backend
     const name = nameOf(words)
     const args = words.slice(1)
-    const command = this.find(name, args)
+    const command = this.find(name)
     if (command !== undefined)
       return args.length < command.arity.min ? null : may === null || scriptNeedsOf(command, args).every(may)
     if (isPublish(name))
@@ -159,11 +161,10 @@ export class ScriptCalls implements ScriptHost {
     return notAllowed.has(name) || isBlockingPop(name) ? false : null
   }
 
-  private find(name: string, args: readonly Bytes[]): Command | undefined {
+  private find(name: string): Command | undefined {
     const { table, level } = this.backend
     const command = table.get(name)
-    if (command?.redis === undefined || (command.since ?? 1) > level) return undefined
-    return args.length >= command.arity.min && (command.sinceOf?.(args) ?? 1) > level ? undefined : command
+    return command?.redis === undefined || (command.since ?? 1) > level ? undefined : command
   }
 
   /** Runs a command that is not in the table. */

@@ -20,7 +20,7 @@ import type { ScriptRequest } from './request.ts'
 export interface Commands {
   readonly table: () => CommandTable
   /** Throws RoundhouseError if the call is invalid. Its keys are known to be in one shard. */
-  readonly check: (command: Command, args: readonly Bytes[], database: number) => void
+  readonly check: (command: Command, args: readonly Bytes[], database: number, level: number) => void
 }
 
 export function abortForRetry(retryRequest: RetryRequest): never {
@@ -74,7 +74,7 @@ export class ShardBackend implements Backend {
   run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {
     this.meter = meter
     try {
-      this.commands.check(command, args, this.database)
+      this.commands.check(command, args, this.database, this.level)
       if (this.shardCount > 1) this.checkShard(command, args)
       if (command.keys !== 'none') this.isPure = false
       if (command.plan === undefined) return this.runLocally(command, args)
@@ -109,7 +109,8 @@ export class ShardBackend implements Backend {
 
   private runLocally(command: Command, given: readonly Bytes[]): Reply {
     const { keyspace } = this
-    const args = command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random }) ?? given
+    const args =
+      command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random, level: this.level }) ?? given
     const supervisor = this.inner.budget?.supervisor ?? null
     if (supervisor !== null) {
       supervisor.check(0)

@@ -1,8 +1,10 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { readLevel } from '../../keyspace/limits.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, quote, toLatin1 } from '../../lib/bytes.ts'
-import { type Command, type Reply, write } from '../command.ts'
+import { type Command, type PrepareContext, type Reply, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
 import { rejectOptions } from './errors.ts'
 import { integerBytes, parseAmount, parseSafeInteger } from './integer.ts'
@@ -33,14 +35,19 @@ export function parseExpiry(command: string, text: Bytes): bigint {
 }
 
 /**
- * Converts `amount` of `unit` to Unix milliseconds, or to 0 for a time before 1970. Throws INVALID_EXPIRE if the result
- * is not a safe integer.
+ * Converts `amount` of `unit` to Unix milliseconds, or to 0 for a time before 1970. A time beyond the safe integers, which
+ * end in the year 287396, becomes the last of them. Throws INVALID_EXPIRE if it does not fit in 64 bits, as Redis does.
  */
-export function absoluteMs(command: string, amount: bigint, unit: TimeUnit, wallMs: number): number {
+export function absoluteMs(
+  command: string,
+  amount: bigint,
+  unit: TimeUnit,
+  { wallMs, level = readLevel }: Pick<PrepareContext, 'wallMs' | 'level'>,
+): number {
   const ms = amount * unit.ms + (unit.isRelative ? BigInt(Math.floor(wallMs)) : 0n)
-  if (ms > BigInt(Number.MAX_SAFE_INTEGER))
-    throw new RoundhouseError('INVALID_EXPIRE', { command, what: `${amount} is too far ahead` })
-  return ms < 0n ? 0 : Number(ms)
+  if (ms <= Number.MAX_SAFE_INTEGER) return ms < 0n ? 0 : Number(ms)
+  if (ms < 2n ** 63n && level >= featureLevels.redis74Forms) return Number.MAX_SAFE_INTEGER
+  throw new RoundhouseError('INVALID_EXPIRE', { command, what: `${amount} is too far ahead` })
 }
 
 /** Reads a time that `prepare` wrote. */
@@ -77,9 +84,9 @@ export function expireCommand(name: string, unit: TimeUnit, unitName: string): C
       parseAmount(args[1]!)
       parseConditions(args)
     },
-    prepare(args, { wallMs }) {
+    prepare(args, context) {
       const [key, amount, ...conditions] = args
-      const expiresAtMs = absoluteMs(name, parseAmount(amount!), unit, wallMs)
+      const expiresAtMs = absoluteMs(name, parseAmount(amount!), unit, context)
       return [key!, integerBytes(expiresAtMs), ...conditions]
     },
     run: (keyspace, args) => count(expire(keyspace, args) ? 1 : 0),

@@ -15,9 +15,9 @@ export function setWithExpiry(name: string, unit: TimeUnit, unitName: string): C
     rights: writeOnly,
     since: 3,
     check: args => void parseExpiry(name, args[1]!),
-    prepare: ([key, amount, value], { wallMs }) => [
+    prepare: ([key, amount, value], context) => [
       key!,
-      integerBytes(absoluteMs(name, parseExpiry(name, amount!), unit, wallMs)),
+      integerBytes(absoluteMs(name, parseExpiry(name, amount!), unit, context)),
       value!,
     ],
     run(keyspace, [key, expiresAtMs, value]) {

@@ -23,10 +23,10 @@ export const set = write({
   check(args) {
     optionsOf(args)
   },
-  prepare(args, { wallMs }) {
+  prepare(args, context) {
     const { expiry } = optionsOf(args)
     if (expiry === null || expiry === 'keep') return args
-    const expiresAtMs = absoluteMs('set', expiry.amount, expiry.unit, wallMs)
+    const expiresAtMs = absoluteMs('set', expiry.amount, expiry.unit, context)
     const absolute = args.slice()
     absolute[expiry.position] = pxat
     absolute[expiry.position + 1] = integerBytes(expiresAtMs)

@@ -209,10 +209,10 @@ const getex = write({
     const option = optionOf(args)
     if (option !== null && option !== 'PERSIST') parseExpiry('getex', args[2]!)
   },
-  prepare(args, { wallMs }) {
+  prepare(args, context) {
     const option = optionOf(args)
     if (option === null || option === 'PERSIST') return args
-    const expiresAtMs = absoluteMs('getex', parseExpiry('getex', args[2]!), expiryUnits[option]!, wallMs)
+    const expiresAtMs = absoluteMs('getex', parseExpiry('getex', args[2]!), expiryUnits[option]!, context)
     return [args[0]!, fromLatin1('PXAT'), integerBytes(expiresAtMs)]
   },
   run(keyspace, args) {

@@ -31,7 +31,8 @@ export async function startRead<Result extends { readonly reply: Reply }>(
     group === null
       ? await Promise.all(keys.map(async (key, i) => positions[i] ?? (await tailOf(key))?.lastId ?? minId))
       : null
-  const plainArgs = withoutBlock(split, after?.map(id => fromLatin1(idText(id))) ?? split.ids)
+  const ids = split.ids.map((id, i) => (after !== null && positions[i] === null ? fromLatin1(idText(after[i]!)) : id))
+  const plainArgs = withoutBlock(split, ids)
   const attempt = async () => {
     const result = await run(name, plainArgs)
     return result.reply.kind === 'nil' ? null : result

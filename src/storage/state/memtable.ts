@@ -247,13 +247,15 @@ class MemtableCursor extends Cursor {
   private block = 0
   private index = 0
   private hasMoved = false
+  /** The key to continue from. `row` cannot serve for that, because the caller may narrow it. */
+  private readonly position = new Row()
 
   constructor(memory: RowMemory, order: RowOrder, from: string, to: string) {
     super()
     this.memory = memory
     this.order = order
     this.to = transientKey(to)
-    this.row.setKey(transientKey(from), 0, from.length)
+    this.position.setKey(transientKey(from), 0, from.length)
   }
 
   /** Returns the number of the next row, or -1 at the end. */
@@ -267,7 +269,7 @@ class MemtableCursor extends Cursor {
   /** Finds the start of the range, or the row after the last one. */
   private seek(): void {
     const { memory, order, hasMoved } = this
-    const { keyBytes, keyAt, keyEnd } = this.row
+    const { keyBytes, keyAt, keyEnd } = this.position
     order.seek(other => memory.compare(other, keyBytes, keyAt, keyEnd) || (hasMoved ? -1 : 0))
     this.version = order.version
     this.block = order.block
@@ -290,6 +292,7 @@ class MemtableCursor extends Cursor {
     const at = reserve(to - from)
     const end = copyBytes(memory.bytes, from, to, transient.bytes, at)
     row.setKey(transient.bytes, at, at + memory.keyEnd(number) - from)
+    this.position.setKey(row.keyBytes, at, row.keyEnd)
     if (long === undefined) row.setValue(transient.bytes, end - Math.max(0, length), end)
     else row.setValue(long, 0, length)
     row.isDeleted = length < 0

@@ -32,7 +32,9 @@ const cluster: Run<RedisValue> = (client, [first, ...args]) => {
       return text(nodes.map((node, i) => `${line(node, i === 0, map, client)}\n`).join(''))
     case 'INFO':
       return text(info(nodes, map, client.dispatcher.options.node.status()))
+    // Every node is a master without replicas, and so a shard of its own to Redis clients.
     case 'MYID':
+    case 'MYSHARDID':
       return text(nodes[0]?.redisId ?? '')
     case 'KEYSLOT':
       if (args.length !== 1) wrongArity('cluster|keyslot')
@@ -116,7 +118,7 @@ const of = (text: string, summary: string) => describe(text, 'cluster', summary)
 export const clusterCommands: readonly OwnCommand[] = [
   container(
     of('cluster -2 0 0 0', 'Returns the mapping of slots to nodes'),
-    'INFO KEYSLOT MYID NODES SHARDS SLOTS',
+    'INFO KEYSLOT MYID MYSHARDID NODES SHARDS SLOTS',
     cluster,
   ),
   plain(of('readonly 1 0 0 0 loading stale fast', 'No-op: every read is linearizable'), () => ok),

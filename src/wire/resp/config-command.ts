@@ -25,6 +25,8 @@ const layouts: ReadonlySet<string> = new Set([
   'list-max-ziplist-size',
   'list-compress-depth',
   'set-max-intset-entries',
+  'set-max-listpack-entries',
+  'set-max-listpack-value',
   'stream-node-max-bytes',
   'stream-node-max-entries',
 ])
@@ -38,6 +40,7 @@ const fixedSettings: Readonly<Record<string, string>> = {
   'maxmemory-policy': 'noeviction',
   databases: String(databaseCount),
   timeout: '0',
+  'locale-collate': 'C',
   'notify-keyspace-events': 'AKE',
 }
 

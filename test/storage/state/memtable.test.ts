@@ -35,6 +35,18 @@ describe('Memtable', () => {
     assert.equal(table.get('a'.repeat(5_000)), undefined)
   })
 
+  it('continues a range after a change of its order, even if the caller has narrowed the last row', () => {
+    const table = tableOf(['fa', 'fb', 'fd'].map(key => [key, '']))
+    const cursor = table.range('f', 'g')
+    cursor.next()!.keyAt++
+    table.set('fc', null)
+    table.range('f', 'g')
+    assert.deepEqual(
+      cursor.map(row => row.key),
+      ['fb', 'fc', 'fd'],
+    )
+  })
+
   it('returns `noRows` for a range without a row or a tombstone', () => {
     const table = tableOf([['b', null]])
     assert.equal(table.range('a', 'b'), noRows)

@@ -103,6 +103,10 @@ describe('stream keys on three nodes', () => {
     await write(`XADD ${second} 4 f v`)
     assert.deepEqual(await far.reply, [[second, [entry('4-0')]]])
     assert.equal(await write(`XREAD BLOCK 10 STREAMS ${second} $`), null)
+    assert.deepEqual(await write(`XREAD BLOCK 0 STREAMS ${second} +`), [[second, [entry('4-0')]]])
+    const last = await block(`XREAD BLOCK 0 STREAMS ${first} +`)
+    await write(`XADD ${first} 1 f v`)
+    assert.deepEqual(await last.reply, [[first, [entry('1-0')]]])
     assert.deepEqual(await write('MULTI', `XREAD BLOCK 0 STREAMS ${second} $`, 'EXEC'), [null])
   })
 
