@@ -159,4 +159,6 @@ export const featureLevels = {
 
   /** XREAD takes `+`, and BLOCK in a script. A distant expiry is accepted, and malformed calls get the errors of Redis 7.4. */
   redis74Forms: 9,
+  /** Set operations look members up, draws go by rank, and long strings and HyperLogLogs are edited instead of rebuilt. */
+  proportionalCosts: 9,
 } as const

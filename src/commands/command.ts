@@ -104,6 +104,8 @@ export interface Command {
    * replaces the destination, `updated` also reads the destination, and `pop` runs on the first key that is not empty.
    */
   readonly across?: 'read' | 'stored' | 'updated' | 'pop'
+  /** With `across`: the members of its sources that the command needs. Without it, they are read whole. */
+  readonly excerpt?: (args: readonly Bytes[]) => Excerpt
   /** For `keys: 'shard-by-shard'`: returns the first step. Throws RoundhouseError. */
   readonly plan?: (args: readonly Bytes[], shardCount: number, random: Random) => Plan
   /**
@@ -155,7 +157,7 @@ const blank: Record<keyof Command, undefined> = {
   touchesAnyKey: undefined, isReplyLong: undefined, bundlesValues: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
-  prepare: undefined, mayBeLarge: undefined, carriesElements: undefined,
+  prepare: undefined, mayBeLarge: undefined, carriesElements: undefined, excerpt: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {
@@ -175,6 +177,25 @@ function arityOf(usage: string): Command['arity'] {
   const min = required.replaceAll(/ \| \S+/g, '').match(/[^\s…]+/g)?.length ?? 0
   return { min, max: required === usage ? min : Number.POSITIVE_INFINITY }
 }
+
+export type Excerpt =
+  /** The members that all sources have. */
+  | {
+      readonly kind: 'intersection'
+      /** This many are enough, unless it is 0. */
+      readonly limit?: number
+      /** Replaces `Command.run` if the reply depends on the sizes of the whole sources. */
+      readonly run?: (keyspace: Keyspace, sizeOf: (key: Bytes) => number) => Reply
+    }
+  /** The members of the first source. */
+  | { readonly kind: 'difference' }
+  /** The members of a sorted set that a read returns, and `center`. `args` replace those of the call. */
+  | {
+      readonly kind: 'search'
+      readonly search: { readonly command: string; readonly args: readonly Bytes[] }
+      readonly center?: Bytes
+      readonly args?: readonly Bytes[]
+    }
 
 export interface PrepareContext {
   /** The entry's timestamp in Unix milliseconds: the leader's wall clock, or the log clock if that is ahead. */

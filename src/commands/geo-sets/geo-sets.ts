@@ -9,6 +9,7 @@ import { count, nil } from '../shared/replies.ts'
 import { radiusCommand } from './radius.ts'
 import {
   degreesText,
+  excerptOf,
   findMembers,
   membersReply,
   parseSearch,
@@ -173,6 +174,7 @@ const geosearchstore = write({
   since: 3,
   mayBeLarge: true,
   across: 'stored',
+  excerpt: args => excerptOf(geosearch.name, args[1]!, args.slice(2), parseGeosearchstore(args)),
   check: args => void parseGeosearchstore(args),
   run(keyspace, args) {
     const search = parseGeosearchstore(args)

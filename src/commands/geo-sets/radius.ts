@@ -2,6 +2,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Command } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import {
+  excerptOf,
   findMembers,
   membersReply,
   parseSearch,
@@ -40,6 +41,7 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
     since: 3,
     mayBeLarge: true,
     across: 'stored',
+    excerpt: args => excerptOf(`${name}_RO`, args[0]!, args.slice(1), parse(args)),
     check: args => void parse(args),
     run(keyspace, args) {
       const search = parse(args)

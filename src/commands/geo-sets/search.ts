@@ -9,7 +9,7 @@ import {
 } from '../../geometry/cells.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { ListItem, Reply } from '../command.ts'
+import type { Excerpt, ListItem, Reply } from '../command.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { rejectOptions, rejectSyntax } from '../shared/errors.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
@@ -31,6 +31,8 @@ export interface GeoSearch {
   readonly shows: { readonly distance: boolean; readonly hash: boolean; readonly position: boolean }
   readonly destination: Bytes | undefined
   readonly storesDistance: boolean
+  /** The positions of STORE, STOREDIST and their keys among the arguments. */
+  readonly storeArguments: readonly number[]
 }
 
 export interface FoundMember {
@@ -82,6 +84,7 @@ export function parseSearch(args: readonly Bytes[], { command, starts, stores }:
   let count = 0
   let destination: Bytes | undefined
   const given = new Set<string>()
+  const storeArguments: number[] = []
   let at = 0
   const circle = () => {
     const radius = readLength(args[at++]!, 'radius', 'radius cannot be negative')
@@ -102,11 +105,14 @@ export function parseSearch(args: readonly Bytes[], { command, starts, stores }:
       count = parseIndex(args[at++]!)
       if (count <= 0) rejectOptions('COUNT must be > 0')
     } else if ((option === 'STORE' || option === 'STOREDIST') && stores === 'key' && hasMore(1)) {
+      storeArguments.push(at - 1, at)
       destination = args[at++]!
       if (option === 'STOREDIST') given.add(option)
       else given.delete('STOREDIST')
-    } else if (option === 'STOREDIST' && stores === 'flag') given.add(option)
-    else if (option === 'FROMMEMBER' && isFree && center === null && hasMore(1))
+    } else if (option === 'STOREDIST' && stores === 'flag') {
+      storeArguments.push(at - 1)
+      given.add(option)
+    } else if (option === 'FROMMEMBER' && isFree && center === null && hasMore(1))
       center = { member: args[at++]! }
     else if (option === 'FROMLONLAT' && isFree && center === null && hasMore(2))
       center = readPosition(args[at++]!, args[at++]!)
@@ -145,7 +151,14 @@ export function parseSearch(args: readonly Bytes[], { command, starts, stores }:
     shows,
     destination,
     storesDistance: given.has('STOREDIST'),
+    storeArguments,
   }
+}
+
+/** `reader` is the command that only finds the members, and `args` are those of the search. */
+export function excerptOf(reader: string, key: Bytes, args: readonly Bytes[], { center, storeArguments }: GeoSearch): Excerpt {
+  const search = { command: reader, args: [key, ...args.filter((_, at) => !storeArguments.includes(at))] }
+  return 'member' in center ? { kind: 'search', search, center: center.member } : { kind: 'search', search }
 }
 
 /** Throws WRONG_TYPE, and SYNTAX if the member at the center is missing. */

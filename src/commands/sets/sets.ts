@@ -162,6 +162,7 @@ const sintercard = read({
   since: 3,
   mayBeLarge: true,
   across: 'read',
+  excerpt: args => ({ kind: 'intersection', limit: parseSintercard(args).limit }),
   check: args => void parseSintercard(args),
   run(keyspace, args) {
     const { keys, limit } = parseSintercard(args)

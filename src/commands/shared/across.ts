@@ -1,42 +1,44 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import { LimitError } from '../../errors.ts'
-import { Keyspace } from '../../keyspace/keyspace.ts'
-import { limits, readLevel } from '../../keyspace/limits.ts'
-import { Stream } from '../../keyspace/redis-streams/stream.ts'
-import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
-import { assert } from '../../lib/assert.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { Command, Plan, Reply } from '../command.ts'
+import type { Command, Excerpt, Plan, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { atomicArgs } from '../server/atomic.ts'
+import { type Calls, lookUp, pageCall, pageIn, Scratch, type Source, sizesOf, sourcesAmong } from './remote-keys.ts'
 import { nil } from './replies.ts'
 import { keysOf } from './scatter.ts'
 import { scoreBytes } from './score.ts'
 
 /**
- * Plans a command whose keys are in several shards and that cannot be split by key. The values of all keys are read
- * concurrently into a scratch keyspace, the command runs there, and its destination is written in one entry. A pop
+ * Plans a command whose keys are in several shards and that cannot be split by key. What it needs of its keys is read
+ * into a scratch keyspace, the command runs there, and its destination is written in one entry. A pop
  * runs on the first key that is not empty. The plan is atomic only inside a transaction (transactions/spanning.ts).
  */
 export function planAcross(command: Command, args: readonly Bytes[], shardCount: number): Plan {
   const shardOf = (key: Bytes) => shardOfSlot(slotOf(key), shardCount)
   if (command.across === 'pop') return popPlan(command, args, shardOf)
+  const calls = callsOf(command, args)
+  const next = (replies: readonly Reply[]): Plan | Reply => {
+    const { done, value } = calls.next(replies)
+    if (done === true) return value
+    if (value.length === 0) return next([])
+    return { request: value.map(call => ({ shard: shardOf(call.args[0]!), ...call })), next }
+  }
+  return next([]) as Plan
+}
+
+function* callsOf(command: Command, args: readonly Bytes[]): Calls<Reply> {
   const keys = keysOf(command, args)
   const destination = command.across === 'read' ? undefined : destinationOf(command, args)
   // The destination is read only if the command also names it as a source, or updates it.
   const own = command.across === 'stored' ? keys.findIndex(key => equalBytes(key, destination!)) : -1
-  const sources = keys.filter((_, i) => i !== own)
-  return readPlan(sources, shardOf, scratch => {
-    const reply = command.run(scratch, args)
-    if (destination === undefined) return reply
-    const operations = operationsFor(scratch, destination, command.across === 'updated')
-    const write = {
-      shard: shardOf(destination),
-      command: 'ATOMIC',
-      args: atomicArgs(destination, operations),
-    }
-    return { request: [write], next: () => reply }
-  })
+  const scratch = new Scratch()
+  const reply = yield* runOn(scratch, command, args, keys.filter((_, i) => i !== own))
+  if (destination === undefined) return reply
+  const operations = operationsFor(scratch.keyspace, destination, command.across === 'updated')
+  yield [{ command: 'ATOMIC', args: atomicArgs(destination, operations) }]
+  return reply
 }
 
 /** Returns the key that a STORE command writes. */
@@ -62,100 +64,68 @@ function popPlan(command: Command, args: readonly Bytes[], shardOf: Shards): Pla
 
 // --- Reading ----------------------------------------------------------------------------------------------------------
 
-const pageRows = fromLatin1(String(limits.rowsVisitedMax))
-const zero = fromLatin1('0')
-
-/** The call that reads a value of each type, or its first page. */
-const readers: Readonly<
-  Record<string, (key: Bytes, cursor: Bytes) => readonly [command: string, args: Bytes[]]>
-> = {
-  string: key => ['GET', [key]],
-  list: key => ['LRANGE', [key, zero, fromLatin1('-1')]],
-  hash: (key, cursor) => ['HSCAN', [key, cursor, fromLatin1('COUNT'), pageRows]],
-  set: (key, cursor) => ['SSCAN', [key, cursor, fromLatin1('COUNT'), pageRows]],
-  zset: (key, cursor) => ['ZSCAN', [key, cursor, fromLatin1('COUNT'), pageRows]],
-}
-
-interface OpenRead {
-  readonly key: Bytes
-  readonly type: string
-  readonly cursor: Bytes
-}
-
-function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keyspace) => Plan | Reply): Plan {
-  const scratch = new Keyspace(new MemoryRows())
-  scratch.startEntry(1, 0, 0, readLevel)
-  let bytes = 0
-  const read = (open: readonly OpenRead[]): Plan | Reply => {
-    if (open.length === 0) return then(scratch)
-    return {
-      request: open.map(({ key, type, cursor }) => {
-        const [command, args] = readers[type]!(key, cursor)
-        return { shard: shardOf(key), command, args }
-      }),
-      next(replies) {
-        const left: OpenRead[] = []
-        for (const [i, reply] of replies.entries()) {
-          const each = open[i]!
-          bytes += keep(scratch, each, reply)
-          if (bytes > limits.movedBytesMax)
-            throw new LimitError('INVALID_ARGUMENT', {
-              what: `size of what the keys in several shards hold together`,
-              accepted: `at most ${limits.movedBytesMax} bytes, or keys of one hash tag`,
-            })
-          const cursor = reply.kind === 'list' ? reply.cursor : undefined
-          if (cursor !== undefined && toLatin1(cursor) !== '0') left.push({ ...each, cursor })
-        }
-        return read(left)
-      },
-    }
+/** `keys` are the sources. */
+function* runOn(scratch: Scratch, command: Command, args: readonly Bytes[], keys: readonly Bytes[]): Calls<Reply> {
+  const excerpt = command.excerpt?.(args)
+  if (excerpt?.kind === 'search') {
+    yield* readFound(scratch, excerpt)
+    return command.run(scratch.keyspace, excerpt.args ?? args)
   }
-  return {
-    request: keys.map(key => ({ shard: shardOf(key), command: 'TYPE', args: [key] })),
-    next(types) {
-      const open = types.flatMap((reply, i): OpenRead[] => {
-        assert(reply.kind === 'value', 'a type is a word')
-        const type = toLatin1(reply.value)
-        // None of these commands reads a stream, but they must reject one.
-        if (type === 'stream') Stream.findOrCreate(scratch.keys, keys[i]!).save('')
-        return Object.hasOwn(readers, type) ? [{ key: keys[i]!, type, cursor: zero }] : []
-      })
-      return read(open)
-    },
+  const sources = yield* sourcesAmong(keys)
+  if (excerpt === undefined) {
+    yield* scratch.copy(sources)
+    return command.run(scratch.keyspace, args)
+  }
+  // This throws WRONG_TYPE before any value is read, and also for a key of which the excerpt would have nothing.
+  command.run(Scratch.ofTypes(sources), args)
+  const present = new Set(sources.map(({ key }) => toLatin1(key)))
+  const needed = excerpt.kind === 'difference' ? keys.slice(0, 1) : keys
+  if (!needed.every(key => present.has(toLatin1(key)))) return command.run(scratch.keyspace, args)
+  const sizes = yield* sizesOf(sources)
+  if (excerpt.kind === 'difference') {
+    yield* readDifference(scratch, sources, sizes)
+    return command.run(scratch.keyspace, args)
+  }
+  yield* readCommon(scratch, sources, sizes, excerpt.limit || Number.POSITIVE_INFINITY)
+  const sizeByKey = new Map(sources.map(({ key }, i) => [toLatin1(key), sizes[i]!]))
+  return excerpt.run?.(scratch.keyspace, key => sizeByKey.get(toLatin1(key))!) ?? command.run(scratch.keyspace, args)
+}
+
+/** Walks the smallest source until `limit` of its members were found in all others, and keeps only such members. */
+function* readCommon(scratch: Scratch, sources: readonly Source[], sizes: readonly number[], limit: number): Calls<void> {
+  const smallest = sources[sizes.indexOf(sizes.reduce((a, b) => Math.min(a, b)))]!
+  const others = sources.filter(source => source !== smallest)
+  let cursor: Bytes | null | undefined
+  for (let found = 0, rows = limit; cursor !== null && found < limit; rows *= 4) {
+    const [reply] = yield [pageCall(smallest, cursor, Math.min(rows, limits.rowsVisitedMax))]
+    const page = pageIn(reply!)
+    const inOthers = yield* lookUp(others, page.items.map(({ key }) => key!))
+    const common = [...page.items.keys()].filter(at => inOthers.every(items => items[at] !== undefined))
+    for (const [i, items] of [page.items, ...inOthers].entries())
+      scratch.add(others[i - 1] ?? smallest, common.map(at => items[at]))
+    found += common.length
+    cursor = page.cursor
   }
 }
 
-/** Adds what was read to the scratch keyspace and returns its size in bytes. */
-function keep(scratch: Keyspace, { key, type }: OpenRead, reply: Reply): number {
-  if (reply.kind === 'value') {
-    scratch.putString(key, reply.value, null)
-    return reply.value.length
-  }
-  if (reply.kind !== 'list' || reply.items.length === 0) return 0
-  const { items } = reply
-  if (type === 'list')
-    scratch.lists.push(
-      key,
-      items.map(({ value }) => value!),
-      'tail',
-    )
-  else if (type === 'set')
-    scratch.sets.add(
-      key,
-      items.map(item => item.key!),
-    )
-  else if (type === 'hash')
-    scratch.hashes.put(
-      key,
-      items.map(item => [item.key!, item.value!] as const),
-      null,
-    )
-  else
-    scratch.sortedSets.put(
-      key,
-      items.map(item => [Number(toLatin1(item.value!).replace('inf', 'Infinity')), item.key!] as const),
-    )
-  return items.reduce((sum, { key, value }) => sum + (key?.length ?? 0) + (value?.length ?? 0) + 8, 0)
+/** Reads the first source and those that are no larger, and looks its members up in the rest. */
+function* readDifference(scratch: Scratch, sources: readonly Source[], sizes: readonly number[]): Calls<void> {
+  yield* scratch.copy(sources.filter((_, i) => sizes[i]! <= sizes[0]!))
+  const larger = sources.filter((_, i) => sizes[i]! > sizes[0]!)
+  if (larger.length === 0) return
+  const { sets, sortedSets } = scratch.keyspace
+  const { key, type } = sources[0]!
+  const members =
+    type === 'set' ? sets.all(key).names() : [...sortedSets.range(key, 0, sortedSets.count(key)).members]
+  for (const [i, items] of (yield* lookUp(larger, members)).entries()) scratch.add(larger[i]!, items)
+}
+
+function* readFound(scratch: Scratch, { search, center }: Extract<Excerpt, { kind: 'search' }>): Calls<void> {
+  const source = { key: search.args[0]!, type: 'zset' }
+  const [reply] = yield [search]
+  const members = pageIn(reply!).items.map(({ key }) => key!)
+  const [items] = yield* lookUp([source], center === undefined ? members : [...members, center])
+  scratch.add(source, items!)
 }
 
 // --- Writing ----------------------------------------------------------------------------------------------------------

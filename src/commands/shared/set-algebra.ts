@@ -7,6 +7,11 @@ interface About {
   readonly description: string
 }
 
+/** A union needs all of its sources. */
+function excerptOf(kind: About['operation']): Pick<Command, 'excerpt'> {
+  return kind === 'union' ? {} : { excerpt: () => ({ kind }) }
+}
+
 /** Defines SINTER, SUNION and SDIFF. */
 export function setAlgebra(name: string, { operation, description }: About): Command {
   return read({
@@ -18,6 +23,7 @@ export function setAlgebra(name: string, { operation, description }: About): Com
     redis: { since: '1.0.0', group: 'set', reply: 'set' },
     since: 3,
     across: 'read',
+    ...excerptOf(operation),
     run: (keyspace, keys) =>
       rowList(
         keyspace.sets[operation](keys),
@@ -39,6 +45,7 @@ export function storedSetAlgebra(name: string, { operation, description }: About
     redis: { since: '1.0.0', group: 'set', flags: 'denyoom', reply: 'integer' },
     since: 3,
     across: 'stored',
+    ...excerptOf(operation),
     run(keyspace, [destination, ...keys]) {
       const members = keyspace.sets[operation](keys).names()
       return count(keyspace.sets.replace(destination!, members))

@@ -1,7 +1,8 @@
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { type Command, read, write } from '../command.ts'
+import { type Command, type Reply, read, write } from '../command.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { parseAmount } from './integer.ts'
 import { count, memberList } from './replies.ts'
@@ -68,24 +69,63 @@ function entriesOf(keyspace: Keyspace, key: Bytes): readonly Entry[] {
   return keyspace.sortedSets.slice(key, 0, keyspace.sortedSets.count(key))
 }
 
-/** Returns the result ordered by ascending score. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
-export function combined(
+/** A lookup costs as much as reading this many members in order. */
+const entriesPerLookup = 4
+
+interface Source {
+  readonly size: number
+  /** Returns all entries, or at least those whose members are in `wanted`. */
+  entries(wanted?: ReadonlyMap<string, number>): readonly Entry[]
+}
+
+/** Throws WRONG_TYPE, and REPLY_TOO_LARGE below `featureLevels.proportionalCosts`, which reads every source whole. */
+function sourceOf(keyspace: Keyspace, key: Bytes): Source {
+  if (keyspace.level < featureLevels.proportionalCosts) {
+    const all = entriesOf(keyspace, key)
+    return { size: all.length, entries: () => all }
+  }
+  const size = sizeOf(keyspace, key)
+  const isSet = keyspace.type(key) === 'set'
+  const entries = (wanted?: ReadonlyMap<string, number>) =>
+    wanted === undefined || size <= entriesPerLookup * wanted.size
+      ? entriesOf(keyspace, key)
+      : [...wanted.keys()].flatMap(member => {
+          const score = scoreIn(keyspace, { key, isSet }, fromLatin1(member))
+          return score === undefined ? [] : { member, score }
+        })
+  return { size, entries }
+}
+
+function scoreIn(keyspace: Keyspace, { key, isSet }: { key: Bytes; isSet: boolean }, member: Bytes): number | undefined {
+  if (!isSet) return keyspace.sortedSets.score(key, member)
+  return keyspace.sets.has(key, member) ? 1 : undefined
+}
+
+/**
+ * Returns the result ordered by ascending score. `wholeSizeOf` is given if the keyspace has only excerpts of the keys.
+ * Throws WRONG_TYPE, REPLY_TOO_LARGE.
+ */
+function combined(
   keyspace: Keyspace,
-  { keys, weights, aggregate }: Pick<Query, 'keys' | 'weights' | 'aggregate'>,
+  { keys, weights, aggregate }: Query,
   operation: ZsetOperation,
+  wholeSizeOf?: (key: Bytes) => number,
 ): Entry[] {
-  const sources = keys.map((key, i) => ({ entries: entriesOf(keyspace, key), weight: weights[i]! }))
+  const sources = keys.map((key, i) => {
+    const { size, entries } = sourceOf(keyspace, key)
+    return { size: wholeSizeOf?.(key) ?? size, entries, weight: weights[i]! }
+  })
   const scores = new Map<string, number>()
   if (operation === 'difference') {
-    for (const { member, score } of sources[0]!.entries) scores.set(member, score)
-    for (const { entries } of sources.slice(1)) for (const { member } of entries) scores.delete(member)
+    for (const { member, score } of sources[0]!.entries()) scores.set(member, score)
+    for (const { entries } of sources.slice(1)) for (const { member } of entries(scores)) scores.delete(member)
     return ordered(scores)
   }
   // Like Redis, start with the smallest set, because a sum of doubles depends on the order.
-  sources.sort((a, b) => a.entries.length - b.entries.length)
+  sources.sort((a, b) => a.size - b.size)
   for (const [i, { entries, weight }] of sources.entries()) {
     const seen = operation === 'intersection' && i > 0 ? new Map<string, number>() : scores
-    for (const { member, score } of entries) {
+    for (const { member, score } of entries(seen === scores ? undefined : scores)) {
       // Like Redis, replace NaN with 0 in a member's first score, but for later scores of an intersection only in the
       // sum.
       const weighted = seen === scores ? numberOr0(score * weight) : score * weight
@@ -120,6 +160,15 @@ interface About {
 
 const options = '[WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]'
 
+type Run = (keyspace: Keyspace, args: readonly Bytes[], wholeSizeOf?: (key: Bytes) => number) => Reply
+
+function runnersOf(kind: ZsetOperation, run: Run): Pick<Command, 'run' | 'excerpt'> {
+  const whole: Pick<Command, 'run'> = { run: (keyspace, args) => run(keyspace, args) }
+  if (kind === 'union') return whole
+  if (kind === 'difference') return { ...whole, excerpt: () => ({ kind }) }
+  return { ...whole, excerpt: args => ({ kind, run: (keyspace, sizeOf) => run(keyspace, args, sizeOf) }) }
+}
+
 /** Defines ZUNION, ZINTER and ZDIFF. */
 export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, redisSince }: About): Command {
   const parseArgs = (args: readonly Bytes[]) => parse(name, args, operation, false)
@@ -138,10 +187,10 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
     since: 3,
     across: 'read',
     check: args => void parseArgs(args),
-    run(keyspace, args) {
+    ...runnersOf(operation, (keyspace, args, wholeSizeOf) => {
       const query = parseArgs(args)
-      return memberList(combined(keyspace, query, operation), query.withScores, keyspace.keys.limits)
-    },
+      return memberList(combined(keyspace, query, operation, wholeSizeOf), query.withScores, keyspace.keys.limits)
+    }),
   })
 }
 
@@ -162,8 +211,8 @@ export function storedZsetAlgebra(
     since: 3,
     across: 'stored',
     check: args => void parseArgs(args),
-    run: (keyspace, args) =>
-      count(keyspace.sortedSets.replace(args[0]!, combined(keyspace, parseArgs(args), operation))),
+    ...runnersOf(operation, (keyspace, args, wholeSizeOf) =>
+      count(keyspace.sortedSets.replace(args[0]!, combined(keyspace, parseArgs(args), operation, wholeSizeOf)))),
   })
 }
 
@@ -173,13 +222,22 @@ export function commonCount(keyspace: Keyspace, keys: readonly Bytes[], limit: n
     .map(key => ({ key, isSet: keyspace.type(key) === 'set', size: sizeOf(keyspace, key) }))
     .sort((a, b) => a.size - b.size)
   let found = 0
-  for (const { member } of entriesOf(keyspace, smallest!.key)) {
+  const isPaged = keyspace.level >= featureLevels.proportionalCosts
+  for (const { member } of isPaged ? pagedEntries(keyspace, smallest!.key) : entriesOf(keyspace, smallest!.key)) {
     const name = fromLatin1(member)
-    const isIn = ({ key, isSet }: { key: Bytes; isSet: boolean }) =>
-      isSet ? keyspace.sets.has(key, name) : keyspace.sortedSets.score(key, name) !== undefined
-    if (others.every(isIn) && ++found === limit) break
+    if (others.every(other => scoreIn(keyspace, other, name) !== undefined) && ++found === limit) break
   }
   return found
+}
+
+const pageEntries = 256
+
+/** Like `entriesOf`, for a caller that may stop early. */
+function* pagedEntries(keyspace: Keyspace, key: Bytes): Generator<Entry> {
+  if (keyspace.type(key) === 'set') for (const [member] of keyspace.sets.all(key)) yield { score: 1, member }
+  else
+    for (let from = 0; from < keyspace.sortedSets.count(key); from += pageEntries)
+      yield* keyspace.sortedSets.slice(key, from, from + pageEntries)
 }
 
 function sizeOf(keyspace: Keyspace, key: Bytes): number {

@@ -1,6 +1,6 @@
 /** Sorted set commands. ZADD has its own file. */
 
-import { shuffled } from '../../keyspace/types/choice.ts'
+import { chooseIndexes } from '../../keyspace/types/choice.ts'
 import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read, write } from '../command.ts'
@@ -189,6 +189,11 @@ const zrangestore = write({
   redis: { since: '6.2.0', group: 'sorted-set', flags: 'denyoom', reply: 'integer' },
   since: 3,
   across: 'stored',
+  excerpt: args => ({
+    kind: 'search',
+    search: { command: zrange.name, args: args.slice(1) },
+    args: [args[0]!, args[1]!, fromLatin1('0'), fromLatin1('-1')],
+  }),
   check: args => void parseZrangestore(args),
   run(keyspace, args) {
     const [destination, source] = args as [Bytes, Bytes]
@@ -247,10 +252,9 @@ const zrandmember = read({
     const at = (rank: number) => sortedSets.slice(key!, rank, rank + 1)
     if (countText === undefined)
       return members === 0 ? nil : valueOrNil(fromLatin1(at(random.below(members))[0]!.member))
-    const { count, mayRepeat } = readFittingChoice(countText, keyspace.keys, () => members)
+    const choice = readFittingChoice(countText, keyspace.keys, () => members)
     if (members === 0) return { kind: 'list', items: [] }
-    const ranks = Array.from({ length: mayRepeat ? count : members }, (_, i) => i)
-    const chosen = mayRepeat ? ranks.map(() => random.below(members)) : shuffled(ranks, count, random)
+    const chosen = chooseIndexes(members, choice, random)
     const entries =
       chosen.length < members / 8 ? chosen.flatMap(at) : entriesAt(sortedSets.slice(key!, 0, members), chosen)
     return memberList(entries, option !== undefined, keyspace.keys.limits)
@@ -318,6 +322,7 @@ const zintercard = read({
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'integer' },
   since: 3,
   across: 'read',
+  excerpt: args => ({ kind: 'intersection', limit: parseZintercard(args).limit }),
   check: args => void parseZintercard(args),
   run(keyspace, args) {
     const { keys, limit } = parseZintercard(args)

@@ -201,7 +201,7 @@ function* follow(plan: Plan, name: string): Sequence {
   return step
 }
 
-const isValueRead = (command: string) => /^(GET|LRANGE|[HSZ]SCAN)$/.test(command)
+const isValueRead = (command: string) => /^(GET|[LZ]RANGE|[HSZ]SCAN|SMISMEMBER|ZMSCORE|GEO\w+)$/.test(command)
 
 function* store(operations: readonly Operation[]): Sequence {
   for (const { command, args } of operations) {
