@@ -69,6 +69,8 @@ export interface Command {
   readonly touchesAnyKey?: true
   /** True if the work grows with the stored data. From feature level 5, one node runs it, off the main thread if it is long. */
   readonly mayBeLarge?: true
+  /** For a read: what it chooses from by rank, which may first have to be counted (`StateMachine.countAhead`). */
+  readonly draws?: 'keys' | 'elements'
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean
   /** True if an argument holds many values. The value limit then applies to each of them, not to the argument. */
@@ -106,8 +108,8 @@ export interface Command {
   readonly across?: 'read' | 'stored' | 'updated' | 'pop'
   /** With `across`: the members of its sources that the command needs. Without it, they are read whole. */
   readonly excerpt?: (args: readonly Bytes[]) => Excerpt
-  /** For `keys: 'shard-by-shard'`: returns the first step. Throws RoundhouseError. */
-  readonly plan?: (args: readonly Bytes[], shardCount: number, random: Random) => Plan
+  /** For `keys: 'shard-by-shard'`: returns the first step. `level` is as in `PrepareContext`. Throws RoundhouseError. */
+  readonly plan?: (args: readonly Bytes[], shardCount: number, random: Random, level?: number) => Plan
   /**
    * Validates what it can without the state or the clock. It runs on the node that receives the call, so that a
    * malformed call is not forwarded. `level` is that of the entry if a script makes the call. Throws RoundhouseError.
@@ -157,7 +159,7 @@ const blank: Record<keyof Command, undefined> = {
   touchesAnyKey: undefined, isReplyLong: undefined, bundlesValues: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
-  prepare: undefined, mayBeLarge: undefined, carriesElements: undefined, excerpt: undefined,
+  prepare: undefined, mayBeLarge: undefined, carriesElements: undefined, excerpt: undefined, draws: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {

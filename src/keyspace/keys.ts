@@ -8,7 +8,8 @@ import { countText, damagedKey, undecodableText } from './damage.ts'
 import { Flushes } from './flushes.ts'
 import { isOffsetRow } from './groups/rows.ts'
 import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
-import { getReplaced, type RowStore } from './rows/row-store.ts'
+import { LongRow } from './rows/long-row.ts'
+import { getPaged, getReplaced, putRow, type RowStore } from './rows/row-store.ts'
 import {
   decodeField,
   decodeHeader,
@@ -176,11 +177,20 @@ export class Keys {
     // enough to be truncated.
     const row = this.rowOf(name)
     const { flushedBefore } = this
+    if (hasValue && this.level >= featureLevels.proportionalCosts) return this.loadPaged(row, flushedBefore)
     const bytes =
       isReplaced && flushedBefore === 0 ? getReplaced(this.rows, row) : this.rows.get(row, !hasValue)
     if (bytes === undefined || (flushedBefore > 0 && revisionOfHeader(bytes) < flushedBefore))
       return undefined
     return decodeHeader(bytes, hasValue)
+  }
+
+  /** A script in an entry of an earlier feature level pays for every byte of a long string instead. */
+  private loadPaged(row: string, flushedBefore: number): Header | undefined {
+    const found = getPaged(this.rows, row)
+    if (found === undefined) return undefined
+    const header = LongRow.of(found)?.header() ?? decodeHeader(found as Bytes)
+    return header.revision < flushedBefore ? undefined : header
   }
 
   /** Whether the key has a header, which may be expired or flushed. */
@@ -317,7 +327,9 @@ export class Keys {
     }
     header.revision = revision
     const row = this.rowOf(name)
-    this.rows.put(row, encodeHeader(header, this.arena))
+    if (header.type === 'string' && header.long !== undefined)
+      putRow(this.rows, row, LongRow.ofHeader(header, header.long))
+    else this.rows.put(row, encodeHeader(header, this.arena))
     if (revision === this.revision) this.onKey(row, 'set', events)
   }
 

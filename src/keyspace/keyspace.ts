@@ -27,6 +27,7 @@ import { Hashes } from './types/hashes.ts'
 import { Lists } from './types/lists.ts'
 import { Sets } from './types/sets.ts'
 import { SortedSets } from './types/sorted-sets.ts'
+import { StringParts } from './types/strings.ts'
 
 /** A flush deletes up to this many keys of a database in a shard one by one, so that watches can report them. */
 export const reportedKeysMax = 200
@@ -333,6 +334,20 @@ export class Keyspace {
   getIfString(key: Bytes): Bytes | undefined {
     const header = this.keys.find(toLatin1(key))
     return header?.type === 'string' ? header.value : undefined
+  }
+
+  /** For a command that needs only parts of a string. Throws WRONG_TYPE. */
+  getParts(key: Bytes): StringParts {
+    return new StringParts(this.keys.findTyped(toLatin1(key), 'string'))
+  }
+
+  /** Stores what `getParts` has returned for the key, with its changes. The key keeps its expiry. */
+  putParts(key: Bytes, { header, long, short }: StringParts): void {
+    if (long === undefined) this.putString(key, short, 'keep')
+    else {
+      const { revision, expiresAtMs } = header!
+      this.keys.store(toLatin1(key), { type: 'string', revision, expiresAtMs, value: short, long })
+    }
   }
 
   /** Sets a string value, overwriting a key of any type. */

@@ -1,8 +1,10 @@
+import { featureLevels } from '../feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { type Keys, sizeOf } from './keys.ts'
 import { limits } from './limits.ts'
 import { isLongName, isMemberRow } from './rows/element-names.ts'
+import { rowAt } from './rows/ranks.ts'
 import {
   decodeHeader,
   decodeScore,
@@ -14,7 +16,8 @@ import {
   prefixes,
   scoreBytes,
 } from './rows/rows.ts'
-import { randomPosition } from './types/choice.ts'
+import { randomIndexes } from './types/choice.ts'
+import { neighborsMax, randomPosition } from './types/descent.ts'
 
 /**
  * Paginated scans over keys or over the elements of one key. The cursor is the last name visited. Rows are ordered by
@@ -165,17 +168,25 @@ export function countExpiring(keys: Keys, rowsMax: number): number | null {
   return found
 }
 
-/** The most rows that a random choice visits after its starting position. */
+/** The most rows that a random choice visits. */
 const probesMax = 500
-/** The number of keys after a random position from which one is picked. */
-const neighborsMax = 64
 
 /**
- * Returns a random live key, or undefined if none was found. The choice is uniform in a shard of up to 64 keys. In a
- * larger shard it picks among the keys after a random position (`randomPosition`), which favors keys with few neighbors.
+ * Returns a random live key, or undefined if none was found. The choice is uniform, except while a flush is being swept, because
+ * the count then lacks the flushed headers.
  */
 export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   const random: Random = new Prng(seed)
+  if (keys.level >= featureLevels.proportionalCosts && keys.flushedBefore === 0) {
+    const { count } = keys
+    let probes = 0
+    for (const rank of randomIndexes(count, false, random)) {
+      const row = rowAt(keys.rows, prefixes.header, count, rank)
+      if (row !== null && keys.isLive(decodeHeader(row[1], false)))
+        return fromLatin1(row[0].slice(prefixes.header.length))
+      if (++probes === probesMax) break
+    }
+  }
   const cursor =
     keys.count <= neighborsMax ? prefixes.header : randomPosition(keys.rows, prefixes.header, random)
   const found = neighbors(keys, cursor)

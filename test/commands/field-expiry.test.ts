@@ -63,7 +63,10 @@ describe('the expiry of hash fields', () => {
       ['HEXPIRE h -1 FIELDS 1 a', '-ERR invalid expire time, must be >= 0'],
       ['HPEXPIREAT h 70368744177664 FIELDS 1 a', "-ERR invalid expire time in 'hpexpireat' command"],
       ['HEXPIRE h 1 FIELDS 0 a', '-ERR Parameter `numFields` should be greater than 0'],
-      ['HEXPIRE h 1 NX XX FIELDS 1 a', '-ERR Mandatory argument FIELDS is missing or not at the right position'],
+      [
+        'HEXPIRE h 1 NX XX FIELDS 1 a',
+        '-ERR Mandatory argument FIELDS is missing or not at the right position',
+      ],
       ['HEXPIRE h 1 FIELDS 1 a b', '-ERR The `numfields` parameter must match the number of arguments'],
       ['HEXPIRE h 1 NX FIELDS 3 a b', '-ERR The `numfields` parameter must match the number of arguments'],
       ['HTTL h FIELDS 2 a', '-ERR The `numfields` parameter must match the number of arguments'],

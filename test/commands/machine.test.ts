@@ -4,6 +4,7 @@ import type { Command } from '../../src/commands/command.ts'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { clockEnvelope, StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
+import { supportedLevel } from '../../src/feature-levels.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
@@ -65,7 +66,10 @@ describe('the state machine', () => {
       operations: [shard.operation('SET', 'a', '2'), { command: 'NOPE', args: [] }],
     })
     assert.throws(() => shard.machine.apply(2, unknown), rejection('UNSUPPORTED_ENTRY'))
-    assert.throws(() => shard.machine.apply(2, Uint8Array.of(9)), rejection('UNSUPPORTED_ENTRY'))
+    assert.throws(
+      () => shard.machine.apply(2, Uint8Array.of(supportedLevel + 1)),
+      rejection('UNSUPPORTED_ENTRY'),
+    )
     assert.throws(() => shard.machine.apply(2, Uint8Array.of(1, 0)), rejection('CORRUPT'))
     assert.deepEqual(shard.dump(), before)
     assert.deepEqual([shard.machine.revision, shard.machine.logClockMs], [1, shard.nowMs])

@@ -35,10 +35,10 @@ class Shards {
     let step: Plan | Reply = command.plan!(parsed, this.all.length, this.random)
     while ('request' in step)
       step = step.next(
-        step.request.map(({ shard, args }) => {
+        step.request.map(({ shard, command: part = name, args }) => {
           this.requested++
           const { nowMs } = this.all[shard]!
-          const result = this.all[shard]!.read(name, [...args], nowMs)
+          const result = this.all[shard]!.read(part, [...args], nowMs)
           assert.ok(result.kind === 'reply', `${name}: ${result.kind}`)
           return result.reply
         }),
@@ -383,6 +383,15 @@ describe('RANDOMKEY', () => {
         .filter(key => key !== '3' && key !== '4')
         .sort(),
     )
+  })
+
+  it('favors neither unusual names nor the keys of a small shard', () => {
+    const shards = new Shards(4)
+    const rare = ['{a}vip:1', '{a}vip:2', '{b}vip:3', '{c}vip:4', '{d}vip:5']
+    for (const key of rare) shards.of(key).call('SET', key, 'v')
+    shards.of('{a}').call('MSET', ...numbers(995).flatMap(n => [`{a}user:${n}`, 'v']))
+    const hits = Array.from({ length: 6_000 }, () => draw(shards)!).filter(key => rare.includes(key)).length
+    assert.ok(hits > 15 && hits < 50, `${hits} instead of about 30`)
   })
 
   it('samples the whole of a large database', () => {

@@ -1,9 +1,9 @@
 /** Bitmap commands, which address the bits of a string. */
 
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { parseBitFields, runBitFields } from '../shared/bit-fields.ts'
-import { bitAt, bitsOf, grownTo, parseBitOffset, parseBitRange, stringAt } from '../shared/bits.ts'
+import { bitAt, bitsOf, bytesAround, parseBitOffset, parseBitRange, stringAt } from '../shared/bits.ts'
 import { rejectOptions, rejectSyntax } from '../shared/errors.ts'
 import { parseAmount, parseSafeInteger } from '../shared/integer.ts'
 import { count } from '../shared/replies.ts'
@@ -20,12 +20,13 @@ const setbit = write({
   },
   run(keyspace, [key, offsetText, bit]) {
     const offset = parseBitOffset(offsetText!)
-    const value = grownTo(keyspace.getString(key!), offset + 1)
-    const old = bitAt(value, offset)
+    const string = keyspace.getParts(key!)
+    const byte = bytesAround(string, offset, 1)
+    const old = bitAt(byte, offset & 7)
     const mask = 1 << (7 - (offset & 7))
-    value[offset >>> 3] =
-      parseSafeInteger(bit!) === 1 ? value[offset >>> 3]! | mask : value[offset >>> 3]! & ~mask
-    keyspace.putString(key!, value, 'keep')
+    byte[0] = parseSafeInteger(bit!) === 1 ? byte[0]! | mask : byte[0]! & ~mask
+    string.write(offset >>> 3, byte)
+    keyspace.putParts(key!, string)
     return count(old)
   },
 })
@@ -37,7 +38,11 @@ const getbit = read({
   redis: { since: '2.2.0', group: 'bitmap', flags: 'fast', reply: 'integer' },
   since: 3,
   check: ([, offset]) => void parseBitOffset(offset!),
-  run: (keyspace, [key, offset]) => count(bitAt(stringAt(keyspace, key!), parseBitOffset(offset!))),
+  run(keyspace, [key, offsetText]) {
+    const string = keyspace.getParts(key!)
+    const offset = parseBitOffset(offsetText!)
+    return count(bitAt(bytesAround(string, offset, 1), offset & 7))
+  },
 })
 
 const onesIn = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll('0', '').length)
@@ -54,11 +59,14 @@ const bitcount = read({
     parseBitRange(range)
   },
   run(keyspace, [key, ...range]) {
-    const value = stringAt(keyspace, key!)
+    const string = keyspace.getParts(key!)
     const { start, end } = parseBitRange(range)
     // Offsets before the string are clamped to its first byte, but a reversed negative range is empty.
     if (start < 0 && end !== null && end < 0 && start > end) return count(0)
-    let [at, to] = bitsOf(value, parseBitRange(range))
+    const [from, last] = bitsOf(string, parseBitRange(range))
+    const value = string.read(from >>> 3, Math.ceil(last / 8))
+    let at = from & 7
+    const to = at + last - from
     let ones = 0
     while (at < to) {
       if (at % 8 === 0 && at + 8 <= to) {
@@ -69,6 +77,8 @@ const bitcount = read({
     return count(ones)
   },
 })
+
+const searchedBits = 8 * 4_096
 
 const bitpos = read({
   name: 'BITPOS',
@@ -84,19 +94,25 @@ const bitpos = read({
   },
   run(keyspace, [key, bit, ...rangeArgs]) {
     const wanted = Number(parseAmount(bit!))
-    const value = stringAt(keyspace, key!)
+    const string = keyspace.getParts(key!)
     if (!keyspace.has(key!)) return count(wanted === 1 ? -1 : 0)
     const range = parseBitRange(rangeArgs)
-    const [from, to] = bitsOf(value, range)
+    const [from, to] = bitsOf(string, range)
     if (from === to) return count(-1)
     const dull = wanted === 1 ? 0 : 0xff
     for (let at = from; at < to; ) {
-      if (at % 8 === 0 && value[at / 8] === dull) at += 8
-      else if (bitAt(value, at) === wanted) return count(at < to ? at : -1)
-      else at++
+      // The first match is often near, so the string is read in parts.
+      const start = at - (at & 7)
+      const end = Math.min(to, start + searchedBits)
+      const part = string.read(start / 8, Math.ceil(end / 8))
+      while (at < end) {
+        if (at % 8 === 0 && part[(at - start) / 8] === dull) at += 8
+        else if (bitAt(part, at - start) === wanted) return count(at)
+        else at++
+      }
     }
     // Without an explicit end, the string counts as followed by zeros.
-    return count(wanted === 0 && range.end === null ? value.length * 8 : -1)
+    return count(wanted === 0 && range.end === null ? string.length * 8 : -1)
   },
 })
 
@@ -154,11 +170,13 @@ const bitfield = write({
   run(keyspace, [key, ...args]) {
     const fields = parseBitFields(args)
     const written = fields.filter(({ kind }) => kind !== 'get')
-    if (written.length === 0) return runBitFields(stringAt(keyspace, key!), fields)
+    const string = keyspace.getParts(key!)
+    if (written.length === 0) return runBitFields(string, fields)
+    // The string grows even if a write fails by its overflow rule.
     const bits = Math.max(...written.map(({ offset, width }) => offset + width))
-    const value = grownTo(keyspace.getString(key!), bits)
-    const reply = runBitFields(value, fields)
-    keyspace.putString(key!, value, 'keep')
+    string.write(Math.ceil(bits / 8), emptyBytes)
+    const reply = runBitFields(string, fields)
+    keyspace.putParts(key!, string)
     return reply
   },
 })
@@ -174,7 +192,7 @@ const bitfieldRo = read({
     if (parseBitFields(fields).some(({ kind }) => kind !== 'get'))
       rejectOptions('BITFIELD_RO only supports the GET subcommand')
   },
-  run: (keyspace, [key, ...fields]) => runBitFields(stringAt(keyspace, key!), parseBitFields(fields)),
+  run: (keyspace, [key, ...fields]) => runBitFields(keyspace.getParts(key!), parseBitFields(fields)),
 })
 
 export const bitmapCommands = [setbit, getbit, bitcount, bitpos, bitop, bitfield, bitfieldRo]

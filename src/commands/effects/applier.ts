@@ -10,17 +10,18 @@
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { LongRow, type RowValue } from '../../keyspace/rows/long-row.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
-import type { RecordWriter, RowStore } from '../../keyspace/rows/row-store.ts'
+import { getPaged, type RecordWriter, type RowStore } from '../../keyspace/rows/row-store.ts'
 import { numberKey, prefixes, readCount, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import type { Pausable } from '../../lib/pausable.ts'
 import type { Envelope } from '../machine/envelope.ts'
 import type { Applied } from '../machine/operations.ts'
 import { decodeResult } from '../shared/entry-result.ts'
-import { ChangeReader, type ChangeVisitor, isGeoObjectRow } from './changes.ts'
+import { ChangeReader, type ChangeVisitor, type Edit, isGeoObjectRow } from './changes.ts'
 import { type ComputedWrite, type EntryHead, readHead, readWrites } from './entry.ts'
 import { mayPass } from './passing.ts'
 import type { WatchedChanges } from './watched-changes.ts'
@@ -34,7 +35,7 @@ export interface ApplierOptions {
   /** Advances the log clock, and starts an entry in the keyspace. */
   readonly startWrite: (revision: number, timestampMs: number, term: number) => void
   /** Called before a row changes. */
-  readonly noteRow: (row: string, value: Bytes | null) => void
+  readonly noteRow: (row: string, value: RowValue | null) => void
 }
 
 interface Entry {
@@ -181,13 +182,21 @@ export class EffectsApplier implements ChangeVisitor {
     return writer.finish()
   }
 
-  row(key: string, value: Bytes | null, events: string): void {
+  row(key: string, value: RowValue | null, events: string): void {
     const { rows, keyspace, watched, noteRow } = this.options
     // The views of paginated queries are maintained by the commands, which have not run here.
     if (isGeoObjectRow(key)) keyspace.geoObjects.reload()
     watched.add(key, value, events)
     noteRow(key, value)
     rows.commitRow(key, value)
+  }
+
+  edit(key: string, { head, length, patches }: Edit, events: string): void {
+    const old = getPaged(this.options.base, key)
+    let bytes = (old && LongRow.of(old))?.value.bytes
+    if (bytes === undefined) throw new Malformed('an edit of a key that is not a long string')
+    for (const [at, part] of patches) bytes = bytes.with(at, part)
+    this.row(key, new LongRow(head, { bytes: bytes.with(length, emptyBytes), origin: null }), events)
   }
 
   get records(): RecordWriter {

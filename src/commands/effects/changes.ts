@@ -7,19 +7,24 @@
  *  2 append   sized log · varint first offset · sized stamp · varint count · each: sized packed records
  *  3 trim     sized log · varint start
  *  4 drop     sized log
+ *  5 edit     sized row key · sized head · varint length · varint count · each: varint position, sized bytes · sized events
  * ```
+ * An edit changes parts of a long string (keyspace/rows/long-row.ts). Only a write of feature level 9 makes one.
  */
+import { largestLimits } from '../../keyspace/limits.ts'
 import { namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
+import { bytesOf, LongRow, type RowValue } from '../../keyspace/rows/long-row.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RecordWriter } from '../../keyspace/rows/row-store.ts'
 import { prefixes } from '../../keyspace/rows/rows.ts'
 import type { EventSource } from '../../keyspace/watch/changes.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import { type Bytes, latin1Of } from '../../lib/bytes.ts'
+import { type Bytes, copyOf, latin1Of } from '../../lib/bytes.ts'
 import { asPacked } from '../../lib/packed.ts'
+import type { Patch } from '../../lib/paged-bytes.ts'
 
-const kinds = { put: 0, delete: 1, append: 2, trim: 3, drop: 4 } as const
+const kinds = { put: 0, delete: 1, append: 2, trim: 3, drop: 4, edit: 5 } as const
 const headerCode = prefixes.header.charCodeAt(0)
 const geoObjectCode = prefixes.geoObject.charCodeAt(0)
 /** Storage accepts no other row keys. */
@@ -34,9 +39,15 @@ export function encodeChanges(rows: Overlay, events: EventSource): Bytes {
     writer.byte(kind)
     writer.sizedLatin1(name)
   }
-  const row = (key: string, value: Bytes | null) => {
-    start(value === null ? kinds.delete : kinds.put, key)
-    if (value !== null) writer.sized(value)
+  const row = (key: string, value: RowValue | null) => {
+    if (value instanceof LongRow && value.value.origin?.row === key) {
+      start(kinds.edit, key)
+      const { bytes, origin } = value.value
+      writeEdit(writer, { head: value.head, length: bytes.length, patches: bytes.patchesSince(origin.bytes) })
+    } else {
+      start(value === null ? kinds.delete : kinds.put, key)
+      if (value !== null) writer.sized(bytesOf(value))
+    }
     if (isKeyHeader(key)) writer.sizedLatin1(events.of(key))
   }
   rows.visit(row, {
@@ -56,9 +67,37 @@ export function encodeChanges(rows: Overlay, events: EventSource): Bytes {
   return writer.finish()
 }
 
+export interface Edit {
+  readonly head: Bytes
+  readonly length: number
+  readonly patches: readonly Patch[]
+}
+
+function writeEdit(writer: ByteWriter, { head, length, patches }: Edit): void {
+  writer.sized(head)
+  writer.varint(length)
+  writer.varint(patches.length)
+  for (const [at, bytes] of patches) {
+    writer.varint(at)
+    writer.sized(bytes)
+  }
+}
+
+/** Throws Malformed. */
+function readEdit(reader: ByteReader): Edit {
+  const head = reader.sized()
+  const length = reader.varint()
+  const patches = Array.from({ length: reader.count() }, (): Patch => [reader.varint(), reader.sized()])
+  if (length > largestLimits.valueBytesMax || patches.some(([at, bytes]) => at + bytes.length > length))
+    throw new Malformed('an edit beyond the end of its string')
+  // The row would otherwise keep the whole entry in memory.
+  return { head: copyOf(head, 0, head.length), length, patches }
+}
+
 export interface ChangeVisitor {
   /** `value` is a view of the input, or null for a deletion. */
   row(key: string, value: Bytes | null, events: string): void
+  edit(key: string, edit: Edit, events: string): void
   readonly records: RecordWriter
 }
 
@@ -94,7 +133,8 @@ export class ChangeReader {
     if (kind === kinds.put || kind === kinds.delete) {
       const value = kind === kinds.put ? reader.sized() : null
       visitor.row(name, value, isKeyHeader(name) ? reader.name() : '')
-    } else if (kind === kinds.append) {
+    } else if (kind === kinds.edit) visitor.edit(name, readEdit(reader), reader.name())
+    else if (kind === kinds.append) {
       const [first, stamp] = [reader.varint(), reader.sized()]
       const records = Array.from({ length: reader.count() }, () => asPacked(reader.sized()))
       visitor.records.append(name, first, records, stamp)
@@ -106,4 +146,8 @@ export class ChangeReader {
 
 function ignore(): void {}
 
-const skipping: ChangeVisitor = { row: ignore, records: { append: ignore, trim: ignore, drop: ignore } }
+const skipping: ChangeVisitor = {
+  row: ignore,
+  edit: ignore,
+  records: { append: ignore, trim: ignore, drop: ignore },
+}

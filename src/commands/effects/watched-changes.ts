@@ -1,4 +1,5 @@
 import type { Flushes } from '../../keyspace/flushes.ts'
+import type { RowValue } from '../../keyspace/rows/long-row.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { systemRows } from '../../keyspace/rows/rows.ts'
 import { type ChangeRing, changeLimits } from '../../keyspace/watch/changes.ts'
@@ -7,7 +8,7 @@ import { isGeoObjectRow, isKeyHeader } from './changes.ts'
 
 interface RowChange {
   readonly row: string
-  readonly value: Bytes | null
+  readonly value: RowValue | null
   readonly old: Bytes | undefined
   readonly events: string
 }
@@ -33,7 +34,7 @@ export class WatchedChanges {
   }
 
   /** Must be called before the row changes. Of a key, a ring needs the old row only for a deletion, and only its start. */
-  add(row: string, value: Bytes | null, events: string): void {
+  add(row: string, value: RowValue | null, events: string): void {
     const isGeoObject = isGeoObjectRow(row)
     const held = isGeoObject
       ? this.geoObjects

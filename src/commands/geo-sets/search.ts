@@ -156,7 +156,12 @@ export function parseSearch(args: readonly Bytes[], { command, starts, stores }:
 }
 
 /** `reader` is the command that only finds the members, and `args` are those of the search. */
-export function excerptOf(reader: string, key: Bytes, args: readonly Bytes[], { center, storeArguments }: GeoSearch): Excerpt {
+export function excerptOf(
+  reader: string,
+  key: Bytes,
+  args: readonly Bytes[],
+  { center, storeArguments }: GeoSearch,
+): Excerpt {
   const search = { command: reader, args: [key, ...args.filter((_, at) => !storeArguments.includes(at))] }
   return 'member' in center ? { kind: 'search', search, center: center.member } : { kind: 'search', search }
 }

@@ -69,7 +69,10 @@ export function checkConditionalFields(args: readonly Bytes[], form: FieldsForm)
 }
 
 /** Returns the fields of `key FIELDS numfields field [field …]`. Throws SYNTAX. */
-export function onlyFields(args: readonly Bytes[], invalidCount = 'Number of fields must be a positive integer'): readonly Bytes[] {
+export function onlyFields(
+  args: readonly Bytes[],
+  invalidCount = 'Number of fields must be a positive integer',
+): readonly Bytes[] {
   if (wordOf(args[1]!) !== 'FIELDS')
     rejectOptions('Mandatory argument FIELDS is missing or not at the right position')
   if (fieldCount(args[2], invalidCount) !== args.length - 3)

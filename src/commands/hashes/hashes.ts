@@ -198,6 +198,7 @@ const hincrbyfloat = write({
 
 const hrandfield = read({
   name: 'HRANDFIELD',
+  draws: 'elements',
   summary: 'Returns one random field, or count fields; a negative count allows repeats',
   usage: 'key [count [WITHVALUES]]',
   returns: { default: 'value', count: 'list', WITHVALUES: 'entries' },

@@ -1,3 +1,4 @@
+import type { StringParts } from '../../keyspace/types/strings.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 
 /**
@@ -20,11 +21,14 @@ const headerBytes = 16
 const denseBytes = headerBytes + (registerCount * 6) / 8
 const sparseBytesMax = 3_000
 const sparseValueMax = 32
+const [staleAt, staleBit] = [15, 0x80]
+
+const magic = fromLatin1('HYLL')
+const hasHeader = (value: Bytes) => value.length >= headerBytes && magic.every((byte, i) => value[i] === byte)
 
 /** Returns undefined if the value is not a HyperLogLog. */
 export function decodeRegisters(value: Bytes): Uint8Array | undefined {
-  const magic = [...'HYLL'].every((char, i) => value[i] === char.charCodeAt(0))
-  if (!magic || value.length < headerBytes) return undefined
+  if (!hasHeader(value)) return undefined
   const registers = new Uint8Array(registerCount)
   if (value[4] === 0) {
     if (value.length !== denseBytes) return undefined
@@ -51,8 +55,8 @@ export function decodeRegisters(value: Bytes): Uint8Array | undefined {
 export function encodeRegisters(registers: Uint8Array): Bytes {
   const runs = sparseRuns(registers)
   const value = new Uint8Array(runs === null ? denseBytes : headerBytes + runs.length)
-  value.set(fromLatin1('HYLL'))
-  value[15] = 0x80
+  value.set(magic)
+  value[staleAt] = staleBit
   if (runs !== null) {
     value[4] = 1
     value.set(runs, headerBytes)
@@ -76,25 +80,110 @@ function sparseRuns(registers: Uint8Array): number[] | null {
     const lengthMax = value === 0 ? registerCount : 4
     let length = 1
     while (length < lengthMax && registers[at + length] === value) length++
-    if (value > 0) runs.push(0x80 | ((value - 1) << 2) | (length - 1))
-    else if (length <= 64) runs.push(length - 1)
-    else runs.push(0x40 | ((length - 1) >>> 8), (length - 1) & 0xff)
+    writeRun(runs, value, length)
     if (headerBytes + runs.length > sparseBytesMax) return null
     at += length
   }
   return runs
 }
 
-/** Returns true if the element changed a register. */
-export function addElement(registers: Uint8Array, element: Bytes): boolean {
+function writeRun(out: number[], value: number, length: number): void {
+  if (value > 0)
+    for (let left = length; left > 0; left -= 4) out.push(0x80 | ((value - 1) << 2) | (Math.min(4, left) - 1))
+  else if (length > 64) out.push(0x40 | ((length - 1) >>> 8), (length - 1) & 0xff)
+  else if (length > 0) out.push(length - 1)
+}
+
+/** The register of an element, and the value that it raises the register to. */
+export type Observation = readonly [register: number, value: number]
+
+export function observationOf(element: Bytes): Observation {
   const hash = murmur64(element)
-  const register = Number(hash & BigInt(registerCount - 1))
   let rest = (hash >> 14n) | (1n << 50n)
   let zeros = 1
   for (; (rest & 1n) === 0n; rest >>= 1n) zeros++
-  if (registers[register]! >= zeros) return false
-  registers[register] = zeros
+  return [Number(hash & BigInt(registerCount - 1)), zeros]
+}
+
+/** Returns true if that changed a register. */
+export function observe(registers: Uint8Array, [register, value]: Observation): boolean {
+  if (registers[register]! >= value) return false
+  registers[register] = value
   return true
+}
+
+export function isDense(string: StringParts): boolean {
+  if (string.length !== denseBytes) return false
+  const header = string.read(0, headerBytes)
+  return hasHeader(header) && header[4] === 0
+}
+
+/** Like `observe`, in a string that `isDense`. */
+export function observeDense(string: StringParts, [register, value]: Observation): boolean {
+  const [at, shift] = [headerBytes + ((register * 6) >>> 3), (register * 6) & 7]
+  const old = string.read(at, at + 2)
+  const bits = old[0]! | ((old[1] ?? 0) << 8)
+  if (((bits >>> shift) & 63) >= value) return false
+  const raised = (bits & ~(63 << shift)) | (value << shift)
+  string.write(at, old.length === 1 ? Uint8Array.of(raised) : Uint8Array.of(raised, raised >>> 8))
+  // A value from Redis can have a count, which Redis would trust if the value were copied back.
+  const flags = string.read(staleAt, staleAt + 1)[0]!
+  if (flags < staleBit) string.write(staleAt, Uint8Array.of(flags | staleBit))
+  return true
+}
+
+const runBytes = (byte: number) => (byte >>> 6 === 1 ? 2 : 1)
+const runValue = (byte: number) => (byte < 0x80 ? 0 : ((byte >>> 2) & 31) + 1)
+
+function runLength(sparse: Bytes, at: number): number {
+  const byte = sparse[at]!
+  return (byte >= 0x80 ? byte & 3 : byte < 0x40 ? byte : ((byte & 63) << 8) | (sparse[at + 1] ?? 0)) + 1
+}
+
+/**
+ * Returns a sparse value with the observation, or the same one if that changes nothing. Returns null if the value is not
+ * sparse, or if the result might not be.
+ */
+export function observeSparse(sparse: Bytes, [register, value]: Observation): Bytes | null {
+  if (!hasHeader(sparse) || sparse[4] !== 1 || value > sparseValueMax) return null
+  // `found` is the position of the register's run, `first` its first register, and `from` the position of the run before it.
+  let [found, first, from, next] = [0, 0, headerBytes, 0]
+  for (let at = headerBytes; at < sparse.length; at += runBytes(sparse[at]!)) {
+    if (next <= register) {
+      from = found || at
+      found = at
+      first = next
+    }
+    next += runLength(sparse, at)
+  }
+  if (next !== registerCount) return null
+  const old = runValue(sparse[found]!)
+  if (old >= value) return sparse
+  // The runs on either side are written again, because they may have the new value.
+  const runs: [value: number, length: number][] = []
+  const add = (each: number, length: number) => {
+    if (runs.at(-1)?.[0] === each) runs.at(-1)![1] += length
+    else if (length > 0) runs.push([each, length])
+  }
+  if (from < found) add(runValue(sparse[from]!), runLength(sparse, from))
+  add(old, register - first)
+  add(value, 1)
+  add(old, first + runLength(sparse, found) - register - 1)
+  let to = found + runBytes(sparse[found]!)
+  if (to < sparse.length) {
+    add(runValue(sparse[to]!), runLength(sparse, to))
+    to += runBytes(sparse[to]!)
+  }
+  const middle: number[] = []
+  for (const [each, length] of runs) writeRun(middle, each, length)
+  const tail = sparse.subarray(to)
+  if (from + middle.length + tail.length > sparseBytesMax) return null
+  const result = new Uint8Array(from + middle.length + tail.length)
+  result.set(sparse.subarray(0, from))
+  result.set(middle, from)
+  result.set(tail, from + middle.length)
+  result[staleAt] = result[staleAt]! | staleBit
+  return result
 }
 
 const mask = 2n ** 64n - 1n
@@ -124,7 +213,7 @@ const valueMax = 50
 /** Ertl's estimator ("New cardinality estimation algorithms for HyperLogLog sketches", 2017, algorithm 6). */
 export function estimate(registers: Uint8Array): number {
   const counts = new Float64Array(64)
-  for (const value of registers) counts[value] = counts[value]! + 1
+  for (let i = 0; i < registerCount; i++) counts[registers[i]!]!++
   const m = registerCount
   let z = m * tau((m - counts[valueMax + 1]!) / m)
   for (let value = valueMax; value >= 1; value--) z = 0.5 * (z + counts[value]!)

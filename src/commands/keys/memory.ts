@@ -68,7 +68,7 @@ function bytesHeld(keyspace: Keyspace, key: Bytes, samples: number): number {
       return scaled(sizes, length)
     }
     default:
-      return keyspace.getString(key)!.length
+      return keyspace.getParts(key).length
   }
 }
 

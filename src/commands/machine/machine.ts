@@ -6,6 +6,7 @@ import { limits } from '../../keyspace/limits.ts'
 import { findOpenImage } from '../../keyspace/open-image.ts'
 import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
 import { type AwaitedLoad, allRows, type Image } from '../../keyspace/rows/image.ts'
+import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
@@ -22,6 +23,7 @@ import { PartitionLoads } from '../../keyspace/streams/partition-loads.ts'
 import { lockOf, logStart, partitionLog } from '../../keyspace/streams/partitions.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
+import { countForDraws } from '../../keyspace/types/choice.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -67,6 +69,9 @@ const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.
 
 const partitionCode = prefixes.partition.charCodeAt(0)
 
+/** Counts that keep evicting each other from the cache would never end. */
+const countingIncrementsMax = 16_384
+
 const noOperation = [null] as const
 
 /**
@@ -87,6 +92,9 @@ export class StateMachine {
   private readonly effects: EffectsApplier
   /** The rest of an entry that is applied in increments, and its changes so far. */
   private paused: Pausable<readonly Applied[]> | null = null
+  /** The next entry waits for `countAhead`. */
+  private isCounting = false
+  private countingIncrements = 0
   /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
   awaitedLoad: AwaitedLoad | null = null
   private readonly watched: WatchedChanges
@@ -111,7 +119,7 @@ export class StateMachine {
   private knownExpiry: number | null | undefined
   /** An upper bound on the sweeping that the writes applied so far can cause, in rows (shard/upkeep/sweep-debt.ts). */
   rowsWritten = 0
-  private readonly beforeCommit = (row: string, value: Bytes | null) => this.noteWrite(row, value)
+  private readonly beforeCommit = (row: string, value: RowValue | null) => this.noteWrite(row, value)
 
   constructor(
     rows: RowStore,
@@ -144,6 +152,7 @@ export class StateMachine {
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
     this.paused = null
+    this.isCounting = false
     this.awaitedLoad = null
     this.watched.clear()
     this.rows.discard()
@@ -210,6 +219,8 @@ export class StateMachine {
     if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
     if (isImageEntry(bytes)) return this.resume(this.applyImage(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
+    this.isCounting = !this.countForPops(envelopes)
+    if (this.isCounting) return []
     const only = envelopes.length === 1 ? envelopes[0] : null
     this.effects.interrupt(only)
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
@@ -220,6 +231,33 @@ export class StateMachine {
       results[i] = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
     this.endEntry(index, envelopes.length - 1)
     return results
+  }
+
+  private countForPops(envelopes: readonly (Envelope | null)[]): boolean {
+    for (const envelope of envelopes) {
+      if (envelope === null || (envelope.level ?? 1) < featureLevels.proportionalCosts) continue
+      for (const { command, args } of envelope.operations)
+        if (command === 'SPOP' && !this.countAhead(args[0]!, envelope.database)) return false
+    }
+    return true
+  }
+
+  /**
+   * Does one increment of what the first draw from a collection, or with null from the keys, would do at once. Returns true if
+   * nothing is left. It only fills a cache, so no result depends on it.
+   */
+  countAhead(key: Bytes | null, database = 0): boolean {
+    this.keyspace.startRead(this.revision, this.clockMs, null)
+    this.participant.start('stale read')
+    try {
+      const isDone = countForDraws(this.keyspace.inDatabase(database).keys, key)
+      if (!isDone && ++this.countingIncrements < countingIncrementsMax) return false
+    } catch (error) {
+      // The draw reports it.
+      if (!isError(error)) throw error
+    }
+    this.countingIncrements = 0
+    return true
   }
 
   private endEntry(index: number, furtherRevisions: number): void {
@@ -234,7 +272,7 @@ export class StateMachine {
 
   /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
   get isPartial(): boolean {
-    return this.paused !== null
+    return this.paused !== null || this.isCounting
   }
 
   private resume(work: Pausable<readonly Applied[]>): readonly Applied[] {
@@ -437,14 +475,15 @@ export class StateMachine {
     }
   }
 
-  private noteWrite(row: string, value: Bytes | null): void {
+  private noteWrite(row: string, value: RowValue | null): void {
     this.noteRow(row, value)
     if (value === null && this.keyspace.flushes.hides(this.base, row)) return
     this.changes?.note(row, value, this.base)
     this.movements?.note(row, value, this.base)
   }
 
-  private noteRow(row: string, value: Bytes | null): void {
+  private noteRow(row: string, given: RowValue | null): void {
+    const value = given && bytesOf(given, true)
     const namespace = namespaceOfRow(row)
     const database = databaseOfRow(row)
     // No command writes this row, so it can bypass the overlay.

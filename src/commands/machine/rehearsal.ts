@@ -61,6 +61,10 @@ export class Rehearsal {
       getReplaced: key => getReplaced(view(), key),
       // The supervisor does not see tombstones, and each rehearsal of a sweep would pass over those of all earlier sweeps.
       range: (from, to) => view().range(this.stage!.gaps.endOfGap(from), to),
+      // A rehearsal draws other elements than the call will.
+      landmarks: () => {
+        throw new Outlasted()
+      },
       put: () => {},
       delete: () => {},
     })
@@ -102,7 +106,7 @@ export class Rehearsal {
     }
     for (const { changes } of readWrites(head).writes)
       for (const reader = new ChangeReader(changes); !reader.isAtEnd; )
-        reader.next({ row, records: noRecords })
+        reader.next({ row, edit: key => void rows.get(key), records: noRecords })
   }
 
   private supervised(database: number): Keyspace {

@@ -125,7 +125,9 @@ export function parseRead(args: readonly Bytes[], isGroup: boolean, level = read
   if (split === 'syntax') rejectSyntax('expected options, then STREAMS with keys and their IDs')
   if (split === 'unbalanced') {
     const [name, id] = !hasRedis74Forms ? ['XREAD', '$'] : isGroup ? ["'xreadgroup'", '>'] : ["'xread'", '$']
-    rejectOptions(`Unbalanced ${name} list of streams: for each stream key an ID or '${id}' must be specified.`)
+    rejectOptions(
+      `Unbalanced ${name} list of streams: for each stream key an ID or '${id}' must be specified.`,
+    )
   }
   const query = { count: 0, waitMs: 0, group: null as Bytes | null, consumer: '', isNoAck: false }
   for (const [name, value, consumer] of split.options) {

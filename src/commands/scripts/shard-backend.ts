@@ -78,7 +78,7 @@ export class ShardBackend implements Backend {
       if (this.shardCount > 1) this.checkShard(command, args)
       if (command.keys !== 'none') this.isPure = false
       if (command.plan === undefined) return this.runLocally(command, args)
-      return this.follow(command, command.plan(args, this.shardCount, this.keyspace.random))
+      return this.follow(command, command.plan(args, this.shardCount, this.keyspace.random, this.level))
     } catch (error) {
       if (!isRejection(error)) throw error
       return error
@@ -110,7 +110,8 @@ export class ShardBackend implements Backend {
   private runLocally(command: Command, given: readonly Bytes[]): Reply {
     const { keyspace } = this
     const args =
-      command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random, level: this.level }) ?? given
+      command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random, level: this.level }) ??
+      given
     const supervisor = this.inner.budget?.supervisor ?? null
     if (supervisor !== null) {
       supervisor.check(0)

@@ -1,10 +1,11 @@
 /** Commands that have no key, and the list of all server and transaction commands. */
 
 import { featureLevels } from '../../feature-levels.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { limits, readLevel } from '../../keyspace/limits.ts'
 import { countExpiring, randomKey } from '../../keyspace/scan.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { Prng } from '../../lib/prng.ts'
 import { type Command, type Plan, type Reply, read, write } from '../command.ts'
 import { packedWrite } from '../machine/large-writes.ts'
 import { rejectSyntax } from '../shared/errors.ts'
@@ -83,32 +84,43 @@ function rowsOf(text: Bytes): number {
 const seedMax = 2 ** 32
 
 /**
- * Queries a random shard, and all others only if that one is empty. Shards hold similar numbers of keys unless hash
- * tags skew them; keyspace/scan.ts describes the choice within a shard. Nodes pass each other the seed for that choice
- * as an argument.
+ * Chooses a shard in proportion to its number of keys, and queries the others only if it finds no live one there.
+ * keyspace/scan.ts describes the choice within a shard. Nodes pass each other the seed for that choice as an argument.
  */
 const randomkey = read({
   name: 'RANDOMKEY',
+  draws: 'keys',
   summary: 'Returns a random key, or nil if there are no keys',
   usage: '',
   arity: { min: 0, max: 1 },
   keys: 'shard-by-shard',
   redis: { since: '1.0.0', group: 'generic', reply: 'bulk', arity: { min: 0, max: 0 } },
   check: ([seed]) => void (seed === undefined || parseSeed(seed)),
-  plan([given], shardCount, random) {
+  plan([given], shardCount, random, level = readLevel) {
     const seed = given === undefined ? random.below(seedMax) : parseSeed(given)
     const args = [integerBytes(seed)]
-    const first = seed % shardCount
-    return {
+    const shards = Array.from({ length: shardCount }, (_, shard) => shard)
+    const startAt = (first: number): Plan => ({
       request: [{ shard: first, args }],
       next([reply]): Plan | Reply {
         if (reply!.kind !== 'nil' || shardCount === 1) return reply!
         // Start after the first shard, so that the seed also chooses among the shards that have keys.
-        const others = Array.from({ length: shardCount - 1 }, (_, i) => (first + 1 + i) % shardCount)
         return {
-          request: others.map(shard => ({ shard, args })),
+          request: [...shards.slice(first + 1), ...shards.slice(0, first)].map(shard => ({ shard, args })),
           next: replies => replies.find(({ kind }) => kind !== 'nil') ?? nil,
         }
+      },
+    })
+    if (shardCount === 1 || level < featureLevels.proportionalCosts) return startAt(seed % shardCount)
+    return {
+      request: shards.map(shard => ({ shard, command: dbsize.name, args: [] })),
+      next(replies): Plan | Reply {
+        const sizes = replies.map(reply => (reply.kind === 'count' ? Number(reply.count) : 0))
+        // The shard's own choice uses the seed as it is, and must not depend on this one.
+        let rank = new Prng(~seed).below(sizes.reduce((sum, size) => sum + size))
+        let first = 0
+        while (first < shardCount && rank >= sizes[first]!) rank -= sizes[first++]!
+        return first === shardCount ? nil : startAt(first)
       },
     }
   },

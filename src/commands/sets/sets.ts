@@ -127,6 +127,7 @@ const spop = write({
 
 const srandmember = read({
   name: 'SRANDMEMBER',
+  draws: 'elements',
   summary: 'Returns one random member, or count members; a negative count allows repeats',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },

@@ -5,7 +5,16 @@ import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts
 import type { Command, Excerpt, Plan, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { atomicArgs } from '../server/atomic.ts'
-import { type Calls, lookUp, pageCall, pageIn, Scratch, type Source, sizesOf, sourcesAmong } from './remote-keys.ts'
+import {
+  type Calls,
+  lookUp,
+  pageCall,
+  pageIn,
+  Scratch,
+  type Source,
+  sizesOf,
+  sourcesAmong,
+} from './remote-keys.ts'
 import { nil } from './replies.ts'
 import { keysOf } from './scatter.ts'
 import { scoreBytes } from './score.ts'
@@ -34,7 +43,12 @@ function* callsOf(command: Command, args: readonly Bytes[]): Calls<Reply> {
   // The destination is read only if the command also names it as a source, or updates it.
   const own = command.across === 'stored' ? keys.findIndex(key => equalBytes(key, destination!)) : -1
   const scratch = new Scratch()
-  const reply = yield* runOn(scratch, command, args, keys.filter((_, i) => i !== own))
+  const reply = yield* runOn(
+    scratch,
+    command,
+    args,
+    keys.filter((_, i) => i !== own),
+  )
   if (destination === undefined) return reply
   const operations = operationsFor(scratch.keyspace, destination, command.across === 'updated')
   yield [{ command: 'ATOMIC', args: atomicArgs(destination, operations) }]
@@ -65,7 +79,12 @@ function popPlan(command: Command, args: readonly Bytes[], shardOf: Shards): Pla
 // --- Reading ----------------------------------------------------------------------------------------------------------
 
 /** `keys` are the sources. */
-function* runOn(scratch: Scratch, command: Command, args: readonly Bytes[], keys: readonly Bytes[]): Calls<Reply> {
+function* runOn(
+  scratch: Scratch,
+  command: Command,
+  args: readonly Bytes[],
+  keys: readonly Bytes[],
+): Calls<Reply> {
   const excerpt = command.excerpt?.(args)
   if (excerpt?.kind === 'search') {
     yield* readFound(scratch, excerpt)
@@ -88,28 +107,46 @@ function* runOn(scratch: Scratch, command: Command, args: readonly Bytes[], keys
   }
   yield* readCommon(scratch, sources, sizes, excerpt.limit || Number.POSITIVE_INFINITY)
   const sizeByKey = new Map(sources.map(({ key }, i) => [toLatin1(key), sizes[i]!]))
-  return excerpt.run?.(scratch.keyspace, key => sizeByKey.get(toLatin1(key))!) ?? command.run(scratch.keyspace, args)
+  return (
+    excerpt.run?.(scratch.keyspace, key => sizeByKey.get(toLatin1(key))!) ??
+    command.run(scratch.keyspace, args)
+  )
 }
 
 /** Walks the smallest source until `limit` of its members were found in all others, and keeps only such members. */
-function* readCommon(scratch: Scratch, sources: readonly Source[], sizes: readonly number[], limit: number): Calls<void> {
+function* readCommon(
+  scratch: Scratch,
+  sources: readonly Source[],
+  sizes: readonly number[],
+  limit: number,
+): Calls<void> {
   const smallest = sources[sizes.indexOf(sizes.reduce((a, b) => Math.min(a, b)))]!
   const others = sources.filter(source => source !== smallest)
   let cursor: Bytes | null | undefined
   for (let found = 0, rows = limit; cursor !== null && found < limit; rows *= 4) {
     const [reply] = yield [pageCall(smallest, cursor, Math.min(rows, limits.rowsVisitedMax))]
     const page = pageIn(reply!)
-    const inOthers = yield* lookUp(others, page.items.map(({ key }) => key!))
+    const inOthers = yield* lookUp(
+      others,
+      page.items.map(({ key }) => key!),
+    )
     const common = [...page.items.keys()].filter(at => inOthers.every(items => items[at] !== undefined))
     for (const [i, items] of [page.items, ...inOthers].entries())
-      scratch.add(others[i - 1] ?? smallest, common.map(at => items[at]))
+      scratch.add(
+        others[i - 1] ?? smallest,
+        common.map(at => items[at]),
+      )
     found += common.length
     cursor = page.cursor
   }
 }
 
 /** Reads the first source and those that are no larger, and looks its members up in the rest. */
-function* readDifference(scratch: Scratch, sources: readonly Source[], sizes: readonly number[]): Calls<void> {
+function* readDifference(
+  scratch: Scratch,
+  sources: readonly Source[],
+  sizes: readonly number[],
+): Calls<void> {
   yield* scratch.copy(sources.filter((_, i) => sizes[i]! <= sizes[0]!))
   const larger = sources.filter((_, i) => sizes[i]! > sizes[0]!)
   if (larger.length === 0) return

@@ -1,6 +1,7 @@
+import type { StringParts } from '../../keyspace/types/strings.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
-import { bitAt, parseBitOffset } from './bits.ts'
+import { bitAt, bytesAround, parseBitOffset } from './bits.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { integerBytes, parseAmount } from './integer.ts'
 
@@ -57,9 +58,11 @@ function typeOf(text: Bytes): Pick<BitField, 'isSigned' | 'width'> {
   return { isSigned, width }
 }
 
-/** Runs the operations in order. Writes modify `value`, which is large enough. OVERFLOW FAIL yields a nil item. */
-export function runBitFields(value: Uint8Array, fields: readonly BitField[]): Reply {
-  const items = fields.map(field => {
+/** Runs the operations in order. Writes modify `string`. OVERFLOW FAIL yields a nil item. */
+export function runBitFields(string: StringParts, fields: readonly BitField[]): Reply {
+  const items = fields.map(given => {
+    const value = bytesAround(string, given.offset, given.width)
+    const field = { ...given, offset: given.offset & 7 }
     const old = read(value, field)
     if (field.kind === 'get') return { value: integerBytes(old) }
     const wanted =
@@ -71,6 +74,7 @@ export function runBitFields(value: Uint8Array, fields: readonly BitField[]): Re
     const fitting = fitted(wanted, field)
     if (fitting === null) return {}
     write(value, field, fitting)
+    string.write(given.offset >>> 3, value)
     return { value: integerBytes(field.kind === 'add' ? fitting : old) }
   })
   return { kind: 'list', items }

@@ -1,5 +1,6 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { largeLimits } from '../../keyspace/limits.ts'
+import type { StringParts } from '../../keyspace/types/strings.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { rejectOptions, rejectOverLimit, rejectSyntax } from './errors.ts'
 import { parseInt64 } from './integer.ts'
@@ -24,10 +25,11 @@ export function bitAt(value: Bytes, offset: number): 0 | 1 {
   return (((value[offset >>> 3] ?? 0) >>> (7 - (offset & 7))) & 1) as 0 | 1
 }
 
-/** Returns a copy that is long enough for `bits` bits. */
-export function grownTo(value: Bytes | undefined, bits: number): Uint8Array {
-  const copy = new Uint8Array(Math.max(value?.length ?? 0, Math.ceil(bits / 8)))
-  if (value !== undefined) copy.set(value)
+/** Returns a copy of the bytes that hold `width` bits from `offset`, with zeros past the end of the string. */
+export function bytesAround(string: StringParts, offset: number, width: number): Uint8Array {
+  const from = offset >>> 3
+  const copy = new Uint8Array(Math.ceil((offset + width) / 8) - from)
+  copy.set(string.read(from, from + copy.length))
   return copy
 }
 
@@ -54,7 +56,10 @@ export function parseBitRange([start, end, unit, ...more]: readonly Bytes[]): Bi
   }
 }
 
-export function bitsOf(value: Bytes, { start, end, isBits }: BitRange): readonly [from: number, to: number] {
+export function bitsOf(
+  value: StringParts,
+  { start, end, isBits }: BitRange,
+): readonly [from: number, to: number] {
   const unit = isBits ? 1 : 8
   const length = (value.length * 8) / unit
   const from = Math.max(0, start < 0 ? length + start : start)

@@ -1,4 +1,4 @@
-/** The encoding that Redis 7.0 would choose for a key by default. It does not describe our rows. */
+/** The encoding that Redis 7.4, or below `featureLevels.redis74Forms` Redis 7.0, would choose for a key by default. It does not describe our rows. */
 
 import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
@@ -6,7 +6,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { parseInt64 } from './integer.ts'
 
 /** Redis's set-max-intset-entries, and its limits on the entries and value size of a listpack. */
-const defaults = { integers: 512, entries: 128, valueBytes: 64 }
+const defaults = { integers: 512, entries: 128, valueBytes: 64, listBytes: 8_192 }
 
 /** The most elements that a collection in a flat encoding has. */
 export const flatElementsMax = defaults.integers
@@ -41,23 +41,32 @@ export function encodingOf(keyspace: Keyspace, key: Bytes): string {
     }
     case 'set': {
       if (keyspace.sets.count(key) > defaults.integers) return 'hashtable'
-      return keyspace.sets
-        .all(key)
-        .names()
-        .every(member => parseInt64(member) !== undefined)
-        ? 'intset'
-        : 'hashtable'
+      const members = keyspace.sets.all(key).names()
+      if (members.every(member => parseInt64(member) !== undefined)) return 'intset'
+      const isListed = keyspace.level >= featureLevels.redis74Forms && members.length <= defaults.entries
+      return isListed && isShort(members) ? 'listpack' : 'hashtable'
     }
     case 'list':
-      return 'quicklist'
+      return keyspace.level >= featureLevels.redis74Forms && fitsListpack(keyspace, key)
+        ? 'listpack'
+        : 'quicklist'
     case 'stream':
       return 'stream'
     default: {
-      const value = keyspace.getString(key)!
-      if (parseInt64(value) !== undefined) return 'int'
-      return value.length <= 44 ? 'embstr' : 'raw'
+      const string = keyspace.getParts(key)
+      if (string.length > 44) return 'raw'
+      return parseInt64(string.read()) === undefined ? 'embstr' : 'int'
     }
   }
+}
+
+/** An element takes about two bytes more than it has. */
+function fitsListpack({ lists }: Keyspace, key: Bytes): boolean {
+  let left = defaults.listBytes - 2 * lists.count(key)
+  if (left < 0) return false
+  const elements = lists.range(key, 0, -1)
+  for (let row = elements.next(); row !== null && left >= 0; row = elements.next()) left -= row.valueLength
+  return left >= 0
 }
 
 const isShort = (texts: readonly { readonly length: number }[]) =>

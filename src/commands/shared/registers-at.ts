@@ -4,9 +4,13 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { decodeRegisters, registerCount } from '../hyperloglog/registers.ts'
 
 /** Returns undefined if the key is missing. Throws WRONG_TYPE. */
-export function registersAt(keyspace: Keyspace, key: Bytes): Uint8Array | undefined {
+function registersAt(keyspace: Keyspace, key: Bytes): Uint8Array | undefined {
   const value = keyspace.getString(key)
-  if (value === undefined) return undefined
+  return value && registersIn(value)
+}
+
+/** Throws WRONG_TYPE. */
+export function registersIn(value: Bytes): Uint8Array {
   const registers = decodeRegisters(value)
   if (registers !== undefined) return registers
   throw new RoundhouseError('WRONG_TYPE', {

@@ -45,7 +45,11 @@ export function* sizesOf(sources: readonly Source[]): Calls<number[]> {
 }
 
 /** The call that reads a string, a list, or a page of another collection. */
-export function pageCall({ key, type }: Source, cursor = zero, rows: number = limits.rowsVisitedMax): Operation {
+export function pageCall(
+  { key, type }: Source,
+  cursor = zero,
+  rows: number = limits.rowsVisitedMax,
+): Operation {
   if (type === 'string') return { command: 'GET', args: [key] }
   if (type === 'list') return { command: 'LRANGE', args: [key, zero, fromLatin1('-1')] }
   const command = type === 'hash' ? 'HSCAN' : type === 'set' ? 'SSCAN' : 'ZSCAN'
@@ -131,9 +135,27 @@ export class Scratch {
       items.map(item => elementOf(item.key!, item.value!))
     if (type === 'string') keyspace.putString(key, items[0]!.value!, null)
     else if (type === 'stream') Stream.findOrCreate(keyspace.keys, key).save('')
-    else if (type === 'list') keyspace.lists.push(key, each((_, value) => value), 'tail')
-    else if (type === 'set') keyspace.sets.add(key, each(name => name))
-    else if (type === 'hash') keyspace.hashes.put(key, each((name, value) => [name, value] as const), null)
-    else keyspace.sortedSets.put(key, each((name, score) => [parseScore(score)!, name] as const))
+    else if (type === 'list')
+      keyspace.lists.push(
+        key,
+        each((_, value) => value),
+        'tail',
+      )
+    else if (type === 'set')
+      keyspace.sets.add(
+        key,
+        each(name => name),
+      )
+    else if (type === 'hash')
+      keyspace.hashes.put(
+        key,
+        each((name, value) => [name, value] as const),
+        null,
+      )
+    else
+      keyspace.sortedSets.put(
+        key,
+        each((name, score) => [parseScore(score)!, name] as const),
+      )
   }
 }

@@ -1,5 +1,6 @@
 import { slotOf } from '../../api/slot.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
@@ -77,15 +78,41 @@ export class SortPatternError extends RoundhouseError<'SYNTAX'> {
 
 /** Returns the values of the result, with undefined where a GET pattern finds nothing. Throws WRONG_TYPE, SYNTAX. */
 export function sorted(keyspace: Keyspace, key: Bytes, query: SortQuery): (Bytes | undefined)[] {
-  const elements = elementsOf(keyspace, key, query)
-  const ordered = query.isSorted ? inOrder(keyspace, elements, query) : elements
   const from = Math.max(0, query.limit?.offset ?? 0)
   const count = query.limit?.count ?? -1
-  const chosen = ordered.slice(from, count < 0 ? undefined : from + count)
+  const to = count < 0 ? Number.POSITIVE_INFINITY : from + count
+  let chosen = unsortedPart(keyspace, key, query, from, to)
+  if (chosen === null) {
+    const elements = elementsOf(keyspace, key, query)
+    chosen = (query.isSorted ? inOrder(keyspace, elements, query) : elements).slice(from, to)
+  }
   if (query.get.length === 0) return chosen
   return chosen.flatMap(element =>
     query.get.map(pattern => (pattern === '#' ? element : found(keyspace, pattern, element))),
   )
+}
+
+/** Reads only [from, to) of a list or sorted set that keeps its own order. Returns null if all elements are needed. */
+function unsortedPart(
+  keyspace: Keyspace,
+  key: Bytes,
+  query: SortQuery,
+  from: number,
+  to: number,
+): Bytes[] | null {
+  if (query.isSorted || keyspace.level < featureLevels.proportionalCosts) return null
+  const { lists, sortedSets } = keyspace
+  const type = keyspace.type(key)
+  if (type !== 'list' && type !== 'zset') return null
+  const size = (type === 'list' ? lists : sortedSets).count(key)
+  const end = Math.min(to, size)
+  if (from >= end) return []
+  const [first, last] = query.isDescending ? [size - end, size - from] : [from, end]
+  const elements =
+    type === 'list'
+      ? lists.range(key, first, last - 1).values()
+      : [...sortedSets.range(key, first, last).members]
+  return query.isDescending ? elements.reverse() : elements
 }
 
 function elementsOf(keyspace: Keyspace, key: Bytes, { isSorted, isDescending }: SortQuery): Bytes[] {

@@ -96,7 +96,11 @@ function sourceOf(keyspace: Keyspace, key: Bytes): Source {
   return { size, entries }
 }
 
-function scoreIn(keyspace: Keyspace, { key, isSet }: { key: Bytes; isSet: boolean }, member: Bytes): number | undefined {
+function scoreIn(
+  keyspace: Keyspace,
+  { key, isSet }: { key: Bytes; isSet: boolean },
+  member: Bytes,
+): number | undefined {
   if (!isSet) return keyspace.sortedSets.score(key, member)
   return keyspace.sets.has(key, member) ? 1 : undefined
 }
@@ -118,7 +122,8 @@ function combined(
   const scores = new Map<string, number>()
   if (operation === 'difference') {
     for (const { member, score } of sources[0]!.entries()) scores.set(member, score)
-    for (const { entries } of sources.slice(1)) for (const { member } of entries(scores)) scores.delete(member)
+    for (const { entries } of sources.slice(1))
+      for (const { member } of entries(scores)) scores.delete(member)
     return ordered(scores)
   }
   // Like Redis, start with the smallest set, because a sum of doubles depends on the order.
@@ -189,7 +194,11 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
     check: args => void parseArgs(args),
     ...runnersOf(operation, (keyspace, args, wholeSizeOf) => {
       const query = parseArgs(args)
-      return memberList(combined(keyspace, query, operation, wholeSizeOf), query.withScores, keyspace.keys.limits)
+      return memberList(
+        combined(keyspace, query, operation, wholeSizeOf),
+        query.withScores,
+        keyspace.keys.limits,
+      )
     }),
   })
 }
@@ -212,7 +221,10 @@ export function storedZsetAlgebra(
     across: 'stored',
     check: args => void parseArgs(args),
     ...runnersOf(operation, (keyspace, args, wholeSizeOf) =>
-      count(keyspace.sortedSets.replace(args[0]!, combined(keyspace, parseArgs(args), operation, wholeSizeOf)))),
+      count(
+        keyspace.sortedSets.replace(args[0]!, combined(keyspace, parseArgs(args), operation, wholeSizeOf)),
+      ),
+    ),
   })
 }
 
@@ -223,7 +235,9 @@ export function commonCount(keyspace: Keyspace, keys: readonly Bytes[], limit: n
     .sort((a, b) => a.size - b.size)
   let found = 0
   const isPaged = keyspace.level >= featureLevels.proportionalCosts
-  for (const { member } of isPaged ? pagedEntries(keyspace, smallest!.key) : entriesOf(keyspace, smallest!.key)) {
+  for (const { member } of isPaged
+    ? pagedEntries(keyspace, smallest!.key)
+    : entriesOf(keyspace, smallest!.key)) {
     const name = fromLatin1(member)
     if (others.every(other => scoreIn(keyspace, other, name) !== undefined) && ++found === limit) break
   }

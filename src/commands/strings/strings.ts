@@ -1,7 +1,7 @@
 /** String commands. SET and LCS have their own files. */
 
 import { RoundhouseError } from '../../errors.ts'
-import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
 import { rejectFloat, rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/errors.ts'
@@ -97,15 +97,12 @@ const append = write({
   rights: writeOnly,
   redis: { since: '2.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   run(keyspace, [key, tail]) {
-    const old = keyspace.getString(key!)
-    const length = old?.length ?? 0
-    const bytes = length + tail!.length
+    const string = keyspace.getParts(key!)
+    const bytes = string.length + tail!.length
     const max = keyspace.limits.valueBytesMax
     if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what: 'value', bytes, max })
-    const value = new Uint8Array(bytes)
-    if (old !== undefined) value.set(old)
-    value.set(tail!, length)
-    keyspace.putString(key!, value, 'keep')
+    string.write(string.length, tail!)
+    keyspace.putParts(key!, string)
     return count(bytes)
   },
 })
@@ -115,7 +112,7 @@ const strlen = read({
   summary: 'Returns the length of a string in bytes, or 0 if the key is missing',
   usage: 'key',
   redis: { since: '2.2.0', group: 'string', flags: 'fast', reply: 'integer' },
-  run: (keyspace, [key]) => count(keyspace.getString(key!)?.length ?? 0),
+  run: (keyspace, [key]) => count(keyspace.getParts(key!).length),
 })
 
 export const incr = write({
@@ -247,13 +244,13 @@ const getrange = read({
     parseIndex(args[2]!)
   },
   run(keyspace, [key, startText, endText]) {
-    const value = keyspace.getString(key!) ?? emptyBytes
+    const string = keyspace.getParts(key!)
     const [start, end] = [parseIndex(startText!), parseIndex(endText!)]
-    const length = value.length
+    const { length } = string
     const from = Math.max(0, start < 0 ? length + start : start)
     // As in Redis, an end before the string means its first byte, unless both offsets are negative and reversed.
     const to = start < 0 && end < 0 && start > end ? 0 : Math.max(0, end < 0 ? length + end : end) + 1
-    return { kind: 'value', value: value.subarray(from, Math.max(from, to)) }
+    return { kind: 'value', value: string.read(from, to) }
   },
 })
 
@@ -277,20 +274,17 @@ const setrange = write({
     if (parseAmount(offset!) < 0n) rejectOptions('offset is out of range')
   },
   run(keyspace, [key, offsetText, part]) {
-    const old = keyspace.getString(key!)
-    const length = old?.length ?? 0
-    if (part!.length === 0) return count(length)
+    const string = keyspace.getParts(key!)
+    if (part!.length === 0) return count(string.length)
     const offset = parseAmount(offsetText!)
     const end = offset + BigInt(part!.length)
     if (end > BigInt(keyspace.limits.valueBytesMax)) {
       const reject = end > redisValueBytesMax ? rejectOptions : rejectOverLimit
       reject('string exceeds maximum allowed size (proto-max-bulk-len)')
     }
-    const value = new Uint8Array(Math.max(length, Number(offset) + part!.length))
-    if (old !== undefined) value.set(old)
-    value.set(part!, Number(offset))
-    keyspace.putString(key!, value, 'keep')
-    return count(value.length)
+    string.write(Number(offset), part!)
+    keyspace.putParts(key!, string)
+    return count(string.length)
   },
 })
 

@@ -243,7 +243,9 @@ export class PieceRunner {
     const savepoint = this.rows.savepoint()
     this.rows.meter = meter
     try {
-      const args = command.prepare?.(operation.args, { wallMs: piece.timeMs, random, level: piece.level }) ?? operation.args
+      const args =
+        command.prepare?.(operation.args, { wallMs: piece.timeMs, random, level: piece.level }) ??
+        operation.args
       const reply = command.run(this.keyspace, args)
       if (!piece.isIndependent) checkCondition(reply, operation)
       this.events?.applied(command, args)

@@ -1,5 +1,6 @@
 import type { Position } from '../../geometry/cells.ts'
 import { type Bytes, latin1Of } from '../../lib/bytes.ts'
+import { bytesOf, type RowValue } from '../rows/long-row.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { prefixes } from '../rows/rows.ts'
 import { ChangeRing } from '../watch/changes.ts'
@@ -15,8 +16,9 @@ import { expiryIn, nameOf, positionIn } from './object-rows.ts'
  * ```
  */
 export class MovementRing extends ChangeRing {
-  override note(row: string, value: Bytes | null, rows: Pick<RowStore, 'get'>): void {
+  override note(row: string, given: RowValue | null, rows: Pick<RowStore, 'get'>): void {
     if (row.charCodeAt(0) !== objectCode) return
+    const value = given && bytesOf(given)
     const { timeMs, isSweep } = this.entry
     const old = rows.get(row)
     if (value === null && old === undefined) return

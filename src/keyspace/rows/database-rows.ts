@@ -10,7 +10,9 @@
 
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Cursor, Row } from './cursor.ts'
-import { getReplaced, type RecordStore, type RowStore } from './row-store.ts'
+import type { Landmarks, RankSearch } from './landmarks.ts'
+import type { LongRow, RowValue } from './long-row.ts'
+import { getPaged, getReplaced, putRow, type RecordStore, type RowStore } from './row-store.ts'
 import { prefixes, readCount, systemRows, writeCount } from './rows.ts'
 
 const databaseCode = prefixes.database.charCodeAt(0)
@@ -88,6 +90,18 @@ export class DatabaseRows implements RowStore {
 
   put(key: string, value: Bytes): void {
     this.base.put(this.rowOf(key), value)
+  }
+
+  getPaged(key: string): RowValue | undefined {
+    return getPaged(this.base, this.rowOf(key))
+  }
+
+  putPaged(key: string, row: LongRow): void {
+    putRow(this.base, this.rowOf(key), row)
+  }
+
+  landmarks(prefix: string, search: RankSearch): Landmarks | undefined {
+    return this.base.landmarks?.(this.prefix + prefix, search)
   }
 
   delete(key: string): void {

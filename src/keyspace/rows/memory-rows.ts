@@ -8,6 +8,9 @@ import { spanAt } from '../streams/compressed-batch.ts'
 import { keepRecord, timestampOf } from '../streams/record.ts'
 import { type Cursor, ListedRows } from './cursor.ts'
 import { keysOf } from './key-order.ts'
+import type { Landmarks, RankSearch } from './landmarks.ts'
+import { bytesOf, type LongRow, type RowValue } from './long-row.ts'
+import { RankedRanges } from './ranks.ts'
 import type { RecordStore, RowStore, StoredRun } from './row-store.ts'
 
 // The package is CommonJS with `__esModule`, so Node's default import is the module object rather than the class.
@@ -16,26 +19,54 @@ const BTree = sortedBtree.default
 /** An in-memory row store for tests and simulations. */
 export class MemoryRows implements RowStore {
   readonly records: RecordStore = new MemoryRecords()
-  private readonly tree = new BTree<string, Bytes>(undefined, (a, b) => (a < b ? -1 : a > b ? 1 : 0))
+  private tree = new BTree<string, RowValue>(undefined, (a, b) => (a < b ? -1 : a > b ? 1 : 0))
+
+  private readonly ranked = new RankedRanges()
 
   get size(): number {
     return this.tree.size
   }
 
-  get(key: string): Bytes | undefined {
+  /** Copies the rows in constant time, without the records. */
+  copy(): MemoryRows {
+    const copy = new MemoryRows()
+    copy.tree = this.tree.clone()
+    return copy
+  }
+
+  get(key: string, isHeaderOnly = false): Bytes | undefined {
+    const row = this.tree.get(key)
+    return row && bytesOf(row, isHeaderOnly)
+  }
+
+  getPaged(key: string): RowValue | undefined {
     return this.tree.get(key)
   }
 
   put(key: string, value: Bytes): void {
+    this.ranked.note(this, key, true)
     this.tree.set(key, value)
   }
 
+  putPaged(key: string, row: LongRow): void {
+    this.ranked.note(this, key, true)
+    this.tree.set(key, row.settled())
+  }
+
   delete(key: string): void {
+    this.ranked.note(this, key, false)
     this.tree.delete(key)
   }
 
   range(from: string, to: string): Cursor {
-    return new ListedRows(keysOf(this.tree, from, to), key => this.tree.get(key) ?? null)
+    return new ListedRows(keysOf(this.tree, from, to), key => {
+      const row = this.tree.get(key)
+      return row === undefined ? null : bytesOf(row)
+    })
+  }
+
+  landmarks(prefix: string, search: RankSearch): Landmarks {
+    return this.ranked.of(prefix).approach((from, to) => this.range(from, to), prefix, search)
   }
 }
 

@@ -5,8 +5,18 @@ import { detached } from '../../lib/transient.ts'
 import { type Cursor, ListedRows, merged, noRows } from './cursor.ts'
 import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
 import { KeyOrder } from './key-order.ts'
-import { getReplaced, type RecordStore, type RecordWriter, type RowStore } from './row-store.ts'
-import { isPackedAt, prefixes } from './rows.ts'
+import { Landmarks, type RankSearch } from './landmarks.ts'
+import { bytesOf, LongRow, type RowValue } from './long-row.ts'
+import { RankedRanges } from './ranks.ts'
+import {
+  getPaged,
+  getReplaced,
+  putRow,
+  type RecordStore,
+  type RecordWriter,
+  type RowStore,
+} from './row-store.ts'
+import { endOf, isPackedAt, prefixes } from './rows.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
@@ -28,7 +38,7 @@ export interface Savepoint {
   retained: Set<number> | null
 }
 
-type BeforeCommit = (key: string, value: Bytes | null) => void
+type BeforeCommit = (key: string, value: RowValue | null) => void
 
 /** Counts work in a way that is the same on every replica. */
 export interface RowMeter {
@@ -48,14 +58,14 @@ export class Overlay implements RowStore {
   private readonly base: RowStore
   /** Written row keys in order of first write. `values` holds their new values, with null for a deletion. */
   private keys: string[] = []
-  private values: (Bytes | null)[] = []
+  private values: (RowValue | null)[] = []
   private count = 0
   /** Index into `keys`, built once there are more than `listedMax`. */
   private indexes: Map<string, number> | null = null
   private arena: Arena | null = null
   private readonly order = new KeyOrder()
   /** Since the first savepoint: each overwritten value with its index in `values`, in order. */
-  private undo: { readonly at: number; readonly value: Bytes | null }[] | null = null
+  private undo: { readonly at: number; readonly value: RowValue | null }[] | null = null
   /** The last savepoint that has not been released. */
   private open: Savepoint | null = null
   /** Is told about every access while a script's command runs. It may throw. */
@@ -68,6 +78,8 @@ export class Overlay implements RowStore {
    * Invariant: every put into a drained namespace goes through `commit`, which shortens the gap that it falls into.
    */
   private readonly gaps = new Map<number, { readonly from: string; to: string }>()
+  /** The landmarks of ranges that have buffered writes. */
+  private ranked: RankedRanges | null = null
   private bufferedRecords: RecordStore | null = null
 
   constructor(base: RowStore) {
@@ -97,7 +109,7 @@ export class Overlay implements RowStore {
 
   get(key: string, isHeaderOnly = false): Bytes | undefined {
     const at = this.indexOf(key)
-    const value = at === -1 ? this.base.get(key, isHeaderOnly) : (this.values[at] ?? undefined)
+    const value = at === -1 ? this.base.get(key, isHeaderOnly) : this.bytesAt(at, isHeaderOnly)
     // The length of a header-only read depends on where this replica has the row, so it must not count.
     this.meter?.read(isHeaderOnly ? 0 : (value?.length ?? 0))
     return value
@@ -106,7 +118,26 @@ export class Overlay implements RowStore {
   getReplaced(key: string): Bytes | undefined {
     this.meter?.read(0)
     const at = this.indexOf(key)
-    return at === -1 ? getReplaced(this.base, key) : (this.values[at] ?? undefined)
+    return at === -1 ? getReplaced(this.base, key) : this.bytesAt(at, true)
+  }
+
+  private bytesAt(at: number, isHeaderOnly: boolean): Bytes | undefined {
+    const value = this.values[at]
+    return value == null ? undefined : bytesOf(value, isHeaderOnly)
+  }
+
+  getPaged(key: string): RowValue | undefined {
+    const at = this.indexOf(key)
+    const value = at === -1 ? getPaged(this.base, key) : (this.values[at] ?? undefined)
+    const long = value && LongRow.of(value)
+    this.meter?.read((long?.head ?? value)?.length ?? 0)
+    if (long == null || at !== -1) return value
+    const { bytes } = long.value
+    return new LongRow(long.head, { bytes, origin: { row: key, bytes } })
+  }
+
+  putPaged(key: string, row: LongRow): void {
+    this.write(key, row)
   }
 
   put(key: string, value: Bytes): void {
@@ -123,10 +154,12 @@ export class Overlay implements RowStore {
     return -1
   }
 
-  private write(key: string, given: Bytes | null): void {
-    const value = given === null || this.count < transientValuesMax ? given : detached(given)
+  private write(key: string, given: RowValue | null): void {
+    const value =
+      given === null || this.count < transientValuesMax || given instanceof LongRow ? given : detached(given)
     const at = this.indexOf(key)
     this.meter?.write(key.length + writtenBytesOf(key, value, at === -1 ? null : this.values[at]!))
+    this.ranked?.note(this, key, value !== null)
     if (at === -1) {
       this.keys[this.count] = key
       this.values[this.count] = this.count < looseValuesMax ? value : this.compact(value)
@@ -140,8 +173,9 @@ export class Overlay implements RowStore {
   }
 
   /** A short array has a buffer object of its own, so a view of an arena takes half the memory. */
-  private compact(value: Bytes | null): Bytes | null {
-    if (value === null || value.length === 0 || value.length > onHeapBytesMax) return value
+  private compact(value: RowValue | null): RowValue | null {
+    if (value === null || value instanceof LongRow || value.length === 0 || value.length > onHeapBytesMax)
+      return value
     this.arena ??= new Arena()
     const view = this.arena.take(value.length)
     view.set(value)
@@ -177,6 +211,7 @@ export class Overlay implements RowStore {
   rollBack(savepoint: Savepoint): void {
     const { count, overwrites, recordWrites } = savepoint
     savepoint.retained = null
+    if (count < this.count || overwrites < this.undo!.length) this.ranked = null
     this.open = savepoint
     for (const { at, value } of this.undo!.splice(overwrites).reverse()) this.values[at] = value
     this.truncate(count)
@@ -197,8 +232,25 @@ export class Overlay implements RowStore {
     const below = isDraining ? this.afterGap(from, to) : this.base.range(from, to)
     const touched = this.count === 0 ? null : this.order.between(this.keys, this.count, from, to)
     if (touched === null) return below
-    const buffered = new ListedRows(touched, key => this.values[this.indexOf(key)] ?? null)
+    const buffered = new ListedRows(touched, key => this.bytesAt(this.indexOf(key), false) ?? null)
     return merged(buffered, below, bytes => this.meter?.skip?.(bytes))
+  }
+
+  landmarks(prefix: string, given: RankSearch): Landmarks {
+    const search = { ...given, meter: given.meter ?? this.meter }
+    let own = this.ranked?.get(prefix)
+    if (own === undefined) {
+      const below = this.base.landmarks?.(prefix, search)
+      const touched = this.order.between(this.keys, this.count, prefix, endOf(prefix))
+      if (below !== undefined && touched === null) return below
+      own = below?.copy() ?? new Landmarks()
+      for (const key of touched ?? []) {
+        const isPut = this.values[this.indexOf(key)] !== null
+        own.shift(key.slice(prefix.length), Number(isPut) - Number(this.base.get(key, true) !== undefined))
+      }
+      this.ranked = (this.ranked ?? new RankedRanges()).set(prefix, own)
+    }
+    return own.approach((from, to) => this.rowsIn(from, to, false), prefix, search)
   }
 
   /** Must be called when the base was changed other than through `commit`. */
@@ -258,23 +310,24 @@ export class Overlay implements RowStore {
   }
 
   /** Writes one row to the base, past the buffer. */
-  commitRow(key: string, value: Bytes | null): void {
+  commitRow(key: string, value: RowValue | null): void {
+    this.ranked = null
     if (value === null) this.base.delete(key)
     else {
-      this.base.put(key, value)
+      putRow(this.base, key, value)
       const gap = this.gaps.size === 0 ? undefined : this.gaps.get(gapIdOf(key))
       if (gap !== undefined && key >= gap.from && key < gap.to) gap.to = key
     }
   }
 
   /** Passes the buffered writes on in the order of `commit`, but keeps them and leaves the base alone. */
-  visit(row: (key: string, value: Bytes | null) => void, records: RecordWriter): void {
+  visit(row: (key: string, value: RowValue | null) => void, records: RecordWriter): void {
     for (let at = 0; at < this.count; at++) row(this.keys[at]!, this.values[at]!)
     for (const write of this.recordWrites) write(records)
   }
 
   discard(): void {
-    this.undo = this.open = null
+    this.undo = this.open = this.ranked = null
     this.truncate(0)
     if (this.recordWrites.length > 0) this.recordWrites.length = 0
   }
@@ -298,8 +351,9 @@ export class Overlay implements RowStore {
  * Each change of a packed collection rewrites all of it. Once the row is buffered, only its growth takes more memory. Counting
  * all its bytes again would let a script make far fewer changes to a small collection than to a large one.
  */
-function writtenBytesOf(key: string, value: Bytes | null, buffered: Bytes | null): number {
+function writtenBytesOf(key: string, value: RowValue | null, buffered: RowValue | null): number {
   if (value === null) return 0
+  if (value instanceof LongRow) return value.head.length
   if (buffered === null || namespaceOfRow(key) !== headerCode || !isPackedAt(value, 0)) return value.length
   return Math.max(0, value.length - buffered.length) + Math.floor(value.length / copiedBytesPerWritten)
 }

@@ -2,6 +2,8 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Packed } from '../../lib/packed.ts'
 import type { Slices } from '../../lib/slices.ts'
 import type { Cursor } from './cursor.ts'
+import type { Landmarks, RankSearch } from './landmarks.ts'
+import { bytesOf, LongRow, type RowValue } from './long-row.ts'
 
 /**
  * The ordered rows that make up a replica's replicated state: values, hash fields, the expiry index, sessions and
@@ -25,7 +27,11 @@ export interface RowStore {
    * stand-in with another revision and value, so the store need not read the row.
    */
   getReplaced?(key: string): Bytes | undefined
+  /** Like `get` for a header, but a long string may come in pages, which saves putting it together. */
+  getPaged?(key: string): RowValue | undefined
   put(key: string, value: Bytes): void
+  /** A store that has `getPaged` has this too. */
+  putPaged?(key: string, row: LongRow): void
   delete(key: string): void
   /**
    * The rows with from ≤ key < to, in key order. The store must be neither written nor checkpointed while the cursor is in use.
@@ -33,6 +39,8 @@ export interface RowStore {
    * result.
    */
   range(from: string, to: string, isDraining?: boolean): Cursor
+  /** The landmarks of the keys or of a collection's elements, with one near the rank. They are valid until the next write. */
+  landmarks?(prefix: string, search: RankSearch): Landmarks | undefined
 }
 
 /** Consecutive stored records and compressed batches, and the offsets [from, to) that they take. */
@@ -78,8 +86,17 @@ export interface RecordStore {
 
 export type RecordWriter = Pick<RecordStore, 'append' | 'trim' | 'drop'>
 
-export function getReplaced(rows: RowStore, key: string): Bytes | undefined {
+export function getReplaced(rows: Pick<RowStore, 'get' | 'getReplaced'>, key: string): Bytes | undefined {
   return rows.getReplaced === undefined ? rows.get(key, true) : rows.getReplaced(key)
+}
+
+export function getPaged(rows: RowStore, key: string): RowValue | undefined {
+  return rows.getPaged === undefined ? rows.get(key) : rows.getPaged(key)
+}
+
+export function putRow(rows: RowStore, key: string, row: RowValue): void {
+  if (row instanceof LongRow && rows.putPaged !== undefined) rows.putPaged(key, row)
+  else rows.put(key, bytesOf(row))
 }
 
 /** Enough bytes for a string's header without its value. */

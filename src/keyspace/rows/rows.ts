@@ -9,9 +9,9 @@ import {
   writeLatin1,
   writeUint32,
 } from '../../lib/bytes.ts'
+import type { PagedBytes } from '../../lib/paged-bytes.ts'
 import { transientBytes } from '../../lib/transient.ts'
 import { PackedItems } from './packed-items.ts'
-import type { RowStore } from './row-store.ts'
 
 /**
  * The row encoding of a shard: how keys, elements, expiries and all other replicated state map to ordered rows. The
@@ -192,12 +192,12 @@ export function readNumber(bytes: Bytes, position: number): number {
 }
 
 /** Reads a counter row. A missing row counts as 0. */
-export function readCount(rows: RowStore, key: string): number {
+export function readCount(rows: { get(key: string): Bytes | undefined }, key: string): number {
   const bytes = rows.get(key)
   return bytes === undefined ? 0 : readNumber(bytes, 0)
 }
 
-export function writeCount(rows: RowStore, key: string, count: number): void {
+export function writeCount(rows: { put(key: string, value: Bytes): void }, key: string, count: number): void {
   const bytes = new Uint8Array(8)
   writeNumber(bytes, 0, count)
   rows.put(key, bytes)
@@ -275,6 +275,14 @@ interface CommonHeader {
 export interface StringHeader extends CommonHeader {
   readonly type: 'string'
   value: Bytes
+  /** If present, it is the value, and reading `value` may copy it (long-row.ts). */
+  readonly long?: LongValue
+}
+
+export interface LongValue {
+  readonly bytes: PagedBytes
+  /** The row below the write buffer from which the bytes stem through `with` alone, so that effects can hold the difference. */
+  readonly origin: { readonly row: string; readonly bytes: PagedBytes } | null
 }
 
 interface CollectionHeader extends CommonHeader {
@@ -427,7 +435,7 @@ const valueAt = (bytes: Bytes, start: number) =>
   bytes.length < start ? undecodableValue : tailOf(bytes, start)
 
 export function isUndecodable(header: Header): boolean {
-  return header.type === 'string' && header.value === undecodableValue
+  return header.type === 'string' && header.long === undefined && header.value === undecodableValue
 }
 
 /**

@@ -1,45 +1,17 @@
+/** Chooses random elements and keys. Each is equally likely, because it is found by a random rank (rows/landmarks.ts). */
 import { featureLevels } from '../../feature-levels.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Random } from '../../lib/prng.ts'
-import type { Keys } from '../keys.ts'
+import { type Keys, sizeOf } from '../keys.ts'
+import { countAhead, rowAt } from '../rows/ranks.ts'
 import type { RowStore } from '../rows/row-store.ts'
-import { endOf } from '../rows/rows.ts'
+import { endOf, hasRows, prefixes } from '../rows/rows.ts'
+import { chooseByDescent, neighborsMax } from './descent.ts'
 
-/** The most rows that one random descent visits. */
-const probesMax = 500
-/** The number of rows after a random position from which one is picked. */
-const neighborsMax = 64
-/** A collection up to this size is read in full, so that the choice is uniform. */
+/** Below `featureLevels.proportionalCosts`, a collection up to this size is read in full. */
 const fairMax = 1_000
-
-/**
- * Picks a random position among the rows with the prefix `start`. It descends byte by byte, choosing among the bytes
- * that occur at each depth. Every row is reachable, but rows with few neighbors are more likely. A uniform choice would
- * need an index of counts, which would slow down every write.
- */
-export function randomPosition(rows: RowStore, start: string, random: Random): string {
-  let probes = 0
-  let location = start
-  while (probes < probesMax) {
-    const next: string[] = []
-    const end = endOf(location)
-    for (let from = location; from < end && probes < probesMax; probes++) {
-      const row = rows.range(from, end).next()?.key
-      if (row === undefined) break
-      if (row.length === location.length) {
-        next.push('')
-        from = `${location}\0`
-        continue
-      }
-      next.push(row[location.length]!)
-      from = endOf(row.slice(0, location.length + 1))
-    }
-    const chosen = next[random.below(Math.max(1, next.length))]
-    if (chosen === undefined || chosen === '') return location
-    location += chosen
-  }
-  return location
-}
+/** Finding a row by its rank costs about as much as reading this many in order. */
+const rowsPerRank = 16
 
 export interface Choice {
   readonly count: number
@@ -50,10 +22,24 @@ export interface Choice {
 /** Chooses uniformly among the indexes below `size`. */
 export function chooseIndexes(size: number, { count, mayRepeat }: Choice, random: Random): number[] {
   if (size === 0) return []
-  if (mayRepeat) return Array.from({ length: count }, () => random.below(size))
-  const all: number[] = []
-  for (let index = 0; index < size; index++) all.push(index)
-  return shuffled(all, count, random)
+  const indexes = randomIndexes(size, mayRepeat, random)
+  return Array.from({ length: mayRepeat ? count : Math.min(count, size) }, () => indexes.next().value!)
+}
+
+/** Without `mayRepeat`, this is a Fisher-Yates shuffle that stores only the indexes that it has moved. */
+export function* randomIndexes(
+  size: number,
+  mayRepeat: boolean,
+  random: Random,
+): Generator<number, undefined> {
+  while (mayRepeat) yield random.below(size)
+  const moved = new Map<number, number>()
+  for (let i = 0; i < size; i++) {
+    const other = i + random.below(size - i)
+    const index = moved.get(other) ?? other
+    moved.set(other, moved.get(i) ?? i)
+    yield index
+  }
 }
 
 type Row = readonly [row: string, value: Bytes]
@@ -62,38 +48,36 @@ type Row = readonly [row: string, value: Bytes]
  * Chooses random live rows among the `size` rows under `prefix`. Without `mayRepeat`, each is returned at most once.
  */
 export function chooseRows(
-  { rows, random, level }: Pick<Keys, 'rows' | 'random' | 'level'>,
+  keys: Pick<Keys, 'rows' | 'random' | 'level'>,
   prefix: string,
   size: number,
-  { count, mayRepeat }: Choice,
+  choice: Choice,
   isLive: (value: Bytes) => boolean,
 ): Row[] {
+  const { rows, random, level } = keys
+  const { count, mayRepeat } = choice
   if (count === 0) return []
-  const isWhole = size <= fairMax || (!mayRepeat && 4 * count >= size)
-  if (isWhole) {
+  if (level >= featureLevels.proportionalCosts) {
+    const found: Row[] = []
+    const ranks = randomIndexes(size, mayRepeat, random)
+    // If many rows are wanted or have expired, reading all of them costs less.
+    for (let tries = count; tries * rowsPerRank < size; tries++) {
+      const row = rowAt(rows, prefix, size, ranks.next().value!)
+      if (row === null) break
+      if (!isLive(row[1])) continue
+      if (found.push(row) === count) return found
+      tries--
+    }
+    return chooseInOrder(rows, prefix, choice, isLive, random)
+  }
+  if (size <= fairMax || (!mayRepeat && 4 * count >= size)) {
     const all = [...rows.range(prefix, endOf(prefix))].filter(([, value]) => isLive(value))
-    return chooseIndexes(all.length, { count, mayRepeat }, random).map(index => all[index]!)
+    return chooseIndexes(all.length, choice, random).map(index => all[index]!)
   }
   // Each descent reads `neighborsMax` rows and more, so many of them would block the node for longer than reading all.
-  if (level >= featureLevels.orderedChoices && count * neighborsMax >= size)
-    return chooseInOrder(rows, prefix, { count, mayRepeat }, isLive, random)
-  const chosen = new Map<string, Row>()
-  const found: Row[] = []
-  // Some positions repeat and some have only expired rows, so the tries are bounded. The rest is filled in key order.
-  for (let tries = 0; found.length < count && tries < 8 * count; tries++) {
-    const near = neighbors(rows, randomPosition(rows, prefix, random), prefix, isLive)
-    if (near.length === 0) continue
-    const row = near[random.below(near.length)]!
-    if (!mayRepeat && chosen.has(row[0])) continue
-    chosen.set(row[0], row)
-    found.push(row)
-  }
-  if (found.length < count)
-    for (const row of rows.range(prefix, endOf(prefix))) {
-      if (found.length === count) break
-      if (isLive(row[1]) && (mayRepeat || !chosen.has(row[0]))) found.push(row)
-    }
-  return found
+  return level >= featureLevels.orderedChoices && count * neighborsMax >= size
+    ? chooseInOrder(rows, prefix, choice, isLive, random)
+    : chooseByDescent(keys, prefix, choice, isLive)
 }
 
 /** Chooses uniformly in two passes over the rows, and keeps only the chosen ones. */
@@ -118,29 +102,11 @@ function chooseInOrder(
   return indexes.map(each => found.get(each)!)
 }
 
-/** Returns the first live rows at or after a position. The result may be empty near the end. */
-function neighbors(
-  rows: RowStore,
-  location: string,
-  prefix: string,
-  isLive: (value: Bytes) => boolean,
-): Row[] {
-  const found: Row[] = []
-  for (const row of rows.range(location, endOf(prefix))) {
-    if (isLive(row[1])) found.push(row)
-    if (found.length >= neighborsMax) break
-  }
-  return found
-}
-
-/** Returns `count` random items in random order (a partial Fisher-Yates shuffle, in place). */
-export function shuffled<Item>(items: Item[], count: number, random: Random): Item[] {
-  const taken = Math.min(count, items.length)
-  for (let i = 0; i < taken; i++) {
-    const other = i + random.below(items.length - i)
-    const item = items[i]!
-    items[i] = items[other]!
-    items[other] = item
-  }
-  return items.slice(0, taken)
+/** See `StateMachine.countAhead`. Throws DAMAGED_KEY. */
+export function countForDraws(keys: Keys, key: Bytes | null): boolean {
+  if (key === null) return countAhead(keys.rows, prefixes.header, keys.count)
+  const header = keys.find(toLatin1(key))
+  if (header === undefined || !hasRows(header) || (header.type !== 'set' && header.type !== 'hash'))
+    return true
+  return countAhead(keys.rows, prefixes.field + header.generation, sizeOf(header))
 }

@@ -4,6 +4,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { indexIn } from '../../lib/short-list.ts'
 import type { ValueType } from '../keys.ts'
 import { databasePrefix, databasePrefixLength, namespaceOfRow } from '../rows/database-rows.ts'
+import { bytesOf, type RowValue } from '../rows/long-row.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import {
   encodeHeader,
@@ -194,7 +195,7 @@ export class ChangeRing {
   }
 
   /** Records a row write, or a deletion if `value` is null. `rows` is the state before the entry. */
-  note(row: string, value: Bytes | null, rows: Pick<RowStore, 'get'>): void {
+  note(row: string, value: RowValue | null, rows: Pick<RowStore, 'get'>): void {
     if (namespaceOfRow(row) !== headerCode) {
       // A flush does not name its keys, so it is like any other write with too many changes.
       if (row === systemRows.flushed && !this.entry.isSweep) this.forget(this.entry.index)
@@ -202,14 +203,15 @@ export class ChangeRing {
     }
     const { index, timeMs, isSweep } = this.entry
     if (value !== null) {
+      const head = bytesOf(value, true)
       // A sweep rewrites the header of a hash without a new revision. That is a change only if fields expired.
-      if (revisionOfHeader(value) !== index && !(isSweep && this.entry.events.of(row) !== '')) return
-      const type = typeOfHeader(value)
+      if (revisionOfHeader(head) !== index && !(isSweep && this.entry.events.of(row) !== '')) return
+      const type = typeOfHeader(head)
       const isRetained = type === 'string' && value.length <= changeLimits.valueBytesMax
-      this.add(row, 'set', type, timeMs, isRetained ? value : null)
+      this.add(row, 'set', type, timeMs, isRetained ? bytesOf(value) : null)
       return
     }
-    const old = rows.get(row)
+    const old = rows.get(row, true)
     // The key was created and deleted within the entry.
     if (old === undefined) return
     const expiresAtMs = expiryOfHeader(old)

@@ -31,7 +31,9 @@ export async function startRead<Result extends { readonly reply: Reply }>(
     group === null
       ? await Promise.all(keys.map(async (key, i) => positions[i] ?? (await tailOf(key))?.lastId ?? minId))
       : null
-  const ids = split.ids.map((id, i) => (after !== null && positions[i] === null ? fromLatin1(idText(after[i]!)) : id))
+  const ids = split.ids.map((id, i) =>
+    after !== null && positions[i] === null ? fromLatin1(idText(after[i]!)) : id,
+  )
   const plainArgs = withoutBlock(split, ids)
   const attempt = async () => {
     const result = await run(name, plainArgs)

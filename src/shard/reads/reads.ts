@@ -237,6 +237,14 @@ export class Reads {
     this.loading.delete(read)
   }
 
+  /** Returns false if the time is up first. */
+  private countAhead({ command, args, database }: Read, untilMs: number): boolean {
+    const { machine, clock } = this.options
+    while (!machine.countAhead(command.draws === 'keys' ? null : args[0]!, database))
+      if (clock.now() > untilMs && this.replica.halted === null) return false
+    return true
+  }
+
   /** Called after each read. A halted replica never pauses, because it gets no further turn. */
   private mustPause({ command }: Read, untilMs: number): boolean {
     if (command.mayBeLarge !== true && ++this.servedSinceCheck < readsBetweenClockChecks) return false
@@ -251,6 +259,7 @@ export class Reads {
     const wallNowMs = Math.max(leaderMs, machine.logClockMs)
     for (let i = 0; i < batch.reads.length; i++) {
       const read = batch.reads[i]!
+      if (read.command.draws !== undefined && !this.countAhead(read, untilMs)) return i
       const result = this.waitsForRows(read, batch) ? null : this.run(read, wallNowMs)
       if (result === null || result.kind === 'reply') {
         if (result !== null) read.settle({ ok: true, replies: [result.reply], index: result.revision })
@@ -275,6 +284,7 @@ export class Reads {
   ): number | null {
     const wallNowMs = this.replica.stampMs()
     for (let i = 0; i < reads.length; i++) {
+      if (reads[i]!.command.draws !== undefined && !this.countAhead(reads[i]!, untilMs)) return i
       if (batch === null || !this.waitsForRows(reads[i]!, batch)) this.serve(reads[i]!, wallNowMs)
       if (this.mustPause(reads[i]!, untilMs)) return i + 1
     }

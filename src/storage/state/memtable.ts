@@ -7,6 +7,7 @@
  */
 import { randomInt } from 'node:crypto'
 import { Cursor, noRows, Row } from '../../keyspace/rows/cursor.ts'
+import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
 import { BrokenInvariant } from '../../lib/assert.ts'
 import { type Bytes, copyBytes, latin1Of, writeLatin1 } from '../../lib/bytes.ts'
 import { reserve, transient, transientCopy } from '../../lib/transient.ts'
@@ -59,6 +60,12 @@ export class Memtable {
 
   /** Returns a copy of the value, null for a tombstone, and undefined if the layer below must be checked. */
   get(key: string): Bytes | null | undefined {
+    const value = this.getPaged(key)
+    return value && bytesOf(value)
+  }
+
+  /** Like `get`, but returns a long value as it was set. */
+  getPaged(key: string): RowValue | null | undefined {
     const row = this.rowOf(key)
     if (row < 0) return undefined
     const { memory } = this
@@ -90,7 +97,7 @@ export class Memtable {
   }
 
   /** The key has 1 to `keyBytesMax` characters. */
-  set(key: string, value: Bytes | null): void {
+  set(key: string, value: RowValue | null): void {
     const { memory, slots } = this
     const slot = this.slotOf(key)
     const row = slots[slot + 1]! - 1
@@ -294,7 +301,7 @@ class MemtableCursor extends Cursor {
     row.setKey(transient.bytes, at, at + memory.keyEnd(number) - from)
     this.position.setKey(row.keyBytes, at, row.keyEnd)
     if (long === undefined) row.setValue(transient.bytes, end - Math.max(0, length), end)
-    else row.setValue(long, 0, length)
+    else row.setValue(bytesOf(long), 0, length)
     row.isDeleted = length < 0
     return row
   }

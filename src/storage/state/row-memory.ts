@@ -10,6 +10,7 @@
  *
  * Invariant: no view of `bytes` leaves the memtable, because a write may change or free them. Readers get copies.
  */
+import { bytesOf, LongRow, type RowValue } from '../../keyspace/rows/long-row.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, compareRanges, copyBytes, emptyBytes, withoutExcess } from '../../lib/bytes.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
@@ -37,7 +38,7 @@ export class RowMemory {
   /** The sum of the capacities. */
   private heldBytes = 0
   private table = new Uint32Array(0)
-  private longValues = new Map<number, Bytes>()
+  private longValues = new Map<number, RowValue>()
 
   isRemoved(row: number): boolean {
     return this.table[columns * row + 1] === 0
@@ -67,7 +68,7 @@ export class RowMemory {
   }
 
   /** Returns the value if it is not in `bytes`. */
-  longValue(row: number, length: number): Bytes | undefined {
+  longValue(row: number, length: number): RowValue | undefined {
     return length > inlineBytesMax ? this.longValues.get(row) : undefined
   }
 
@@ -77,7 +78,7 @@ export class RowMemory {
   }
 
   /** Returns the number of a new row, whose key is the start of `key`. */
-  add(key: Bytes, keyLength: number, namespace: number, value: Bytes | null): number {
+  add(key: Bytes, keyLength: number, namespace: number, value: RowValue | null): number {
     const capacity = headBytes + keyLength + spaceFor(value)
     const at = this.allocate(capacity)
     const row = this.count++
@@ -94,7 +95,7 @@ export class RowMemory {
     return row
   }
 
-  replace(row: number, value: Bytes | null): void {
+  replace(row: number, value: RowValue | null): void {
     const { table } = this
     const keyBytes = this.keyEnd(row) - table[columns * row]!
     const needed = keyBytes + spaceFor(value)
@@ -137,11 +138,11 @@ export class RowMemory {
     table[columns * row + 1] = capacity
   }
 
-  private write(row: number, at: number, keyEnd: number, value: Bytes | null): void {
+  private write(row: number, at: number, keyEnd: number, value: RowValue | null): void {
     const isLong = value !== null && value.length > inlineBytesMax
     this.view.setUint32(at + 4, value === null ? tombstone : isLong ? elsewhere : value.length, true)
-    if (isLong) this.longValues.set(row, withoutExcess(value))
-    else if (value !== null) this.bytes.set(value, keyEnd + checksumBytes)
+    if (isLong) this.longValues.set(row, value instanceof LongRow ? value : withoutExcess(value))
+    else if (value !== null) this.bytes.set(bytesOf(value), keyEnd + checksumBytes)
   }
 
   private allocate(capacity: number): number {
@@ -219,7 +220,7 @@ export class RowMemory {
       if (long === undefined) continue
       filled = copyBytes(bytes, from, to, block, filled)
       new DataView(block.buffer).setUint32(filled - (to - at) + 4, long.length, true)
-      block.set(long, filled)
+      block.set(bytesOf(long), filled)
       filled += long.length
       from = to
     }
@@ -246,6 +247,6 @@ export class RowMemory {
   }
 }
 
-function spaceFor(value: Bytes | null): number {
+function spaceFor(value: RowValue | null): number {
   return value === null ? 0 : checksumBytes + (value.length > inlineBytesMax ? 0 : value.length)
 }

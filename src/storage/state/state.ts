@@ -2,6 +2,8 @@ import { hasCode, isError, RoundhouseError } from '../../errors.ts'
 import { type Cursor, merged, noRows } from '../../keyspace/rows/cursor.ts'
 import type { AwaitedLoad, Image, ImageLoad } from '../../keyspace/rows/image.ts'
 import { allRows } from '../../keyspace/rows/image.ts'
+import type { Landmarks, RankSearch } from '../../keyspace/rows/landmarks.ts'
+import { bytesOf, type LongRow, type RowValue } from '../../keyspace/rows/long-row.ts'
 import type { RecordStore } from '../../keyspace/rows/row-store.ts'
 import { encodeHeader, endOf, prefixes } from '../../keyspace/rows/rows.ts'
 import { isPutOnce } from '../../keyspace/sessions.ts'
@@ -29,6 +31,8 @@ import {
   removeOlderLogs,
   removeOrphanedLogs,
 } from '../records/record-logs.ts'
+import { CacheBudget } from './caches/cache-budget.ts'
+import { KeptLandmarks } from './caches/kept-landmarks.ts'
 import {
   headersEndOf,
   type IndexBudget,
@@ -117,6 +121,13 @@ const scanStep = { rowsMax: 80, bytesMax: 128 * 1024, lookupsMin: 16, bytesPerLo
 /** The key index saves only the lookups of missing keys. After this many keys in a row that exist, reads bypass it. */
 const indexedHitsMax = 64
 
+/** The memory that the caches of all replicas share. */
+interface Budgets {
+  readonly index: IndexBudget
+  readonly longRows: CacheBudget
+  readonly landmarks: CacheBudget
+}
+
 interface Layers {
   /** Null if there is no checkpoint. */
   readonly edition: number | null
@@ -130,7 +141,8 @@ class LayeredState implements ReplicaState {
   private memtable = new Memtable()
   /** The memtable being checkpointed, or null. */
   private frozen: Memtable | null = null
-  private longRows = new LongRows()
+  private readonly longRows: LongRows
+  private readonly keptLandmarks: KeptLandmarks
   private readonly lastRows = new LastRows(end => this.base.lastBefore(this.replica, end))
   private readonly indexBudget: IndexBudget
   private keys: KeyIndex
@@ -148,7 +160,9 @@ class LayeredState implements ReplicaState {
   /** Opened on first use. */
   private logs: RecordLogs | null = null
 
-  constructor(replica: number, base: StateBase, indexBudget: IndexBudget) {
+  constructor(replica: number, base: StateBase, { index: indexBudget, longRows, landmarks }: Budgets) {
+    this.longRows = new LongRows(longRows)
+    this.keptLandmarks = new KeptLandmarks(this, landmarks)
     this.replica = replica
     this.base = base
     this.record = base.record(replica)
@@ -208,9 +222,14 @@ class LayeredState implements ReplicaState {
   }
 
   get(key: string, isHeaderOnly = false): Bytes | undefined {
-    const fresh = this.memtable.get(key)
+    const found = this.getPaged(key, isHeaderOnly)
+    return found && bytesOf(found, isHeaderOnly)
+  }
+
+  getPaged(key: string, isHeaderOnly = false): RowValue | undefined {
+    const fresh = this.memtable.getPaged(key)
     if (fresh !== undefined) return fresh ?? undefined
-    const frozen = this.frozen?.get(key)
+    const frozen = this.frozen?.getPaged(key)
     if (frozen !== undefined) return frozen ?? undefined
     if (this.isBeyondBase(key)) return undefined
     if (!isHeaderRow(key)) return this.getBelow(key, isHeaderOnly)
@@ -224,10 +243,13 @@ class LayeredState implements ReplicaState {
     return this.memtable.has(key) || this.frozen?.has(key) === true
   }
 
-  private getBelow(key: string, isHeaderOnly: boolean): Bytes | undefined {
-    return (
-      (isHeaderOnly ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isHeaderOnly)
-    )
+  private getBelow(key: string, isHeaderOnly: boolean): RowValue | undefined {
+    const { longRows } = this
+    const cached = (isHeaderOnly ? longRows.headOf(key) : undefined) ?? longRows.get(key)
+    if (cached !== undefined) return cached
+    const found = this.base.get(this.replica, key, isHeaderOnly)
+    if (found !== undefined && !isHeaderOnly) longRows.noteRead(key, found)
+    return found
   }
 
   /**
@@ -296,10 +318,21 @@ class LayeredState implements ReplicaState {
   }
 
   put(key: string, value: Bytes): void {
+    this.keptLandmarks.note(key, true)
     this.write(key, value)
   }
 
+  putPaged(key: string, row: LongRow): void {
+    this.keptLandmarks.note(key, true)
+    this.write(key, row.settled())
+  }
+
+  landmarks(prefix: string, search: RankSearch): Landmarks {
+    return this.keptLandmarks.near(prefix, search)
+  }
+
   delete(key: string): void {
+    this.keptLandmarks.note(key, false)
     if (!(this.isOnlyInMemtable(key) && this.memtable.retract(key))) this.write(key, null)
   }
 
@@ -310,7 +343,7 @@ class LayeredState implements ReplicaState {
     return !isHeaderRow(key) && this.frozen?.has(key) !== true && this.isBeyondBase(key)
   }
 
-  private write(key: string, value: Bytes | null): void {
+  private write(key: string, value: RowValue | null): void {
     assert(!this.destroyed, () => `replica ${this.replica} is written after it was destroyed`)
     assert(
       key.length > 0 && key.length <= keyBytesMax,
@@ -318,7 +351,7 @@ class LayeredState implements ReplicaState {
     )
     this.memtable.set(key, value)
     this.longRows.note(key, value)
-    if (isHeaderRow(key)) this.keys.note(key, value)
+    if (isHeaderRow(key)) this.keys.note(key, value && bytesOf(value, true))
   }
 
   range(from: string, to: string): Cursor {
@@ -341,7 +374,8 @@ class LayeredState implements ReplicaState {
   }
 
   getIfCached(cache: BaseCache, key: string, isHeaderOnly: boolean, isReplaced: boolean): Bytes | undefined {
-    if (this.isInMemtables(key)) return this.get(key)
+    // No further read depends on the value of a long string.
+    if (this.isInMemtables(key) || this.longRows.get(key) !== undefined) return this.get(key, true)
     const shape = isHeaderRow(key) ? this.keys.shapeOf(key) : shapes.unknown
     if (isReplaced && shape === shapes.plain) return plainStandIn
     if (shape === shapes.missing) {
@@ -478,8 +512,7 @@ class LayeredState implements ReplicaState {
       replace(() => {
         this.memtable = new Memtable()
         this.frozen = null
-        this.longRows = new LongRows()
-        this.keys.clear()
+        this.clearCaches()
         this.keys = new KeyIndex(this.indexBudget, false)
         this.failure = null
         this.showRecord(manifest)
@@ -493,6 +526,12 @@ class LayeredState implements ReplicaState {
     } catch {
       // Their first use opens them again, and reports the error to a caller that can handle it.
     }
+  }
+
+  private clearCaches(): void {
+    this.longRows.clear()
+    this.keptLandmarks.clear()
+    this.keys.clear()
   }
 
   private showRecord(expected: CheckpointMeta): void {
@@ -522,7 +561,7 @@ class LayeredState implements ReplicaState {
   async retire(): Promise<void> {
     this.destroyed = true
     while (this.running !== null) await this.running
-    this.keys.clear()
+    this.clearCaches()
     this.logs?.close()
     this.logs = null
   }
@@ -542,12 +581,16 @@ export class LayeredStateStore implements StateStore {
   readonly images: ImageStore | null
   private readonly base: StateBase
   private readonly states = new Map<number, LayeredState>()
-  private readonly indexBudget: IndexBudget
+  private readonly budgets: Budgets
 
-  /** `keyIndexBytesMax` limits the key indexes of all replicas together. */
+  /** `keyIndexBytesMax` limits the key indexes of all replicas together. Long strings get the same amount, and landmarks half. */
   constructor(base: StateBase, keyIndexBytesMax: number = keyIndexLimits.nodeBytesMax) {
     this.base = base
-    this.indexBudget = { bytesLeft: keyIndexBytesMax }
+    this.budgets = {
+      index: { bytesLeft: keyIndexBytesMax },
+      longRows: new CacheBudget(keyIndexBytesMax),
+      landmarks: new CacheBudget(keyIndexBytesMax / 2),
+    }
     const disk = base.recordContext?.disk
     this.images = disk
       ? new ImageFiles(disk, (image, partitions) => base.checkRecords(image, partitions))
@@ -575,7 +618,7 @@ export class LayeredStateStore implements StateStore {
     assert(Number.isSafeInteger(replica) && replica > 0, `a replica id is an integer above 0, not ${replica}`)
     let state = this.states.get(replica)
     if (state === undefined) {
-      state = new LayeredState(replica, this.base, this.indexBudget)
+      state = new LayeredState(replica, this.base, this.budgets)
       this.states.set(replica, state)
     }
     return state

@@ -164,6 +164,24 @@ describe('effects', () => {
       assert.equal(storing.rings[0].start, isGap ? storing.machine.revision : 0)
     })
 
+  for (const database of [0, 5])
+    it(`hold only the changed parts of a long string in database ${database}`, () => {
+      const [running, storing] = [new Replica(), new Replica()]
+      for (const each of [running, storing]) {
+        each.level = featureLevels.proportionalCosts
+        each.run([op('SET', 'k', 'x'.repeat(100_000)), op('SET', 'j', 'y'.repeat(9_000))], database)
+        each.run([op('SETBIT', 'k', '7', '1')], database)
+      }
+      const edits = script(`redis.call('setbit', 'k', 500000, 1) redis.call('expire', 'k', 9)
+        redis.call('setrange', 'k', 200000, 'far') redis.call('append', 'k', 'end') redis.pcall('incr', 'k')
+        redis.call('rename', 'j', 'moved') redis.call('append', 'moved', 'z')`)
+      const [entry] = storing.entriesOf([edits], database)
+      assert.ok(entry!.length < 9_000 + 2_000, `${entry!.length} bytes`)
+      running.run([edits], database, session)
+      storing.apply(entry!)
+      assert.deepEqual(storing.state(), running.state())
+    })
+
   it('carry the records of a stream', () => {
     const replica = new Replica()
     for (const entry of replica.entriesOf(inDatabase0['records and geo objects'], 0, 50)) replica.apply(entry)

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import type { Seen } from './target.ts'
 
 /**
- * The transcript holds its creation time, then sequences of calls with the replies of Redis 7.0.15. Each call is one
+ * The transcript holds its creation time, then sequences of calls with the replies of Redis 7.4. Each call is one
  * line, and an empty line precedes each sequence.
  */
 export const transcriptPath = join(import.meta.dirname, 'transcript.txt')
@@ -30,6 +30,8 @@ export function differs([name, ...args]: readonly string[], ours: Seen, redis: S
   // another type.
   if (isError(ours) && !ours.startsWith('-WRONGTYPE') && (isError(redis) ? isOfState(redis) : isEmpty(redis)))
     return false
+  // Redis accepts an empty key, and may find another fault.
+  if (isError(ours) && ours.startsWith('-ERR empty key') && isError(redis)) return false
   if (name === 'XGROUP' && args[0] === 'CREATECONSUMER')
     return isError(ours) ? ours !== redis : isError(redis)
   return JSON.stringify(comparable(name!, args, ours)) !== JSON.stringify(comparable(name!, args, redis))
@@ -54,7 +56,9 @@ function comparable(name: string, args: readonly string[], seen: Seen): Seen {
     if (unorderedPairs.includes(name)) return pairs(name === 'HGETALL' ? seen : (seen[1] as Seen[]))
     return seen.map(item => comparable(name, args, item))
   }
-  // Redis 7.0 formats a double with 17 digits. Redis 7.2 and Roundhouse use the shortest form that round-trips.
+  // The two sides round an integer beyond 2^53 differently when they parse it.
+  if (typeof seen === 'number' && !Number.isSafeInteger(seen)) return seen.toPrecision(13)
+  // Redis does not always find the shortest form of a double.
   if (typeof seen === 'string' && /^-?\d+\.\d+$/.test(seen) && seen.length > 15) return String(Number(seen))
   return seen === '-0' ? '0' : seen
 }

@@ -23,16 +23,17 @@ const help = `Usage: npm run compare-redis -- [--calls N] [--seed S] [--only NAM
   --write        writes what redis-server answers into transcript.txt, which npm test compares us with where there is none
   --slots        keys are in several slots, and our side has 64 shards
   --port PORT    our side is what listens there on 127.0.0.1, in place of a machine in memory; its keys are deleted
+  --server NAME  the program to compare with (redis-server-7.4, which .ci/install takes from conda-forge)
 
-redis-server must be installed: Debian's package redis-server, or conda-forge's. The commands for the expiry of hash
-fields, XSETID and the lag of stream groups need Redis 8: put conda-forge's first on PATH. The lag still differs where
-ENTRIESREAD or ENTRIESADDED makes Redis report one below 0 or above the stream's length.`
+HGETDEL, HGETEX, HSETEX and the counters of stream groups follow Redis 8, and are compared only with that. The lag still
+differs where ENTRIESREAD or ENTRIESADDED makes Redis report one below 0 or above the stream's length.`
 
 const values = parseCommandLine(help, {
   calls: { type: 'string', default: '100000' },
   seed: { type: 'string' },
   only: { type: 'string' },
   port: { type: 'string' },
+  server: { type: 'string', default: 'redis-server-7.4' },
   slots: { type: 'boolean', default: false },
   write: { type: 'boolean', default: false },
 })
@@ -40,15 +41,24 @@ const values = parseCommandLine(help, {
 const sequenceCalls = 100
 const differencesMax = 10
 
+/** The call sets the counters of a stream, or has an option after its fields. */
+const needsRedis8 = (call: readonly string[]) =>
+  call.some(word => /^ENTRIES(READ|ADDED)$/.test(word)) || (call.includes('FIELDS') && /^(NX|XX|GT|LT)$/.test(call.at(-1)!))
+
+/** Scripts that use what docs/guides/scripts.md lists as different, or an integer of over 8 bytes, which C leaves undefined. */
+const differsOnPurpose = (call: readonly string[]) =>
+  /'blpop'|return os |redis\.log\(9/.test(call[1] ?? '') ||
+  (/struct/.test(call[1] ?? '') && /[iI](9|\d\d)/.test(call[3] ?? ''))
+
 async function main(): Promise<number> {
   const seed = Number(values.seed ?? Date.now() % 2 ** 32)
   const calls = Number(values.calls)
   if (![seed, calls, Number(values.port ?? 1)].every(each => Number.isSafeInteger(each) && each >= 0))
     usage('--calls, --seed and --port: accepted are whole numbers')
-  const server = await RealRedis.start()
+  const server = await RealRedis.run(values.server)
   if (server === null) {
-    console.log('redis-server is not installed: nothing to compare with')
-    return 0
+    console.log(`${values.server} is not installed: run .ci/install, or name another program with --server`)
+    return 1
   }
   const real = await RedisConnection.open(server.port)
   const connection = values.port === undefined ? null : await RedisConnection.open(Number(values.port))
@@ -67,7 +77,8 @@ async function main(): Promise<number> {
   const isKnown = (name: string) =>
     isRedis(name) && served.has(name) && !(values.slots && inOneSlot.includes(name))
   const next = (isWanted: (name: string) => boolean) => {
-    const call = randomCall(random, isWanted)
+    let call = randomCall(random, isWanted)
+    while (!served.has('HGETEX') && needsRedis8(call)) call = randomCall(random, isKnown)
     return values.slots ? call.map(word => word.replace('{k}', '')) : call
   }
   const isWanted = (name: string) => isKnown(name) && (only?.includes(name) ?? true)
@@ -88,7 +99,7 @@ async function main(): Promise<number> {
       console.log(`\n${await shortened(sequence.slice(0, found.at + 1))}`)
     }
     if (only?.includes('EVAL') ?? true) {
-      const differences = await scriptDifferences(real, random, Math.ceil(calls / 10))
+      const differences = await scriptDifferences(real, random, Math.ceil(calls / 10), differsOnPurpose)
       for (const difference of differences.slice(0, differencesMax)) console.log(`\n${difference}`)
       if (differences.length > 0) seen.add('EVAL')
     }
@@ -106,7 +117,7 @@ async function main(): Promise<number> {
       await real.call(['FLUSHALL'])
       lines.push('')
       for (let i = 0; i < sequenceCalls; i++) {
-        const call = randomCall(random, isKnown)
+        const call = next(isKnown)
         lines.push(JSON.stringify([call, await real.call(call)]))
         // SPOP is random, so the remaining members differ between the two sides.
         if (call[0] === 'SPOP')

@@ -67,7 +67,12 @@ export class RealRedis {
   }
 
   /** Returns null if redis-server is not installed. */
-  static async start(...flags: readonly string[]): Promise<RealRedis | null> {
+  static start(...flags: readonly string[]): Promise<RealRedis | null> {
+    return RealRedis.run('redis-server', flags)
+  }
+
+  /** Returns null if the program is not installed. */
+  static async run(program: string, flags: readonly string[] = []): Promise<RealRedis | null> {
     const port = await freePort()
     const directory = mkdtempSync(join(tmpdir(), 'redis-'))
     const settings = [
@@ -83,7 +88,7 @@ export class RealRedis {
       directory,
       ...flags,
     ]
-    const child = spawn('redis-server', settings, { stdio: ['ignore', 'pipe', 'ignore'] })
+    const child = spawn(program, settings, { stdio: ['ignore', 'pipe', 'ignore'] })
     const isUp = await new Promise<boolean>(resolve => {
       child.once('error', () => resolve(false))
       child.once('exit', () => resolve(false))

@@ -493,16 +493,15 @@ describe('a read across shards', () => {
     assert.ok(bench.clock.now() - startedMs <= 1_000)
   })
 
-  it('queries one shard for a random key, and all others concurrently if that shard is empty', async () => {
+  it('counts the keys of all shards for a random key, and draws only from one that has some', async () => {
     const bench = new Bench()
-    const none: Settled = { ok: true, replies: [{ kind: 'nil' }], index: 1 }
-    for (let shard = 0; shard < shardCount; shard++)
-      bench.lead(shard, () => (shard === 2 ? responded('k') : none))
+    for (let shard = 0; shard < shardCount; shard++) {
+      const size: Settled = { ok: true, replies: [{ kind: 'count', count: shard === 2 ? 1 : 0 }], index: 1 }
+      let calls = 0
+      bench.lead(shard, () => (shard === 2 && calls++ % 2 === 1 ? responded('k') : size))
+    }
     for (let turn = 0; turn < 20; turn++) assert.equal(text(await bench.run('RANDOMKEY', [])), 'k')
-    assert.equal(bench.here.filter(({ shard }) => shard === 2).length, 20)
-    assert.ok(bench.here.length < 80, 'not all of them each time')
-    bench.lead(2, () => none)
-    assert.equal((await bench.run('RANDOMKEY', [])).reply.kind, 'nil')
+    assert.equal(bench.here.length, 20 * (shardCount + 1))
   })
 })
 

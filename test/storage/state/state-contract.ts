@@ -1,10 +1,21 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { isError } from '../../../src/errors.ts'
-import { headerPrefixBytes } from '../../../src/keyspace/rows/row-store.ts'
-import { encodeHeader, isPlainString, prefixes } from '../../../src/keyspace/rows/rows.ts'
+import { databasePrefix } from '../../../src/keyspace/rows/database-rows.ts'
+import { LongRow } from '../../../src/keyspace/rows/long-row.ts'
+import { Overlay } from '../../../src/keyspace/rows/overlay.ts'
+import { rowAt } from '../../../src/keyspace/rows/ranks.ts'
+import { getPaged, headerPrefixBytes, putRow, type RowStore } from '../../../src/keyspace/rows/row-store.ts'
+import {
+  encodeHeader,
+  endOf,
+  generationOf,
+  isPlainString,
+  prefixes,
+} from '../../../src/keyspace/rows/rows.ts'
 import { BrokenInvariant } from '../../../src/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+import { Prng } from '../../../src/lib/prng.ts'
 import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../../src/shard/ports.ts'
 import { longRowLimits } from '../../../src/storage/state/caches/long-rows.ts'
 
@@ -58,6 +69,68 @@ export function stateContract(name: string, create: () => StateHarness): void {
     afterEach(async () => {
       await store.close()
       await harness.dispose()
+    })
+
+    it('finds the row with a rank through writes, checkpoints and write buffers', async () => {
+      const random = new Prng(1)
+      const state = store.open(1)
+      for (const prefix of [prefixes.header, `${databasePrefix(3)}f${generationOf(1, 0)}`]) {
+        const change = (rows: RowStore, count: number, deletedShare: number) => {
+          for (let i = 0; i < count; i++) {
+            const key = prefix + random.below(1_500)
+            if (random.next() < deletedShare) rows.delete(key)
+            else
+              rows.put(
+                key,
+                encodeHeader({ type: 'string', revision: 1, expiresAtMs: null, value: fromUtf8('v') }),
+              )
+          }
+        }
+        const check = (rows: RowStore) => {
+          const keys = rows.range(prefix, endOf(prefix)).map(row => row.key)
+          for (const rank of [keys.length, ...Array.from({ length: 8 }, () => random.below(keys.length))])
+            assert.equal(rowAt(rows, prefix, keys.length, rank)?.[0], keys[rank])
+        }
+        for (let round = 0; round < 24; round++) {
+          change(state, 300, round % 12 < 6 ? 0.2 : 0.95)
+          const written =
+            round % 6 === 2 ? state.checkpoint(meta((state.checkpointed?.index ?? 0) + 1)) : null
+          check(state)
+          const buffer = new Overlay(state)
+          change(buffer, 40, 0.5)
+          check(buffer)
+          const savepoint = buffer.savepoint()
+          change(buffer, 40, 0.5)
+          check(buffer)
+          buffer.rollBack(savepoint)
+          check(buffer)
+          if (round % 2 === 0) buffer.commit()
+          await written
+          check(state)
+        }
+      }
+    })
+
+    it('stores an edited long string as any other, and does not change a version that was read', async () => {
+      const key = `${prefixes.header}long`
+      const headerOf = (value: Bytes) => ({ type: 'string', revision: 1, expiresAtMs: null, value }) as const
+      const value = new Uint8Array(40_000)
+      const state = store.open(1)
+      state.put(key, encodeHeader(headerOf(value)))
+      for (let index = 1; index <= 6; index++) {
+        const old = LongRow.of(getPaged(state, key)!)!
+        const bytes = old.value.bytes.with(5_000 * index, Uint8Array.of(index))
+        putRow(state, key, new LongRow(old.head, { bytes, origin: null }))
+        assert.deepEqual(new Uint8Array(old.value.bytes.slice()), value)
+        value[5_000 * index] = index
+        if (index % 2 === 0) await state.checkpoint(meta(index))
+        for (const row of [state.get(key)!, state.range(key, endOf(key)).next()!.value])
+          assert.deepEqual(new Uint8Array(row), encodeHeader(headerOf(value)))
+      }
+      state.delete(key)
+      assert.equal(state.get(key), undefined)
+      await reopen()
+      assert.deepEqual(new Uint8Array(store.open(1).get(key)!), encodeHeader(headerOf(value)))
     })
 
     it('shows the latest put of a key at once', () => {

@@ -1,0 +1,32 @@
+/** The memory that the caches of all replicas share for one purpose. Beyond it, the least recently used item is evicted. */
+export class CacheBudget {
+  private readonly bytesMax: number
+  private bytes = 0
+  /** The least recently used first. */
+  private readonly items = new Map<Evictable, number>()
+
+  constructor(bytesMax: number) {
+    this.bytesMax = bytesMax
+  }
+
+  /** Records a use of the item, and its current size. The item itself stays, however large it is. */
+  use(item: Evictable, bytes: number): void {
+    this.release(item)
+    for (const [oldest] of this.items) {
+      if (this.bytes + bytes <= this.bytesMax) break
+      this.release(oldest)
+      oldest.evict()
+    }
+    this.items.set(item, bytes)
+    this.bytes += bytes
+  }
+
+  release(item: Evictable): void {
+    this.bytes -= this.items.get(item) ?? 0
+    this.items.delete(item)
+  }
+}
+
+export interface Evictable {
+  evict(): void
+}
