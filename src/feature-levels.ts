@@ -148,6 +148,7 @@ export const featureLevels = {
   mergedArchives: 8,
   /** The record of a backup says why older ones could not be deleted. */
   retentionErrors: 8,
+
   /** META.SPEED. */
   fullSpeedMoves: 9,
   /** An election extends the timeouts of Kafka groups instead of restarting them. */
