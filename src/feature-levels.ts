@@ -157,7 +157,6 @@ export const featureLevels = {
   backupTargets: 9,
   /** A forwarded batch can have reads, transactions and writes without a session (node/routing/call-batch.ts). */
   mixedBatches: 9,
-
   /** XREAD takes `+`, and BLOCK in a script. A distant expiry is accepted, and malformed calls get the errors of Redis 7.4. */
   redis74Forms: 9,
   /** Set operations look members up, draws go by rank, and long strings and HyperLogLogs are edited instead of rebuilt. */

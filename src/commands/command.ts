@@ -69,7 +69,7 @@ export interface Command {
   readonly touchesAnyKey?: true
   /** True if the work grows with the stored data. From feature level 5, one node runs it, off the main thread if it is long. */
   readonly mayBeLarge?: true
-  /** For a read: what it chooses from by rank, which may first have to be counted (`StateMachine.countAhead`). */
+  /** What it chooses from by rank, which may first have to be counted (`StateMachine.countAhead`). */
   readonly draws?: 'keys' | 'elements'
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean

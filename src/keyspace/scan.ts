@@ -16,7 +16,7 @@ import {
   prefixes,
   scoreBytes,
 } from './rows/rows.ts'
-import { randomIndexes } from './types/choice.ts'
+import { RandomIndexes } from './types/choice.ts'
 import { neighborsMax, randomPosition } from './types/descent.ts'
 
 /**
@@ -179,12 +179,11 @@ export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   const random: Random = new Prng(seed)
   if (keys.level >= featureLevels.proportionalCosts && keys.flushedBefore === 0) {
     const { count } = keys
-    let probes = 0
-    for (const rank of randomIndexes(count, false, random)) {
-      const row = rowAt(keys.rows, prefixes.header, count, rank)
+    const ranks = new RandomIndexes(count, false, random)
+    for (let left = Math.min(count, probesMax); left > 0; left--) {
+      const row = rowAt(keys.rows, prefixes.header, count, ranks.next())
       if (row !== null && keys.isLive(decodeHeader(row[1], false)))
         return fromLatin1(row[0].slice(prefixes.header.length))
-      if (++probes === probesMax) break
     }
   }
   const cursor =

@@ -219,7 +219,7 @@ export class StateMachine {
     if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
     if (isImageEntry(bytes)) return this.resume(this.applyImage(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
-    this.isCounting = !this.countForPops(envelopes)
+    this.isCounting = !this.countForEntry(envelopes)
     if (this.isCounting) return []
     const only = envelopes.length === 1 ? envelopes[0] : null
     this.effects.interrupt(only)
@@ -233,11 +233,11 @@ export class StateMachine {
     return results
   }
 
-  private countForPops(envelopes: readonly (Envelope | null)[]): boolean {
+  private countForEntry(envelopes: readonly (Envelope | null)[]): boolean {
     for (const envelope of envelopes) {
       if (envelope === null || (envelope.level ?? 1) < featureLevels.proportionalCosts) continue
       for (const { command, args } of envelope.operations)
-        if (command === 'SPOP' && !this.countAhead(args[0]!, envelope.database)) return false
+        if (this.table.get(command)?.draws === 'elements' && !this.countAhead(args[0]!, envelope.database)) return false
     }
     return true
   }

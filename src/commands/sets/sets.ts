@@ -99,6 +99,7 @@ const smove = write({
 /** The random numbers are seeded by the entry, so all replicas remove the same members (keyspace/keys.ts). */
 const spop = write({
   name: 'SPOP',
+  draws: 'elements',
   summary: 'Removes and returns one random member, or count members',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },

@@ -22,23 +22,34 @@ export interface Choice {
 /** Chooses uniformly among the indexes below `size`. */
 export function chooseIndexes(size: number, { count, mayRepeat }: Choice, random: Random): number[] {
   if (size === 0) return []
-  const indexes = randomIndexes(size, mayRepeat, random)
-  return Array.from({ length: mayRepeat ? count : Math.min(count, size) }, () => indexes.next().value!)
+  const indexes = new RandomIndexes(size, mayRepeat, random)
+  const chosen: number[] = []
+  for (let left = mayRepeat ? count : Math.min(count, size); left > 0; left--) chosen.push(indexes.next())
+  return chosen
 }
 
 /** Without `mayRepeat`, this is a Fisher-Yates shuffle that stores only the indexes that it has moved. */
-export function* randomIndexes(
-  size: number,
-  mayRepeat: boolean,
-  random: Random,
-): Generator<number, undefined> {
-  while (mayRepeat) yield random.below(size)
-  const moved = new Map<number, number>()
-  for (let i = 0; i < size; i++) {
-    const other = i + random.below(size - i)
+export class RandomIndexes {
+  private readonly size: number
+  private readonly random: Random
+  private readonly moved: Map<number, number> | null
+  private taken = 0
+
+  constructor(size: number, mayRepeat: boolean, random: Random) {
+    this.size = size
+    this.random = random
+    this.moved = mayRepeat ? null : new Map()
+  }
+
+  /** Without `mayRepeat`, it may be called `size` times. */
+  next(): number {
+    const { size, random, moved } = this
+    if (moved === null) return random.below(size)
+    const first = this.taken++
+    const other = first + random.below(size - first)
     const index = moved.get(other) ?? other
-    moved.set(other, moved.get(i) ?? i)
-    yield index
+    moved.set(other, moved.get(first) ?? first)
+    return index
   }
 }
 
@@ -59,10 +70,10 @@ export function chooseRows(
   if (count === 0) return []
   if (level >= featureLevels.proportionalCosts) {
     const found: Row[] = []
-    const ranks = randomIndexes(size, mayRepeat, random)
+    const ranks = new RandomIndexes(size, mayRepeat, random)
     // If many rows are wanted or have expired, reading all of them costs less.
     for (let tries = count; tries * rowsPerRank < size; tries++) {
-      const row = rowAt(rows, prefix, size, ranks.next().value!)
+      const row = rowAt(rows, prefix, size, ranks.next())
       if (row === null) break
       if (!isLive(row[1])) continue
       if (found.push(row) === count) return found
