@@ -79,6 +79,7 @@ const allowedImports: Record<string, readonly string[]> = {
     'commands',
     'keyspace',
     'geometry',
+    'system',
     'api',
     'net',
     'gen',

@@ -23,6 +23,7 @@ export interface Libc {
   fadvise(descriptor: number, offset: number, length: number, advice: number): number
   getrusage(who: number, result: Uint32Array): number
   getpagesize(): number
+  ioctl(descriptor: number, request: number, result: Int32Array): number
   statvfs(path: string, result: Uint8Array): number
   /** Null unless the C library is glibc. */
   readonly mallocTrim: ((padding: number) => number) | null
@@ -71,6 +72,7 @@ function load(): Libc | null {
     fadvise: own.func('int posix_fadvise(int descriptor, int64_t offset, int64_t length, int advice)'),
     getrusage: own.func('int getrusage(int who, void *result)'),
     getpagesize: own.func('int getpagesize()'),
+    ioctl: own.func('int ioctl(int descriptor, unsigned long request, void *result)'),
     statvfs: own.func('int statvfs(const char *path, void *result)'),
     fallocate: own.func('int fallocate(int descriptor, int mode, int64_t offset, int64_t length)'),
     exit: own.func('void _exit(int status)'),

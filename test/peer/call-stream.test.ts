@@ -114,6 +114,23 @@ describe('the stream of forwarded calls', () => {
     assert.deepEqual(node.rejections, [])
   })
 
+  it('drops the large replies that exceed the hard limit of the node, and stays open', async t => {
+    const mebibyte = 1024 * 1024
+    const { node, call } = await opened(t, { allBytesMax: 4 * mebibyte, unreadBytesMax: mebibyte })
+    const release = deferred<void>()
+    const large = resultOf('x'.repeat(mebibyte))
+    node.service.onExecute = ({ args }) =>
+      release.promise.then(() => (args[0]!.length > 0 ? resultOf('small') : large))
+    const outcomes = ['', '', '', '', '', 'small'].map(text => call(text))
+    await until('all have started', () => node.service.calls.length > outcomes.length)
+    release.resolve()
+    assert.deepEqual(
+      (await Promise.all(outcomes)).map(text => (text.length === mebibyte ? 'large' : text)),
+      ['large', 'large', 'large', 'OUTCOME_UNKNOWN', 'OUTCOME_UNKNOWN', 'small'],
+    )
+    assert.equal((await call('')).length, mebibyte)
+  })
+
   it('ends only the call whose deadline expires, and rejects one that was never sent', async t => {
     const { call, clock, held, release } = await opened(t)
     // Small responses let the node admit many calls at once.

@@ -116,6 +116,8 @@ export abstract class Connection {
   private hasReceived = true
   private silentTicks = 0
   private isInputTransient = false
+  /** The bytes that flow control has held back and then released. */
+  resumedBytes = 0
 
   constructor(socket: Duplex, options: ConnectionOptions) {
     this.socket = socket
@@ -182,6 +184,12 @@ export abstract class Connection {
     this.output.rest()
     if (this.silentTicks === 1) this.output.frame(frameTypes.ping, 0, 0, Buffer.alloc(8))
     else if (this.silentTicks === 2) this.socket.destroy()
+  }
+
+  /** Whether flow control is holding back the output of a stream. */
+  get isHoldingOutput(): boolean {
+    for (const stream of this.streams.values()) if (stream.hasUnsent) return true
+    return false
   }
 
   // Methods called by streams.
@@ -538,12 +546,14 @@ export abstract class Connection {
 
   /** Sends one frame per blocked stream, round-robin, while the connection's window allows. */
   private pump(): void {
+    const { window } = this
     for (const stream of this.blocked) {
       if (this.sendWindow <= 0) break
       // A stream that has exhausted its own window is added again when that window grows.
       this.blocked.delete(stream)
       if (stream.pump()) this.blocked.add(stream)
     }
+    this.resumedBytes += window - this.window
   }
 
   /** Announces the connection's receive window. SETTINGS covers only the window of streams. */

@@ -106,6 +106,11 @@ export class Stream {
     return this.isClosed || this.isLocalOver
   }
 
+  /** Whether flow control is holding back output. */
+  get hasUnsent(): boolean {
+    return this.unsent.length > 0
+  }
+
   get hasResponded(): boolean {
     return this.hasHeaders
   }

@@ -4,10 +4,14 @@
  * The size of a reply is known only once its read has run. A large reply that does not fit is therefore dropped at once. The
  * read waits for a reservation of that size, and runs again. Until then it holds no memory.
  *
- * A write cannot run again, so its reply is kept.
+ * A write cannot run again, so its reply is always kept, and its shard never waits. Only the hard limits of the connections
+ * bound such replies (wire/shared/connections.ts).
  *
- * A client that does not read must not stop the others. If little is sent for a while, the unsent bytes are written
- * off, and others continue with a small allowance. The limits of its connection deal with that client (wire/shared/connections.ts).
+ * Clients that do not read must not stop the others:
+ *
+ * - A reply fits only if it leaves as much space as it takes. Replies of one size therefore cannot fill the budget, and smaller
+ *   ones pass them.
+ * - While memory is short, connections that take nothing are closed (wire/shared/slow-readers.ts).
  */
 import type { Reply } from '../../commands/command.ts'
 import { bytesOfReply } from '../../commands/machine/operations.ts'
@@ -18,23 +22,39 @@ export const replyLimits = {
   bytesMax: 128 * 1024 * 1024,
   /** A smaller reply never waits. */
   largeBytes: 64 * 1024,
-  stalledMs: 1_000,
-  /** The part of the limit that is available beyond the bytes that are written off. */
-  allowance: 1 / 8,
+  reviewMs: 250,
+  /** A reply of any size fits while less than this part of the limit is held. */
+  idleShare: 1 / 8,
 } as const
+
+/** The connections that hold the unsent responses. */
+export interface Readers {
+  /**
+   * Called every `elapsedMs` while memory is short. Closes the connections that take nothing, and returns the bytes that are
+   * unsent because their connections are behind.
+   */
+  review(elapsedMs: number): number
+}
+
+interface Waiting {
+  readonly bytes: number
+  readonly arrival: number
+  readonly start: () => void
+}
 
 export class ReplyBudget {
   /** The number of replies that did not fit. */
   waits = 0
   private readonly clock: Clock
   private readonly bytesMax: number
-  private unsentBytes = 0
-  /** Reservations, and accepted replies that their protocol may not have charged yet. */
-  private promisedBytes = 0
-  private writtenOffBytes = 0
-  private readonly waiting = new Fifo<{ readonly bytes: number; readonly start: () => void }>()
-  /** The unsent bytes that have left since the last review. */
-  private sentBytes = 0
+  private readers: Readers | null = null
+  /** Unsent responses, reservations, and accepted replies that their protocol may not have charged yet. */
+  private heldBytes = 0
+  /** One queue for each power of two of the size, the smallest first. */
+  private readonly queues: Fifo<Waiting>[] = []
+  private oldest: Waiting | null = null
+  /** The replies that have passed the oldest one. At `bytesMax` it has its turn, and the others wait for it. */
+  private passedBytes = 0
   private isReviewDue = false
 
   constructor(clock: Clock, bytesMax: number = replyLimits.bytesMax) {
@@ -43,40 +63,46 @@ export class ReplyBudget {
   }
 
   get hasWaiting(): boolean {
-    return this.waiting.length > 0
+    return this.oldest !== null
+  }
+
+  setReaders(readers: Readers): void {
+    this.readers = readers
   }
 
   /** Counts responses that a connection holds or, if `bytes` is negative, no longer holds. */
   charge(bytes: number): void {
-    this.unsentBytes += bytes
-    if (bytes >= 0) return
-    this.sentBytes -= bytes
-    this.freed()
+    this.heldBytes += bytes
+    if (bytes < 0) this.grant()
+    else this.reviewLater()
   }
 
   /** Returns 0 if the reply may be kept. Otherwise the caller must drop it, and `reserve` the size that is returned. */
   excessOf(reply: Reply): number {
     const bytes = bytesOfReply(reply)
     if (bytes < replyLimits.largeBytes) return 0
-    if (this.hasWaiting || !this.fits(bytes)) return bytes
-    this.promisedBytes += bytes
+    if (this.isTurnOfOldest || !this.fits(bytes)) return bytes
+    if (this.hasWaiting) this.passedBytes += bytes
+    this.heldBytes += bytes
     this.release(bytes)
     return 0
   }
 
-  /** Counts the reply of a write. */
+  /** Counts a reply that cannot be dropped, such as that of a write. */
   keep(reply: Reply): void {
     const bytes = bytesOfReply(reply)
     if (bytes < replyLimits.largeBytes) return
-    this.promisedBytes += bytes
+    this.heldBytes += bytes
     this.release(bytes)
   }
 
-  /** Resolves in the order of the calls. The caller must `release` the bytes when its read has ended. */
+  /** Reservations of one size resolve in order. The caller must `release` the bytes when its read has ended. */
   reserve(bytes: number): Promise<void> {
-    this.waits++
     return new Promise(start => {
-      this.waiting.push({ bytes, start })
+      const waiting = { bytes, arrival: this.waits++, start }
+      while (this.queues.length <= rankOf(bytes)) this.queues.push(new Fifo())
+      this.queues[rankOf(bytes)]!.push(waiting)
+      this.oldest ??= waiting
       this.grant()
       this.reviewLater()
     })
@@ -84,44 +110,71 @@ export class ReplyBudget {
 
   /** Takes effect after this turn, by when the protocol has charged the response. */
   release(bytes: number): void {
-    this.clock.after(0, () => {
-      this.promisedBytes -= bytes
-      this.freed()
-    })
+    this.clock.after(0, () => this.charge(-bytes))
   }
 
-  private freed(): void {
-    if (this.writtenOffBytes > 0)
-      this.writtenOffBytes = Math.min(this.writtenOffBytes, this.unsentBytes + this.promisedBytes)
-    this.grant()
+  private get isTurnOfOldest(): boolean {
+    return this.passedBytes >= this.bytesMax
   }
 
-  /** A reply of any size fits if nothing else is held. */
-  private fits(bytes: number): boolean {
-    const heldBytes = this.unsentBytes + this.promisedBytes
-    const allowedBytes = this.writtenOffBytes + this.bytesMax * replyLimits.allowance
-    return heldBytes + bytes <= this.bytesMax || heldBytes < allowedBytes
+  private fits(bytes: number, heldBytes = this.heldBytes): boolean {
+    return heldBytes + 2 * bytes <= this.bytesMax || heldBytes < this.bytesMax * replyLimits.idleShare
   }
 
   private grant(): void {
-    while (this.hasWaiting && this.fits(this.waiting.first!.bytes)) {
-      const { bytes, start } = this.waiting.shift()!
-      this.promisedBytes += bytes
-      start()
+    while (this.oldest !== null && this.fits(this.oldest.bytes)) this.start(this.oldest)
+    if (this.oldest === null) return
+    for (const queue of this.queues)
+      while (queue.length > 0 && !this.isTurnOfOldest && this.fits(queue.first!.bytes))
+        this.start(queue.first!)
+  }
+
+  /** `waiting` is the first of its queue. */
+  private start(waiting: Waiting): void {
+    this.queues[rankOf(waiting.bytes)]!.shift()
+    this.heldBytes += waiting.bytes
+    waiting.start()
+    if (waiting !== this.oldest) {
+      this.passedBytes += waiting.bytes
+      return
     }
+    this.passedBytes = 0
+    this.oldest = null
+    for (const { first } of this.queues)
+      if (first !== undefined && (this.oldest === null || first.arrival < this.oldest.arrival))
+        this.oldest = first
   }
 
   private reviewLater(): void {
-    if (this.isReviewDue || !this.hasWaiting) return
+    if (this.isReviewDue || (!this.hasWaiting && this.heldBytes <= this.bytesMax)) return
     this.isReviewDue = true
-    this.sentBytes = 0
-    this.clock.after(replyLimits.stalledMs, () => {
+    const { oldest, heldBytes, isTurnOfOldest } = this
+    this.clock.after(replyLimits.reviewMs, () => {
       this.isReviewDue = false
-      // A read with a reservation can also be stuck, for example behind a lock.
-      if (this.sentBytes < this.bytesMax * replyLimits.allowance)
-        this.writtenOffBytes = this.unsentBytes + this.promisedBytes
-      this.grant()
+      const unreadBytes = this.readers?.review(replyLimits.reviewMs) ?? 0
+      const isMoving = this.oldest !== oldest || this.heldBytes + replyLimits.largeBytes <= heldBytes
+      if (!isMoving) {
+        // Its turn has not helped the oldest one, so the others need not wait for it.
+        if (isTurnOfOldest) this.passedBytes = 0
+        this.breakCycle(unreadBytes)
+        this.grant()
+      }
       this.reviewLater()
     })
   }
+
+  /**
+   * What no reader holds up may be waiting for this queue: a response behind an earlier one of its pipeline, or a reservation for
+   * a read at another node, whose own budget is reserved for reads at this one. The oldest reads then start beyond the limit.
+   */
+  private breakCycle(unreadBytes: number): void {
+    let bytes = 0
+    while (this.oldest !== null && bytes < this.bytesMax * replyLimits.idleShare) {
+      if (!this.fits(this.oldest.bytes, unreadBytes + bytes)) return
+      bytes += this.oldest.bytes
+      this.start(this.oldest)
+    }
+  }
 }
+
+const rankOf = (bytes: number) => 32 - Math.clz32(bytes / replyLimits.largeBytes)

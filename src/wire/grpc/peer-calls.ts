@@ -5,6 +5,7 @@
  */
 
 import type { Outcome } from '../../commands/machine/call-codec.ts'
+import { bytesOfReply } from '../../commands/machine/operations.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { shortList } from '../../lib/short-list.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
@@ -122,7 +123,7 @@ export class PeerCalls {
       while (next < responses.length && !message.isFull) {
         const call = responses[next++]!
         const before = message.bytes
-        message.outcome(call.id, call.outcome!)
+        message.outcome(call.id, withinLimit(call.outcome!, call.memory))
         call.outcome = null
         call.memory.responded(message.bytes - before)
         calls.push(call)
@@ -142,4 +143,10 @@ export class PeerCalls {
     }
     call.memory.close()
   }
+}
+
+/** The sender treats a dropped reply like one that a broken connection has lost: it repeats the call if that is safe. */
+function withinLimit(outcome: Outcome, memory: CallMemory): Outcome {
+  if (outcome instanceof Error || memory.mayRespond(bytesOfReply(outcome.reply))) return outcome
+  return new RoundhouseError('OUTCOME_UNKNOWN', { why: "the shard's leader had no memory for the reply" })
 }

@@ -8,13 +8,14 @@
  * - Unread responses cause back-pressure. A running call is expected to return as much as the largest recent response,
  *   and a call waits until there is space for that. A client that does not read delays only its own calls, until they
  *   fail with OVERLOADED. A call that waits behind running ones does not time out. Large replies also share a budget
- *   of the node (node/routing/reply-budget.ts).
+ *   of the node (node/routing/reply-budget.ts), and a connection that takes nothing loses its part (slow-readers.ts).
  * - Estimates can be wrong, and a client may keep sending without reading. A connection that exceeds its hard limit
- *   is closed. If all connections together exceed theirs, the largest is closed. Its calls then have an unknown
- *   outcome, as after any broken connection.
+ *   is closed. If all connections together exceed theirs, those that do not read are closed, and then the largest. Their
+ *   calls have an unknown outcome, as after any broken connection.
  *
  * Another node's connection carries the calls of all its clients, so one of them must neither delay the others nor get the
  * connection closed. Its calls start at once, and do not count toward the hard limits unless it stops taking responses.
+ * At the node's hard limit, single replies are dropped instead (`mayRespond`).
  *
  * On a streaming call, the handler takes over the accounting of each complete request (`handOver`). An incomplete one
  * stays charged here, even if the caller claims to be a node.
@@ -27,12 +28,13 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { RejectionReporter } from '../../net/rejections.ts'
 import type { Pauses } from '../../node/pauses.ts'
-import type { ReplyBudget } from '../../node/routing/reply-budget.ts'
+import { type ReplyBudget, replyLimits } from '../../node/routing/reply-budget.ts'
 import type { AddressChooser, AddressKind } from './advertised.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
 import { Pace } from './pace.ts'
 import { budgetLimits, RequestBudget, RequestSource, Share } from './request-budget.ts'
+import { type FlowControl, SlowReaders } from './slow-readers.ts'
 
 /** The approximate fixed cost of an open call: its stream, headers and timers. */
 export const callBytes = 8 * 1024
@@ -65,6 +67,10 @@ export class Connection {
   bytes = 0
   /** Since when another node has been over the hard limit without taking a response. `bytes` leaves out its started calls. */
   stalledSinceMs: number | null = null
+  /** All its unsent responses. */
+  unsentBytes = 0
+  /** Set by a protocol that has its own. */
+  flowControl: FlowControl | null = null
   /** The unsent responses of unary calls. */
   unreadBytes = 0
   /** The expected total size of the responses of running calls. */
@@ -282,6 +288,7 @@ export class CallMemory {
     if (this.connection === null || this.isClosed) return
     this.add(bytes)
     this.responseBytes += bytes
+    this.connection.unsentBytes += bytes
     this.connections.replies?.charge(bytes)
   }
 
@@ -362,6 +369,13 @@ export class CallMemory {
     if (this.isClosed && this.connection !== null) this.connection.lingering--
   }
 
+  /** False if the node is at its hard limit, and this is a large response to another node that is behind. */
+  mayRespond(bytes: number): boolean {
+    if (!this.isForwarded || bytes < replyLimits.largeBytes) return true
+    const { limits, allBytes } = this.connections
+    return this.connection!.unreadBytes <= limits.unreadBytesMax || allBytes + bytes <= limits.allBytesMax
+  }
+
   /** Charges the response or error that is being sent. */
   responded(bytes: number): void {
     const { connection } = this
@@ -413,7 +427,7 @@ export class Connections {
   /** Without it, every client gets client addresses. */
   readonly addresses: AddressChooser | null
   slowSubscribers = 0
-  readonly replies: Pick<ReplyBudget, 'charge'> | null
+  readonly replies: Pick<ReplyBudget, 'charge' | 'setReaders'> | null
   readonly pauses: Pick<Pauses, 'isWaking' | 'hold' | 'extend'> | null
   /** Total bytes charged to all connections. */
   bytes = 0
@@ -422,6 +436,9 @@ export class Connections {
   private readonly open = new Map<Connection, () => void>()
   /** The number of holders of each shared message. */
   private readonly holders = new Map<Bytes, number>()
+  private readonly readers: SlowReaders<Connection>
+  /** The connections that `forceClose` is closing. */
+  private readonly closing = new Set<Connection>()
   private forcedCloses = 0
   private waits = 0
 
@@ -448,6 +465,17 @@ export class Connections {
     this.clock = clock
     this.rejections = rejections
     this.table = new ConnectionTable(limits, clock, rejections)
+    this.readers = new SlowReaders(
+      () => this.open.keys(),
+      limits.unreadMsMax,
+      (connection, reason) => this.forceClose(connection, reason),
+    )
+    replies?.setReaders(this.readers)
+  }
+
+  /** Like `bytes`, with the calls of other nodes. */
+  get allBytes(): number {
+    return this.bytes + this.forwardedBytes
   }
 
   /** `connections`, `connections_max` and `calls_bytes` are current values. The others count from the start. */
@@ -462,7 +490,7 @@ export class Connections {
       slow_subscribers: this.slowSubscribers,
       calls_waited: this.waits,
       requests_delayed: this.budget.waits,
-      calls_bytes: this.bytes + this.forwardedBytes,
+      calls_bytes: this.allBytes,
     }
   }
 
@@ -479,6 +507,7 @@ export class Connections {
 
   closed(connection: Connection): void {
     this.open.delete(connection)
+    this.closing.delete(connection)
   }
 
   add(connection: Connection, bytes: number): void {
@@ -488,11 +517,21 @@ export class Connections {
     const { connectionBytesMax, allBytesMax } = this.limits
     if (connection.bytes > connectionBytesMax)
       this.forceClose(connection, `its calls hold more than ${connectionBytesMax} bytes`)
-    else if (this.bytes > allBytesMax)
-      this.forceClose(
-        this.largest(),
-        `connections hold more than ${allBytesMax} bytes, and it holds the most`,
-      )
+    else if (this.bytes > allBytesMax) this.shed()
+  }
+
+  /** One turn can add many replies of writes, so this closes as many connections as it takes to return to the limit. */
+  private shed(): void {
+    const { allBytesMax } = this.limits
+    let { bytes } = this
+    for (const each of this.closing) bytes -= each.bytes
+    while (bytes > allBytesMax) {
+      const worst = this.worst()
+      if (worst === null) return
+      bytes -= worst.bytes
+      const why = this.readers.stalledMsOf(worst) > 0 ? 'it does not read' : 'it holds the most'
+      this.forceClose(worst, `connections hold more than ${allBytesMax} bytes, and ${why}`)
+    }
   }
 
   /** A shared message counts for each of its connections, and once in the total. */
@@ -589,15 +628,26 @@ export class Connections {
     return held + responseBytes <= this.limits.unreadBytesMax && (ignoresThrottle || !connection.isThrottled)
   }
 
-  private largest(): Connection {
-    let max: Connection | null = null
-    for (const each of this.open.keys()) if (max === null || each.bytes > max.bytes) max = each
-    return max!
+  /** The connection that has not read for the longest time, or else the largest. */
+  private worst(): Connection | null {
+    const { readers } = this
+    let worst: Connection | null = null
+    for (const each of this.open.keys()) {
+      // Closing another node's connection would free none of `bytes` for its calls.
+      if (each.isForceClosed || each.bytes < each.unsentBytes) continue
+      if (
+        worst === null ||
+        (readers.stalledMsOf(each) - readers.stalledMsOf(worst) || each.bytes - worst.bytes) > 0
+      )
+        worst = each
+    }
+    return worst
   }
 
   forceClose(connection: Connection, reason: string): void {
     if (connection.isForceClosed) return
     connection.isForceClosed = true
+    if (this.open.has(connection)) this.closing.add(connection)
     this.forcedCloses++
     this.rejections.report('connection', connection.from, reason)
     // Deferred, because this can be called from inside one of the connection's handlers.

@@ -83,6 +83,7 @@ export class Http2Protocol implements Protocol {
       onSettings: () => held.spoke(),
       onClosed: () => {},
     })
+    held.flowControl = connection
     held.socket.on('data', () => {
       if (held.isCrowded) connection.setNarrow(true)
     })

@@ -30,8 +30,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly isFull?: () => boolean
   /** Holds requests back while the node wakes from a pause. */
   readonly pauses?: Pick<Pauses, 'isWaking' | 'hold' | 'extend'>
-  /** Is told of the responses that connections hold. */
-  readonly replies?: Pick<ReplyBudget, 'charge'>
+  /** Counts the responses that connections hold, and reviews their readers. */
+  readonly replies?: Pick<ReplyBudget, 'charge' | 'setReaders'>
   /** The number of nodes in the cluster. Defaults to 1. */
   readonly nodeCount?: () => number
   /** Returns the error for clients while a restore holds them off. */
@@ -151,6 +151,8 @@ export interface ConnectionLimits {
   readonly handshakeMsMax: number
   /** Unread and expected responses of one connection. Beyond it, its calls wait. */
   readonly unreadBytesMax: number
+  /** A connection that takes nothing for this long is closed, if memory for replies is short (slow-readers.ts). */
+  readonly unreadMsMax: number
   /** The large requests that all nodes together read and run at a time. Beyond it, senders wait (request-budget.ts). */
   readonly requestBytesMax: number
   /**
@@ -160,7 +162,7 @@ export interface ConnectionLimits {
   readonly stalledMsMax: number
   /** The memory that one connection may hold. Beyond it, the connection is closed. */
   readonly connectionBytesMax: number
-  /** The memory that all connections may hold. Beyond it, the largest connection is closed. */
+  /** The memory that all connections may hold. Beyond it, those that do not read are closed, and then the largest. */
   readonly allBytesMax: number
 }
 
@@ -168,6 +170,7 @@ export const connectionLimits: ConnectionLimits = {
   connectionsMax: 10_000,
   handshakeMsMax: 10_000,
   unreadBytesMax: 16 * 1024 * 1024,
+  unreadMsMax: 5_000,
   requestBytesMax: 128 * 1024 * 1024,
   stalledMsMax: 10_000,
   connectionBytesMax: 256 * 1024 * 1024,

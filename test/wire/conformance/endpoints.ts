@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { connect as connectHttp2, type OutgoingHttpHeaders } from 'node:http2'
+import { type ClientHttp2Stream, connect as connectHttp2, type OutgoingHttpHeaders } from 'node:http2'
 import { connect as connectTcp, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { status } from '@grpc/grpc-js'
 import { CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
 import { Fifo } from '../../../src/lib/fifo.ts'
 import { kafkaClient } from './kafka-client.ts'
 
@@ -218,8 +217,8 @@ function http2Client(
 ): Client {
   const session = connectHttp2('http://localhost', { createConnection: () => socket, maxSessionMemory: 100 })
   session.on('error', () => {})
-  let reading = deferred<void>()
-  reading.resolve()
+  const streams = new Set<ClientHttp2Stream>()
+  let isPaused = false
   const send = ([headers, body]: Http2Request) =>
     new Promise<Outcome>(resolve => {
       if (session.closed || session.destroyed) return resolve('closed')
@@ -235,7 +234,8 @@ function http2Client(
       stream.on('response', read).on('trailers', read)
       stream.on('error', () => {})
       for (const event of ['end', 'close']) stream.on(event, () => resolve(outcome))
-      void reading.promise.then(() => stream.resume())
+      streams.add(stream.once('close', () => streams.delete(stream)))
+      if (!isPaused) stream.resume()
       if (body !== null) stream.end(body)
     })
   return {
@@ -244,8 +244,8 @@ function http2Client(
     write: bytes => send(write(tooLarge.subarray(0, bytes))),
     oversized: () => send(write(tooLarge)),
     setReading(isReading) {
-      if (isReading) reading.resolve()
-      else reading = deferred<void>()
+      isPaused = !isReading
+      for (const stream of streams) isReading ? stream.resume() : stream.pause()
     },
   }
 }
