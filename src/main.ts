@@ -19,6 +19,7 @@ import { runCli } from './cli/core/cli.ts'
 import { launchers, whenNpxEnds } from './cli/core/npx.ts'
 import { Interrupted, type Output, type Shell } from './cli/core/shell.ts'
 import { type Parts, subcommandsFor } from './cli/core/subcommands.ts'
+import { limitExit } from './system/exit-limit.ts'
 
 // Node.js 22.1 and later cache the compiled code of modules loaded after this call.
 ;(module as { enableCompileCache?: () => unknown }).enableCompileCache?.()
@@ -119,6 +120,10 @@ function endingSignals(): Pick<Shell, 'signal' | 'abandoned'> {
   whenNpxEnds(process.env, launchers, () => abandon(sigterm))
   return { signal: controller.signal, abandoned: abandoned.signal }
 }
+
+// A node that has failed must end, or nothing restarts it. A short command does not pay for loading the C library.
+const shortSecondsMax = 2
+process.on('exit', () => process.uptime() > shortSecondsMax && limitExit())
 
 let onFatal = (error: unknown): void => {
   process.stderr.write(`fatal: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}\n`)

@@ -129,7 +129,7 @@ const allowedImports: Record<string, readonly string[]> = {
   ],
   'testing.ts': ['server', 'cli', 'client', 'api', 'net', 'config.ts', 'gen', ...base],
   'health-check.ts': [],
-  'main.ts': ['server', 'cli', 'bench', 'storage', ...base],
+  'main.ts': ['server', 'cli', 'bench', 'storage', 'system', ...base],
 }
 const pure = ['raft/', 'ring/', 'gossip/', 'commands/', 'keyspace/', 'geometry/', 'metadata/', 'auth/rules/']
 const impure =

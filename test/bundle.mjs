@@ -41,6 +41,7 @@ const programs = [
   'test/storage/journal/journal-child.ts',
   'test/storage/state/state-child.ts',
   'test/storage/state/upkeep/reclaim-child.ts',
+  'test/system/hung-exit-child.ts',
 ]
 
 /**

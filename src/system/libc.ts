@@ -30,6 +30,10 @@ export interface Libc {
   fallocate(descriptor: number, mode: number, offset: number, length: number): number
   /** `_exit`, which waits for no other thread. */
   exit(status: number): void
+  alarm(seconds: number): number
+  signal(signal: number, handler: Address): Address
+  /** Null as the library searches the whole process. Returns 0 if there is no such symbol. */
+  dlsym(library: null, name: string): Address
   /** The error number of this thread's last call. */
   errno(): number
   /** Wraps the address range in an ArrayBuffer. */
@@ -76,6 +80,9 @@ function load(): Libc | null {
     statvfs: own.func('int statvfs(const char *path, void *result)'),
     fallocate: own.func('int fallocate(int descriptor, int mode, int64_t offset, int64_t length)'),
     exit: own.func('void _exit(int status)'),
+    alarm: own.func('unsigned int alarm(unsigned int seconds)'),
+    signal: own.func('intptr_t signal(int signal, intptr_t handler)'),
+    dlsym: own.func('intptr_t dlsym(void *library, const char *name)'),
     errno: () => koffi.errno(),
     view: (address, length) => koffi.view(address, length),
   }
