@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { bundle } from './bundle.mjs'
 import { needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
-import { killHungExits } from './runner/hung-exits.mjs'
+import { watchExits } from './runner/hung-exits.mjs'
 import { Report } from './runner/report.mjs'
 import { filesOf, tiers } from './runner/tiers.mjs'
 import { shortRunFlags, unitFlags } from './runner/v8-flags.mjs'
@@ -82,7 +82,7 @@ const isExiting = batch =>
 const report = new Report({
   title: hasNamedFiles ? 'tests' : values.tier,
   batches,
-  hungExits: killHungExits(isExiting),
+  exits: watchExits(isExiting),
   isVerbose: values.verbose,
   showsOutput: hasNamedFiles || values.verbose,
   isStrict: process.env.TEST_STRICT === '1',

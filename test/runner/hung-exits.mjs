@@ -1,25 +1,38 @@
 /**
- * Node.js can deadlock after its `exit` event (nodejs/node#54918). Such a test process is killed here, instead of holding
- * up the run until its timeout. A leaked timer or socket prevents that event, so it still ends in a timeout.
+ * Ends the two waits that would hold up a run after a test process has finished.
+ *
+ * - Node.js can deadlock after its `exit` event (src/system/exit-limit.ts). By then the process has reported all its results and
+ *   its exit status, so it is killed and passes. A leaked timer or socket prevents that event, and ends in a timeout.
+ * - A child that the process has left behind holds its output open. That fails. The timeout of Node.js 24 does not cover it.
  */
 import { subscribe } from 'node:diagnostics_channel'
 import { resolve } from 'node:path'
 
 const checkIntervalMs = 15_000
 
-/** Kills each process that `isExiting(batch)` in two successive checks. Returns the set to which their batches are added. */
-export function killHungExits(isExiting) {
+/**
+ * Acts on a process that `isExiting(batch)`, or that has exited, in two successive checks. Returns the sets to which the batches
+ * of `killed` processes and of those that have `leaked` a child are added.
+ */
+export function watchExits(isExiting) {
   const children = new Set()
   subscribe('child_process', ({ process: child }) => {
     children.add(child)
-    child.once('exit', () => children.delete(child))
+    child.once('close', () => children.delete(child))
   })
   const batchOf = child => resolve(child.spawnargs.at(-1))
-  const killed = new Set()
-  let exiting = []
+  const hasExited = child => child.exitCode !== null || child.signalCode !== null
+  const [killed, leaked] = [new Set(), new Set()]
+  let [exiting, exited] = [[], []]
   setInterval(() => {
     for (const child of exiting) if (child.kill('SIGKILL')) killed.add(batchOf(child))
-    exiting = [...children].filter(child => isExiting(batchOf(child)))
+    for (const child of exited.filter(each => children.has(each))) {
+      leaked.add(batchOf(child))
+      child.stdout?.destroy()
+      child.stderr?.destroy()
+    }
+    exiting = [...children].filter(child => !hasExited(child) && isExiting(batchOf(child)))
+    exited = [...children].filter(hasExited)
   }, checkIntervalMs).unref()
-  return killed
+  return { killed, leaked }
 }

@@ -58,6 +58,10 @@ export class Report {
         this.#failures.push(`FAILED ${name}\nTEST_STRICT does not allow this test to be skipped: ${reason}`)
       else this.#print(`skipped ${name}: ${reason}`)
     }
+    for (const batch of this.#options.exits.leaked) {
+      const files = this.#options.batches.get(batch)?.map(file => relative('.', file)) ?? [batch]
+      this.#failures.push(`FAILED the process of ${files.join(', ')}\nit left a child that holds its output`)
+    }
     if (this.#passed + this.#skips.length + this.#failures.length === 0)
       this.#failures.push('FAILED: no tests ran')
     if (this.#failures.length === 0 && this.#filesStarted < this.#fileCount)
@@ -92,7 +96,9 @@ export class Report {
     const { error } = data.details
     if (error?.failureType === 'subtestsFailed' && this.#failures.length > 0) return
     const sources = this.#options.batches.get(data.name)
-    if (this.#options.hungExits.has(data.name))
+    const { killed, leaked } = this.#options.exits
+    if (leaked.has(data.name)) return
+    if (killed.has(data.name) && error?.signal === 'SIGKILL')
       return this.#print(
         `the process of ${relative('.', sources.at(-1))} has passed, and hung while it exited`,
       )
