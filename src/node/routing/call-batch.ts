@@ -15,16 +15,18 @@
 import type { Command, CommandTable } from '../../commands/command.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
 import { featureLevels } from '../../feature-levels.ts'
-import { equalBytes } from '../../lib/bytes.ts'
+import { equalBytes, toUpperName } from '../../lib/bytes.ts'
 import { batchedReplyBytesMax, mayShareBatch } from '../../shard/jobs/computed-batch.ts'
 import type { Ticket } from './call-order.ts'
-import type { LocatedCall } from './located-call.ts'
+import type { LocatedCall, Part } from './located-call.ts'
 
 export const batchLimits = {
   callsMax: 256,
   argumentBytesMax: 1024 * 1024,
   /** A computed batch stops when its replies exceed this size. */
   replyBytes: 2 * 1024 * 1024,
+  /** More writes that return data are not started at once, because the size of their replies is unknown. */
+  blindWritesMax: 16,
   /** What a read adds to the log besides its reply. */
   readOverheadBytes: 64,
 } as const
@@ -38,13 +40,24 @@ export const isRead = ({ command }: LocatedCall) => command.access === 'read'
 const isScript = ({ command }: LocatedCall) => command.name === internalNames.run
 export const bytesOf = ({ args }: LocatedCall) => args.reduce((sum, { length }) => sum + length + 1, 0)
 
+/** Whether the reply of a write can be large. That of SET can only with the option GET. */
+export function returnsData({ command, args }: Part): boolean {
+  if (command.name === 'SET')
+    return args.some((arg, i) => i > 1 && arg.length === 3 && toUpperName(arg) === 'GET')
+  return (
+    command.access === 'write' &&
+    (command.takes === true || command.isReplyLong === true || command.operations !== undefined)
+  )
+}
+
 /** A read that may have been applied stays a batch even if it is alone, because only its session has its reply. */
 export const isBatch = (calls: readonly LocatedCall[]) => calls.length > 1 || calls[0]!.readSession !== null
 
 /** A reply that does not fit in the response of a batch is lost unless a session stores it in full. */
-function mayLoseReply({ command, call }: LocatedCall): boolean {
+function mayLoseReply(located: LocatedCall): boolean {
+  const { command, call } = located
   if (command.operations !== undefined || command.isReplyLong === true) return true
-  return call.session === null && command.takes === true
+  return call.session === null && returnsData(located)
 }
 
 /** Whether the leader must know the result of the call before it runs the next. */
@@ -58,7 +71,10 @@ function isSameSession({ call: a }: LocatedCall, { call: b }: LocatedCall): bool
 
 /** A shard may reject one session and accept another, so the writes of different sessions need their results too. */
 export function isComputed(batch: readonly LocatedCall[]): boolean {
-  return batch.some(each => needsResult(each) || !isSameSession(each, batch[0]!))
+  if (batch.some(each => needsResult(each) || !isSameSession(each, batch[0]!))) return true
+  return (
+    batch.length > batchLimits.blindWritesMax && batch.filter(returnsData).length > batchLimits.blindWritesMax
+  )
 }
 
 export function mayBeBatched(located: LocatedCall, { level, commands }: BatchRules): boolean {

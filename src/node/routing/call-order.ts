@@ -20,11 +20,17 @@ const latestWeight = 1 / 8
 export class CallOrder {
   /** The moving average of the replies to reads that have had to wait. */
   readBytes = 0
+  /** The size of the latest reply to a write that has had to wait and returns data. */
+  returnedBytes = 0
   private readonly queues = new QueueTable()
   private nextPublish = new PublishTicket()
 
   noteReadBytes(bytes: number): void {
     this.readBytes += (bytes - this.readBytes) * latestWeight
+  }
+
+  writesInFlight(shard: number): number {
+    return this.queues.get(shard)?.others ?? 0
   }
 
   /** The caller must leave the ticket. */

@@ -4,8 +4,8 @@
  * The size of a reply is known only once its read has run. A large reply that does not fit is therefore dropped at once. The
  * read waits for a reservation of that size, and runs again. Until then it holds no memory.
  *
- * A write cannot run again, so its reply is always kept, and its shard never waits. Only the hard limits of the connections
- * bound such replies (wire/shared/connections.ts).
+ * A write cannot run again, so its reply is always kept, and its shard never waits. A pipeline of such writes reserves memory for
+ * each batch (shard-calls.ts). Otherwise only the hard limits of the connections bound them (wire/shared/connections.ts).
  *
  * Clients that do not read must not stop the others:
  *

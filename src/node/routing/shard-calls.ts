@@ -16,7 +16,7 @@ import { requireAddress } from '../require.ts'
 import { isOnStream, LockGate, needsGate } from '../transactions/lock-gate.ts'
 import { batchCommand, decodeBatch, decodeOutcomes, encodeBatch, encodeOutcomes } from './batch-codec.ts'
 import { BusyShards, isPatient } from './busy-shards.ts'
-import { batchOf, isBatch, isRead, mayBeBatched } from './call-batch.ts'
+import { batchLimits, batchOf, isBatch, isRead, mayBeBatched, returnsData } from './call-batch.ts'
 import type { Ticket } from './call-order.ts'
 import {
   afterUnknown,
@@ -34,7 +34,7 @@ import { type LocatedCall, locate, noteUnknown, type Part } from './located-call
 import { readInOrder } from './ordered-reads.ts'
 import { endReadSession, ReadSessions, type ReadSessionsOptions } from './read-sessions.ts'
 import { neededBy, ReplicaCalls } from './replica-calls.ts'
-import { ReplyBudget } from './reply-budget.ts'
+import { ReplyBudget, replyLimits } from './reply-budget.ts'
 
 /**
  * Delivers a call to a shard's leader: the local replica, or another node in at most one hop. A linearizable
@@ -141,8 +141,7 @@ export class ShardCalls {
     const isAtFollower = !isLeader && this.readsAtFollower(part, call)
     located.isAtFollower = isAtFollower
     const { kept } = call
-    // A call that may need another attempt is not pipelined: only a batch stops at it.
-    const term = isLeader && !isReading && kept === undefined ? replica.raft.term : null
+    const term = isLeader && !isReading && mayBePipelined(part, call) ? replica.raft.term : null
     const ticket = kept?.ticket ?? call.order?.enter(part.shard, term, isReading, isAtFollower) ?? null
     if (kept !== undefined) kept.ticket = ticket
     const isLocal = replica !== undefined && (isLeader || isAtFollower)
@@ -220,8 +219,10 @@ export class ShardCalls {
         ticket === null || command.access !== 'read' || call.read === 'stale'
           ? await this.runWithRetries(located, ticket)
           : await readInOrder([ticket], () => this.runWithRetries(located, ticket), revisionOf)
-      if (isRead(located) && ticket?.previous != null && outcome.status === 'applied')
-        call.order!.noteReadBytes(bytesOfReply(outcome.result.reply))
+      if (ticket?.previous != null && outcome.status === 'applied') {
+        if (isRead(located)) call.order!.noteReadBytes(bytesOfReply(outcome.result.reply))
+        else if (returnsData(located)) call.order!.returnedBytes = bytesOfReply(outcome.result.reply)
+      }
       // The calls that have waited behind this one are moving, although the leader sees no backlog.
       if (ticket?.next?.hasWaited === true && outcome.status === 'applied') this.busy.note(located.shard)
       return outcome
@@ -255,8 +256,13 @@ export class ShardCalls {
     for (let attempt = 0; ; attempt++) {
       const early = located.outcome
       located.outcome = null
-      let last = early ?? (await this.attempt(located, ticket, search))
-      if (last === dropped) last = await this.attemptReserved(located, ticket)
+      // A write cannot drop its reply, so it waits for memory before it runs if the last such reply was large.
+      const returnedBytes = call.order?.returnedBytes ?? 0
+      const mustReserve = early === null && returnedBytes >= replyLimits.largeBytes && returnsData(located)
+      if (mustReserve) located.replyBytes = returnedBytes
+      let last = early ?? (mustReserve ? dropped : await this.attempt(located, ticket, search))
+      if (last === dropped)
+        last = await this.attemptReserved(located, ticket, mustReserve ? search : new LeaderSearch())
       if (last === postponed) continue
       if (last.status === 'applied') {
         // Without a session, nothing tells whether the earlier attempt was applied too.
@@ -296,14 +302,18 @@ export class ShardCalls {
     }
   }
 
-  /** Repeats a read whose reply was dropped. Its wait for memory does not count toward its timeout. */
-  private async attemptReserved(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
+  /** Makes an attempt once there is memory for its reply. That wait does not count toward the timeout. */
+  private async attemptReserved(
+    located: LocatedCall,
+    ticket: Ticket | null,
+    search: LeaderSearch,
+  ): Promise<CallOutcome> {
     const { clock } = this.options
     const { replyBytes, timeoutMs, call } = located
     await this.replies.reserve(replyBytes)
     try {
       located.deadline = clock.now() + timeoutMs
-      return call.signal?.aborted === true ? dropped : await this.attempt(located, ticket, new LeaderSearch())
+      return call.signal?.aborted === true ? dropped : await this.attempt(located, ticket, search)
     } finally {
       located.replyBytes = 0
       this.replies.release(replyBytes)
@@ -533,6 +543,12 @@ const revisionOf = ({ revision }: CallResult) => revision
 function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
   if (!isWithoutLeader(last)) return last
   return notSent(new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(timeoutMs) }))
+}
+
+/** Whether a write may be proposed behind earlier ones. Only a batch stops at a further attempt, or at too much data. */
+function mayBePipelined(part: Part, { kept, order }: Call): boolean {
+  if (kept !== undefined) return false
+  return (order?.writesInFlight(part.shard) ?? 0) < batchLimits.blindWritesMax || !returnsData(part)
 }
 
 function isRepeatable({ command, call }: LocatedCall): boolean {

@@ -2,7 +2,9 @@ import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
+import { batchLimits } from '../../../src/node/routing/call-batch.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
+import { replyLimits } from '../../../src/node/routing/reply-budget.ts'
 import { batchedReplyBytesMax } from '../../../src/shard/jobs/computed-batch.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
@@ -102,6 +104,23 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
       sent.map(({ text }) => text.length),
       new Array(7).fill(value.length),
     )
+  })
+
+  it('runs writes with large replies only while there is memory for them', async () => {
+    const scene = sceneOf('no memory')
+    const { key, run, leader, newSession } = scene
+    const { replies } = leader.node!.router.shards
+    await run(callOf('SET', key, '.'.repeat(1024 * 1024)))
+    const [order, session] = [new CallOrder(), newSession()]
+    replies.charge(replyLimits.bytesMax)
+    const sent = rounds(30, [callOf('GETEX', key)]).map((call, i) =>
+      send(leader, { ...call, order, session: { ...session, sequence: i + 1 } }),
+    )
+    await cluster.world.run(cluster.world.nowMs + replyLimits.reviewMs / 2)
+    assert.equal(sent.filter(({ outcome }) => outcome === 'done').length, batchLimits.blindWritesMax + 2)
+    replies.charge(-replyLimits.bytesMax)
+    await settle(cluster, sent)
+    assert.deepEqual(new Set(sent.map(({ outcome }) => outcome)), new Set(['done']))
   })
 
   for (const [name, play] of Object.entries(plays))
