@@ -512,7 +512,8 @@ class LayeredState implements ReplicaState {
       replace(() => {
         this.memtable = new Memtable()
         this.frozen = null
-        this.clearCaches()
+        this.forgetRows()
+        this.keys.clear()
         this.keys = new KeyIndex(this.indexBudget, false)
         this.failure = null
         this.showRecord(manifest)
@@ -528,10 +529,9 @@ class LayeredState implements ReplicaState {
     }
   }
 
-  private clearCaches(): void {
+  private forgetRows(): void {
     this.longRows.clear()
     this.keptLandmarks.clear()
-    this.keys.clear()
   }
 
   private showRecord(expected: CheckpointMeta): void {
@@ -561,7 +561,8 @@ class LayeredState implements ReplicaState {
   async retire(): Promise<void> {
     this.destroyed = true
     while (this.running !== null) await this.running
-    this.clearCaches()
+    this.forgetRows()
+    this.keys.clear()
     this.logs?.close()
     this.logs = null
   }
