@@ -96,7 +96,8 @@ function* runOn(
     return command.run(scratch.keyspace, args)
   }
   // This throws WRONG_TYPE before any value is read, and also for a key of which the excerpt would have nothing.
-  command.run(Scratch.ofTypes(sources), args)
+  const types = command.redis?.group === 'set' ? ['set'] : ['set', 'zset']
+  if (sources.some(({ type }) => !types.includes(type))) command.run(Scratch.ofTypes(sources), args)
   const present = new Set(sources.map(({ key }) => toLatin1(key)))
   const needed = excerpt.kind === 'difference' ? keys.slice(0, 1) : keys
   if (!needed.every(key => present.has(toLatin1(key)))) return command.run(scratch.keyspace, args)

@@ -47,10 +47,13 @@ export function rowAt(
   return row && [row.key, row.value]
 }
 
+/** The draw itself counts a range of up to this many rows. */
+const countedAtOnceMax = 1_024
+
 /** Does one increment of the reading that the first search of a range needs. Returns true if none is left. */
 export function countAhead(rows: RowStore, prefix: string, size: number): boolean {
+  if (size <= countedAtOnceMax) return true
   const stride = strideOf(prefix, size)
-  if (size <= stride) return true
   const counted = (rank: number) =>
     rows.landmarks?.(prefix, { rank, size, bytesMax: landmarkLimits.incrementBytes })?.before(size).rank ??
     size

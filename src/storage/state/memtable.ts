@@ -203,9 +203,10 @@ export class Memtable {
       ordered = { order: new RowOrder(), rows: 0 }
       this.orders.set(namespace, ordered)
     }
-    for (let row = ordered.rows; row < memory.count; row++)
-      if ((namespace === allNamespaces || memory.namespaceOf(row) === namespace) && !memory.isRemoved(row))
-        ordered.order.insert(row, this.comparisonWith(row))
+    if (ordered.rows === memory.count) return ordered.order
+    const added = memory.rowsFrom(ordered.rows, namespace === allNamespaces ? null : namespace)
+    if (ordered.order.blocks.length === 0) ordered.order.fill(added.sort((a, b) => memory.compareRows(a, b)))
+    else for (const row of added) ordered.order.insert(row, this.comparisonWith(row))
     ordered.rows = memory.count
     return ordered.order
   }

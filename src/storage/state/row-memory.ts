@@ -77,6 +77,18 @@ export class RowMemory {
     return compareRanges(this.bytes, this.keyAt(row), this.keyEnd(row), key, from, to)
   }
 
+  compareRows(a: number, b: number): number {
+    return this.compare(a, this.bytes, this.keyAt(b), this.keyEnd(b))
+  }
+
+  /** The rows from this number on, in one namespace or with null in all. */
+  rowsFrom(first: number, namespace: number | null): number[] {
+    const rows: number[] = []
+    for (let row = first; row < this.count; row++)
+      if ((namespace === null || this.namespaceOf(row) === namespace) && !this.isRemoved(row)) rows.push(row)
+    return rows
+  }
+
   /** Returns the number of a new row, whose key is the start of `key`. */
   add(key: Bytes, keyLength: number, namespace: number, value: RowValue | null): number {
     const capacity = headBytes + keyLength + spaceFor(value)

@@ -34,6 +34,12 @@ export class RowOrder {
     this.index = low
   }
 
+  /** Adds sorted rows to an empty order, at less cost than inserting each. */
+  fill(rows: readonly number[]): void {
+    this.version++
+    for (let at = 0; at < rows.length; at += blockRowsMax) this.blocks.push(rows.slice(at, at + blockRowsMax))
+  }
+
   /** `compare` looks for the key of the row, which must be new. */
   insert(row: number, compare: Comparison): void {
     const { blocks } = this
