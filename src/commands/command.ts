@@ -180,14 +180,21 @@ function arityOf(usage: string): Command['arity'] {
   return { min, max: required === usage ? min : Number.POSITIVE_INFINITY }
 }
 
+export interface CommonMembers {
+  /** The size of the whole source. */
+  readonly size: number
+  /** In byte order. For a sorted set, the values are the scores. */
+  readonly items: readonly ListItem[]
+}
+
 export type Excerpt =
   /** The members that all sources have. */
   | {
       readonly kind: 'intersection'
       /** This many are enough, unless it is 0. */
       readonly limit?: number
-      /** Replaces `Command.run` if the reply depends on the sizes of the whole sources. */
-      readonly run?: (keyspace: Keyspace, sizeOf: (key: Bytes) => number) => Reply
+      /** Replaces `Command.run`. A command that stores returns the members to store, with scores for a sorted set. */
+      readonly reply: (commonIn: (key: Bytes) => CommonMembers) => Reply
     }
   /** The members of the first source. */
   | { readonly kind: 'difference' }

@@ -10,7 +10,7 @@ import { checkRedisCount, parseCount } from '../shared/lists.ts'
 import { elementScan } from '../shared/paging.ts'
 import { readChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { count, nameList, rowList, valueOrNil } from '../shared/replies.ts'
-import { allOf, diff, inter, setAlgebra, storedSetAlgebra } from '../shared/set-algebra.ts'
+import { allOf, countingExcerpt, diff, inter, setAlgebra, storedSetAlgebra } from '../shared/set-algebra.ts'
 
 const sadd = write({
   name: 'SADD',
@@ -164,7 +164,7 @@ const sintercard = read({
   since: 3,
   mayBeLarge: true,
   across: 'read',
-  excerpt: args => ({ kind: 'intersection', limit: parseSintercard(args).limit }),
+  excerpt: args => countingExcerpt(parseSintercard(args)),
   check: args => void parseSintercard(args),
   run(keyspace, args) {
     const { keys, limit } = parseSintercard(args)

@@ -2,11 +2,12 @@ import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { Command, Excerpt, Plan, Reply } from '../command.ts'
+import type { Command, CommonMembers, Excerpt, ListItem, Plan, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { atomicArgs } from '../server/atomic.ts'
 import {
   type Calls,
+  heldWith,
   lookUp,
   pageCall,
   pageIn,
@@ -15,7 +16,7 @@ import {
   sizesOf,
   sourcesAmong,
 } from './remote-keys.ts'
-import { nil } from './replies.ts'
+import { count, nil } from './replies.ts'
 import { keysOf } from './scatter.ts'
 import { scoreBytes } from './score.ts'
 
@@ -42,15 +43,27 @@ function* callsOf(command: Command, args: readonly Bytes[]): Calls<Reply> {
   const destination = command.across === 'read' ? undefined : destinationOf(command, args)
   // The destination is read only if the command also names it as a source, or updates it.
   const own = command.across === 'stored' ? keys.findIndex(key => equalBytes(key, destination!)) : -1
-  const scratch = new Scratch()
-  const reply = yield* runOn(
-    scratch,
-    command,
-    args,
-    keys.filter((_, i) => i !== own),
-  )
-  if (destination === undefined) return reply
-  const operations = operationsFor(scratch.keyspace, destination, command.across === 'updated')
+  const sourceKeys = keys.filter((_, i) => i !== own)
+  const excerpt = command.excerpt?.(args)
+  let reply: Reply
+  let operations: Operation[]
+  if (excerpt?.kind === 'intersection') {
+    reply = excerpt.reply(
+      yield* readCommon(command, args, sourceKeys, excerpt.limit || Number.POSITIVE_INFINITY),
+    )
+    if (destination === undefined) return reply
+    const { items } = pageIn(reply)
+    reply = count(items.length)
+    operations = storing(destination, items)
+  } else {
+    const scratch = new Scratch()
+    if (excerpt === undefined) yield* scratch.copy(yield* sourcesAmong(sourceKeys))
+    else if (excerpt.kind === 'search') yield* readFound(scratch, excerpt)
+    else yield* readDifference(scratch, yield* collectionsAmong(command, args, sourceKeys), sourceKeys[0]!)
+    reply = command.run(scratch.keyspace, (excerpt?.kind === 'search' && excerpt.args) || args)
+    if (destination === undefined) return reply
+    operations = operationsFor(scratch.keyspace, destination, command.across === 'updated')
+  }
   yield [{ command: 'ATOMIC', args: atomicArgs(destination, operations) }]
   return reply
 }
@@ -78,53 +91,37 @@ function popPlan(command: Command, args: readonly Bytes[], shardOf: Shards): Pla
 
 // --- Reading ----------------------------------------------------------------------------------------------------------
 
-/** `keys` are the sources. */
-function* runOn(
-  scratch: Scratch,
+/** Throws the command's WRONG_TYPE before any value is read, also for a key of which it would need nothing. */
+function* collectionsAmong(
   command: Command,
   args: readonly Bytes[],
   keys: readonly Bytes[],
-): Calls<Reply> {
-  const excerpt = command.excerpt?.(args)
-  if (excerpt?.kind === 'search') {
-    yield* readFound(scratch, excerpt)
-    return command.run(scratch.keyspace, excerpt.args ?? args)
-  }
+): Calls<Source[]> {
   const sources = yield* sourcesAmong(keys)
-  if (excerpt === undefined) {
-    yield* scratch.copy(sources)
-    return command.run(scratch.keyspace, args)
-  }
-  // This throws WRONG_TYPE before any value is read, and also for a key of which the excerpt would have nothing.
   const types = command.redis?.group === 'set' ? ['set'] : ['set', 'zset']
   if (sources.some(({ type }) => !types.includes(type))) command.run(Scratch.ofTypes(sources), args)
-  const present = new Set(sources.map(({ key }) => toLatin1(key)))
-  const needed = excerpt.kind === 'difference' ? keys.slice(0, 1) : keys
-  if (!needed.every(key => present.has(toLatin1(key)))) return command.run(scratch.keyspace, args)
-  const sizes = yield* sizesOf(sources)
-  if (excerpt.kind === 'difference') {
-    yield* readDifference(scratch, sources, sizes)
-    return command.run(scratch.keyspace, args)
-  }
-  yield* readCommon(scratch, sources, sizes, excerpt.limit || Number.POSITIVE_INFINITY)
-  const sizeByKey = new Map(sources.map(({ key }, i) => [toLatin1(key), sizes[i]!]))
-  return (
-    excerpt.run?.(scratch.keyspace, key => sizeByKey.get(toLatin1(key))!) ??
-    command.run(scratch.keyspace, args)
-  )
+  return sources
 }
 
 /** Walks the smallest source until `limit` of its members were found in all others, and keeps only such members. */
 function* readCommon(
-  scratch: Scratch,
-  sources: readonly Source[],
-  sizes: readonly number[],
+  command: Command,
+  args: readonly Bytes[],
+  keys: readonly Bytes[],
   limit: number,
-): Calls<void> {
+): Calls<(key: Bytes) => CommonMembers> {
+  const sources = yield* collectionsAmong(command, args, keys)
+  if (sources.length < new Set(keys.map(toLatin1)).size) return () => ({ size: 0, items: [] })
+  const sizes = yield* sizesOf(sources)
+  const kept = new Map(
+    sources.map(({ key }, i) => [toLatin1(key), { size: sizes[i]!, items: [] as ListItem[] }]),
+  )
+  const commonIn = (key: Bytes) => kept.get(toLatin1(key))!
   const smallest = sources[sizes.indexOf(sizes.reduce((a, b) => Math.min(a, b)))]!
   const others = sources.filter(source => source !== smallest)
   let cursor: Bytes | null | undefined
-  for (let found = 0, rows = limit; cursor !== null && found < limit; rows *= 4) {
+  let bytes = 0
+  for (let rows = limit; cursor !== null && commonIn(smallest.key).items.length < limit; rows *= 4) {
     const [reply] = yield [pageCall(smallest, cursor, Math.min(rows, limits.rowsVisitedMax))]
     const page = pageIn(reply!)
     const inOthers = yield* lookUp(
@@ -132,22 +129,20 @@ function* readCommon(
       page.items.map(({ key }) => key!),
     )
     const common = [...page.items.keys()].filter(at => inOthers.every(items => items[at] !== undefined))
-    for (const [i, items] of [page.items, ...inOthers].entries())
-      scratch.add(
-        others[i - 1] ?? smallest,
-        common.map(at => items[at]),
-      )
-    found += common.length
+    for (const [i, items] of [page.items, ...inOthers].entries()) {
+      const found = common.map(at => items[at]!)
+      bytes = heldWith(bytes, found)
+      commonIn((others[i - 1] ?? smallest).key).items.push(...found)
+    }
     cursor = page.cursor
   }
+  return commonIn
 }
 
 /** Reads the first source and those that are no larger, and looks its members up in the rest. */
-function* readDifference(
-  scratch: Scratch,
-  sources: readonly Source[],
-  sizes: readonly number[],
-): Calls<void> {
+function* readDifference(scratch: Scratch, sources: readonly Source[], first: Bytes): Calls<void> {
+  if (sources.length === 0 || !equalBytes(sources[0]!.key, first)) return
+  const sizes = yield* sizesOf(sources)
   yield* scratch.copy(sources.filter((_, i) => sizes[i]! <= sizes[0]!))
   const larger = sources.filter((_, i) => sizes[i]! > sizes[0]!)
   if (larger.length === 0) return
@@ -167,6 +162,14 @@ function* readFound(scratch: Scratch, { search, center }: Extract<Excerpt, { kin
 }
 
 // --- Writing ----------------------------------------------------------------------------------------------------------
+
+/** Returns the operations that replace the key with a set or, if the items have scores, with a sorted set. */
+function storing(key: Bytes, items: readonly ListItem[]): Operation[] {
+  const deletion = { command: 'DEL', args: [key] }
+  if (items.length === 0) return [deletion]
+  const elements = items.flatMap(item => (item.value === undefined ? [item.key!] : [item.value, item.key!]))
+  return [deletion, { command: items[0]!.value === undefined ? 'SADD' : 'ZADD', args: [key, ...elements] }]
+}
 
 /** Returns the operations that copy the destination from the scratch keyspace. `isUpdated` keeps its expiry. */
 function operationsFor(scratch: Keyspace, key: Bytes, isUpdated: boolean): Operation[] {

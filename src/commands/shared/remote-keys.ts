@@ -82,10 +82,23 @@ export function* lookUp(
     for (const [i, { type }] of sources.entries())
       for (const [at, { value }] of pageIn(replies[i]!).items.entries()) {
         const isMissing = value === undefined || (type === 'set' && value[0] === zero[0])
-        found[i]!.push(isMissing ? undefined : { key: part[at]!, value })
+        found[i]!.push(isMissing ? undefined : { key: part[at]!, ...(type === 'set' ? {} : { value }) })
       }
   }
   return found
+}
+
+/** Returns the bytes that one command holds with these items. Throws INVALID_ARGUMENT if that is too much. */
+export function heldWith(bytes: number, items: readonly ListItem[]): number {
+  const held = items.reduce(
+    (sum, { key, value }) => sum + (key?.length ?? 0) + (value?.length ?? 0) + 8,
+    bytes,
+  )
+  if (held <= limits.movedBytesMax) return held
+  throw new LimitError('INVALID_ARGUMENT', {
+    what: `size of what the keys in several shards hold together`,
+    accepted: `at most ${limits.movedBytesMax} bytes, or keys of one hash tag`,
+  })
 }
 
 export class Scratch {
@@ -124,12 +137,7 @@ export class Scratch {
   add({ key, type }: Source, given: readonly (ListItem | undefined)[]): void {
     const items = given.filter(item => item !== undefined)
     if (items.length === 0) return
-    for (const item of items) this.bytes += (item.key?.length ?? 0) + (item.value?.length ?? 0) + 8
-    if (this.bytes > limits.movedBytesMax)
-      throw new LimitError('INVALID_ARGUMENT', {
-        what: `size of what the keys in several shards hold together`,
-        accepted: `at most ${limits.movedBytesMax} bytes, or keys of one hash tag`,
-      })
+    this.bytes = heldWith(this.bytes, items)
     const { keyspace } = this
     const each = <Element>(elementOf: (name: Bytes, value: Bytes) => Element) =>
       items.map(item => elementOf(item.key!, item.value!))

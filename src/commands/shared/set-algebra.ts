@@ -1,4 +1,5 @@
-import { type Command, read, write } from '../command.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { type Command, type Excerpt, read, write } from '../command.ts'
 import { count, rowList } from './replies.ts'
 
 interface About {
@@ -9,7 +10,20 @@ interface About {
 
 /** A union needs all of its sources. */
 function excerptOf(kind: About['operation']): Pick<Command, 'excerpt'> {
-  return kind === 'union' ? {} : { excerpt: () => ({ kind }) }
+  if (kind !== 'intersection') return kind === 'union' ? {} : { excerpt: () => ({ kind }) }
+  return {
+    excerpt: keys => ({ kind, reply: commonIn => ({ kind: 'list', items: commonIn(keys.at(-1)!).items }) }),
+  }
+}
+
+/** The excerpt of SINTERCARD and ZINTERCARD. A `limit` of 0 is none. */
+export function countingExcerpt({ keys, limit }: { keys: readonly Bytes[]; limit: number }): Excerpt {
+  const max = limit || Number.POSITIVE_INFINITY
+  return {
+    kind: 'intersection',
+    limit,
+    reply: commonIn => count(Math.min(max, commonIn(keys[0]!).items.length)),
+  }
 }
 
 /** Defines SINTER, SUNION and SDIFF. */

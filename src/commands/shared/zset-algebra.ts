@@ -1,8 +1,9 @@
 import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { readLimits } from '../../keyspace/limits.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { type Command, type Reply, read, write } from '../command.ts'
+import { type Command, type CommonMembers, read, write } from '../command.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { parseAmount } from './integer.ts'
 import { count, memberList } from './replies.ts'
@@ -105,20 +106,13 @@ function scoreIn(
   return keyspace.sets.has(key, member) ? 1 : undefined
 }
 
-/**
- * Returns the result ordered by ascending score. `wholeSizeOf` is given if the keyspace has only excerpts of the keys.
- * Throws WRONG_TYPE, REPLY_TOO_LARGE.
- */
+/** Returns the result ordered by ascending score. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
 function combined(
-  keyspace: Keyspace,
   { keys, weights, aggregate }: Query,
   operation: ZsetOperation,
-  wholeSizeOf?: (key: Bytes) => number,
+  open: (key: Bytes) => Source,
 ): Entry[] {
-  const sources = keys.map((key, i) => {
-    const { size, entries } = sourceOf(keyspace, key)
-    return { size: wholeSizeOf?.(key) ?? size, entries, weight: weights[i]! }
-  })
+  const sources = keys.map((key, i) => ({ ...open(key), weight: weights[i]! }))
   const scores = new Map<string, number>()
   if (operation === 'difference') {
     for (const { member, score } of sources[0]!.entries()) scores.set(member, score)
@@ -165,13 +159,32 @@ interface About {
 
 const options = '[WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]'
 
-type Run = (keyspace: Keyspace, args: readonly Bytes[], wholeSizeOf?: (key: Bytes) => number) => Reply
-
-function runnersOf(kind: ZsetOperation, run: Run): Pick<Command, 'run' | 'excerpt'> {
-  const whole: Pick<Command, 'run'> = { run: (keyspace, args) => run(keyspace, args) }
-  if (kind === 'union') return whole
-  if (kind === 'difference') return { ...whole, excerpt: () => ({ kind }) }
-  return { ...whole, excerpt: args => ({ kind, run: (keyspace, sizeOf) => run(keyspace, args, sizeOf) }) }
+function excerptOf(
+  kind: ZsetOperation,
+  parseArgs: (args: readonly Bytes[]) => Query,
+): Pick<Command, 'excerpt'> {
+  if (kind !== 'intersection') return kind === 'union' ? {} : { excerpt: () => ({ kind }) }
+  const sourceIn = ({ size, items }: CommonMembers): Source => ({
+    size,
+    entries: () =>
+      items.map(({ key, value }) => ({
+        member: toLatin1(key!),
+        score: value === undefined ? 1 : parseScore(value)!,
+      })),
+  })
+  return {
+    excerpt: args => ({
+      kind,
+      reply(commonIn) {
+        const query = parseArgs(args)
+        return memberList(
+          combined(query, kind, key => sourceIn(commonIn(key))),
+          query.withScores,
+          readLimits,
+        )
+      },
+    }),
+  }
 }
 
 /** Defines ZUNION, ZINTER and ZDIFF. */
@@ -192,14 +205,12 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
     since: 3,
     across: 'read',
     check: args => void parseArgs(args),
-    ...runnersOf(operation, (keyspace, args, wholeSizeOf) => {
+    ...excerptOf(operation, parseArgs),
+    run(keyspace, args) {
       const query = parseArgs(args)
-      return memberList(
-        combined(keyspace, query, operation, wholeSizeOf),
-        query.withScores,
-        keyspace.keys.limits,
-      )
-    }),
+      const entries = combined(query, operation, key => sourceOf(keyspace, key))
+      return memberList(entries, query.withScores, keyspace.keys.limits)
+    },
   })
 }
 
@@ -220,11 +231,11 @@ export function storedZsetAlgebra(
     since: 3,
     across: 'stored',
     check: args => void parseArgs(args),
-    ...runnersOf(operation, (keyspace, args, wholeSizeOf) =>
-      count(
-        keyspace.sortedSets.replace(args[0]!, combined(keyspace, parseArgs(args), operation, wholeSizeOf)),
-      ),
-    ),
+    ...excerptOf(operation, args => ({ ...parseArgs(args), withScores: true })),
+    run(keyspace, args) {
+      const entries = combined(parseArgs(args), operation, key => sourceOf(keyspace, key))
+      return count(keyspace.sortedSets.replace(args[0]!, entries))
+    },
   })
 }
 

@@ -16,6 +16,7 @@ import { byMember, byRank, byScore } from '../shared/ranges.ts'
 import { removeRange } from '../shared/remove-range.ts'
 import { count, memberList, nil, valueOrNil } from '../shared/replies.ts'
 import { readScore, scoreBytes } from '../shared/score.ts'
+import { countingExcerpt } from '../shared/set-algebra.ts'
 import { commonCount, readSourceKeys, storedZsetAlgebra, zsetAlgebra } from '../shared/zset-algebra.ts'
 import { rankCommand } from './rank.ts'
 import { zadd } from './zadd.ts'
@@ -322,7 +323,7 @@ const zintercard = read({
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'integer' },
   since: 3,
   across: 'read',
-  excerpt: args => ({ kind: 'intersection', limit: parseZintercard(args).limit }),
+  excerpt: args => countingExcerpt(parseZintercard(args)),
   check: args => void parseZintercard(args),
   run(keyspace, args) {
     const { keys, limit } = parseZintercard(args)

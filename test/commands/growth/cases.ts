@@ -78,7 +78,7 @@ export const linear = lines(`
   GET :text | GETREV :text | GETDEL :text | GETSET :text a | GETEX :text EX 9 | MGET :text :none | LCS :text :none LEN
   BITCOUNT :text | BITOP XOR :none :text
   HGETALL :hash | HKEYS :hash | HVALS :hash | LRANGE :list 0 -1 | LREM :list 0 m3 | LINSERT :list AFTER none a | LPOS :list none
-  SMEMBERS :set | SUNION :set :few | SDIFF :set :few | SINTER :set :twin | SRANDMEMBER :set
+  SMEMBERS :set | SUNION :set :few | SDIFF :set :few | SINTER :set :twin | SRANDMEMBER :set 99999
   ZUNION 2 :zset :few | ZUNIONSTORE :none 2 :zset :few | XGROUP DELCONSUMER :stream g c | XGROUP DESTROY :stream g
 `)
 

@@ -80,7 +80,7 @@ it('set operations, in one shard and across shards', () => {
       pick(
         `${pick('SINTERSTORE', 'SDIFFSTORE')} out ${sources.join(' ')}`,
         `ZINTERSTORE out ${counted} ${weights}`,
-        `ZDIFFSTORE out ${counted}`,
+        pick(`ZDIFFSTORE out ${counted}`, `ZINTER ${counted} WITHSCORES`, `SINTER ${sources.join(' ')}`),
         `${pick('SINTERCARD', 'ZINTERCARD')} ${counted} LIMIT ${pick(0, 2, 100)}`,
         `ZRANGESTORE out ${sources[0]} ${pick('3 20', '-9 -2 REV', '5 +inf BYSCORE LIMIT 2 9')}`,
         `SORT ${sources[0]} BY nosort LIMIT ${pick(0, 3, 2_000)} ${pick(-1, 0, 5)} ${pick('ASC', 'DESC')} STORE out`,
