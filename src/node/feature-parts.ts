@@ -125,6 +125,7 @@ export abstract class FeatureParts extends ClusterParts {
       channels: this.channels,
       execute: (call, run) => this.router.execute(call, run),
       interact: interaction => this.router.transactions.interact(interaction),
+      noteBusy: shard => this.router.shards.busy.note(shard),
       cacheBytes: memory?.scriptBodiesBytes,
     })
     this.pops = new WaitingPops({

@@ -5,6 +5,9 @@ import { PublishTicket } from './publish-ticket.ts'
 /** The weight of the latest reply in `readBytes`. */
 const latestWeight = 1 / 8
 
+/** The tickets of a call that may use any shard. There can be thousands of shards, so it has one only where a call has followed it. */
+type Barrier = Map<number, Ticket>
+
 /**
  * Gives the calls of one client stream their positions on each shard. Calls on different shards run concurrently.
  *
@@ -24,6 +27,7 @@ export class CallOrder {
   returnedBytes = 0
   private readonly queues = new QueueTable()
   private nextPublish = new PublishTicket()
+  private barrier: Barrier | null = null
 
   noteReadBytes(bytes: number): void {
     this.readBytes += (bytes - this.readBytes) * latestWeight
@@ -40,8 +44,28 @@ export class CallOrder {
     return publishing
   }
 
+  /**
+   * Holds up the later calls in every shard, until `leaveAll`. The caller must first wait for a PublishTicket that it has
+   * just taken. It then follows all earlier barriers, so a call needs to wait only for the latest one.
+   */
+  enterAll(): Barrier {
+    this.barrier = new Map()
+    return this.barrier
+  }
+
+  leaveAll(barrier: Barrier): void {
+    if (this.barrier === barrier) this.barrier = null
+    for (const ticket of barrier.values()) ticket.leave()
+  }
+
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
   enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Ticket {
+    const { barrier } = this
+    if (barrier !== null && !barrier.has(shard)) barrier.set(shard, this.append(shard, null, false, false))
+    return this.append(shard, term, isRead, isAtFollower)
+  }
+
+  private append(shard: number, term: number | null, isRead: boolean, isAtFollower: boolean): Ticket {
     let queue = this.queues.get(shard)
     if (queue === null) {
       queue = {

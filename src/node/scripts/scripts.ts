@@ -53,6 +53,8 @@ export interface ScriptsOptions
   /** See `Router.execute`. */
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
+  /** Tells the calls that have waited in a shard that their line is moving (routing/busy-shards.ts). */
+  readonly noteBusy: (shard: number) => void
   /** Runs SCRIPT KILL. */
   readonly kill: () => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
@@ -161,6 +163,8 @@ export class Scripts {
     const position = { kept: new KeptTicket(), publishing: order?.enterPublish() }
     let tickets: Ticket[] = []
     try {
+      if (order !== undefined && this.needsBarrier(scriptCall))
+        return await this.runAsBarrier(scriptCall, position, order)
       if (order === undefined || !this.mustRunAlone(scriptCall))
         return await this.run(scriptCall, position, call)
       const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
@@ -171,6 +175,36 @@ export class Scripts {
       for (const ticket of tickets) ticket.leave()
       position.kept.leave()
       position.publishing?.leave()
+    }
+  }
+
+  /**
+   * Whether the call is expected to use shards that its keys do not name. A Redis connection runs such a call alone anyway
+   * (wire/resp/concurrency.ts), and a caller that routes by itself keeps no order across shards.
+   */
+  private needsBarrier(scriptCall: ScriptCall): boolean {
+    const { call, keys } = scriptCall
+    if (call.isSessionOwn === true || !call.forward) return false
+    const mode = this.modes.of(scriptCall, call.database ?? 0)
+    return mode === 'alone' || (mode === 'one-shard-so-far' && keys.length === 0)
+  }
+
+  private async runAsBarrier(
+    scriptCall: ScriptCall,
+    position: Position,
+    order: CallOrder,
+  ): Promise<CallResult> {
+    const { call } = scriptCall
+    const barrier = order.enterAll()
+    try {
+      await position.publishing?.previous
+      // The earlier writes of a caller that has gone may have been dropped.
+      if (call.signal?.aborted === true)
+        throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+      return await this.run(scriptCall, position, unordered(call))
+    } finally {
+      for (const shard of barrier.keys()) this.options.noteBusy(shard)
+      order.leaveAll(barrier)
     }
   }
 

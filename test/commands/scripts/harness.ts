@@ -50,6 +50,7 @@ export class ScriptedNode implements RedisTarget {
       execute: async (call, run) => run?.() ?? this.route(call),
       // Transactions need a cluster: see test/wire/resp/scripts.integration.test.ts.
       interact: (_: Interaction): Promise<CallResult> => Promise.reject(scriptError('ACROSS shards')),
+      noteBusy: () => {},
       kill: () => Promise.reject(scriptError('NOTBUSY No scripts in execution right now.')),
       channels: {
         publish: async (channel, message) => this.published.push(`${toLatin1(channel)} ${toLatin1(message)}`),

@@ -6,6 +6,7 @@ import { batchLimits } from '../../../src/node/routing/call-batch.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { replyLimits } from '../../../src/node/routing/reply-budget.ts'
 import { batchedReplyBytesMax } from '../../../src/shard/jobs/computed-batch.ts'
+import { keyIn } from '../fork.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
 import { plays } from './mixed-batches.ts'
@@ -56,6 +57,30 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
     })
     assert.deepEqual([entries, sent.at(-2)!.text, sent.at(-1)!.text], [1, '11', 'b'])
   })
+
+  for (const keyCount of [0, 1])
+    it(`orders a stream's script that declares ${keyCount} keys in the shards that it does not name`, async () => {
+      const [order, { other }] = [new CallOrder(), sceneOf('undeclared')]
+      const [declared, key] = [0, 1].map(shard => `{${keyIn(shard, 2)}}undeclared-${keyCount}`) as [
+        string,
+        string,
+      ]
+      const script = `return redis.call('incr', ARGV[1]) -- ${keyCount}`
+      const calls = rounds(4, [
+        callOf('INCR', key),
+        callOf('EVAL', script, String(keyCount), ...[declared].slice(0, keyCount), key),
+        callOf('GET', key),
+      ])
+      // The second time, the node knows the script.
+      for (const start of [0, 8]) {
+        const sent = calls.map(call => send(other!, { ...call, order }))
+        await settle(cluster, sent)
+        assert.deepEqual(
+          sent.map(({ text }) => Number(text) - start),
+          [1, 2, 2, 3, 4, 4, 5, 6, 6, 7, 8, 8],
+        )
+      }
+    })
 
   it('adds nothing to the log for reads that no write precedes, or none follows', async () => {
     const scene = sceneOf('plain reads')
