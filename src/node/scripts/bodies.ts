@@ -31,7 +31,12 @@ export class ScriptBodies {
   /** The bodies that a connection has sent to a shard. Its later calls arrive there after them. */
   private readonly sent = new WeakMap<CallOrder, Set<string>>()
   /** The bodies of the EVAL calls in flight. A pipelined EVALSHA may need one before its owner shard has it. */
-  private readonly inFlight = new Map<string, { readonly body: Bytes; calls: number }>()
+  private readonly inFlight = new Map<
+    string,
+    { readonly body: Bytes; readonly arrival: number; calls: number }
+  >()
+  /** The number of bodies that have entered `inFlight`. */
+  arrivals = 0
   private sources: LRUCache<string, ScriptSource> | null = null
 
   constructor(
@@ -70,7 +75,7 @@ export class ScriptBodies {
   }
 
   private hold(sha: string, body: Bytes): () => void {
-    const held = this.inFlight.get(sha) ?? { body, calls: 0 }
+    const held = this.inFlight.get(sha) ?? { body, arrival: ++this.arrivals, calls: 0 }
     if (held.calls++ === 0) this.inFlight.set(sha, held)
     return () => {
       if (--held.calls === 0) this.inFlight.delete(sha)
@@ -122,10 +127,13 @@ export class ScriptBodies {
     return source
   }
 
-  /** Resolves with null if the script is not stored. */
-  async fetch(sha: string, timeoutMs: number): Promise<Bytes | null> {
+  /**
+   * Resolves with null if the script is not stored. `arrivals` is the value of that field when the call started, because it must
+   * not get the body of an EVAL behind it.
+   */
+  async fetch(sha: string, timeoutMs: number, arrivals = this.arrivals): Promise<Bytes | null> {
     const held = this.inFlight.get(sha)
-    if (held !== undefined) return held.body
+    if (held !== undefined && held.arrival <= arrivals) return held.body
     const { reply } = await this.execute(plainCall(internalNames.get, [fromLatin1(sha)], timeoutMs))
     return reply.kind === 'value' ? reply.value : null
   }

@@ -84,6 +84,8 @@ interface ScriptState {
   readonly position: Position
   readonly shardCount: number
   readonly caller: number
+  /** See `ScriptBodies.fetch`. */
+  readonly arrivals: number
   deadline: number
   routingKey: Bytes
   shard: number
@@ -241,6 +243,7 @@ export class Scripts {
       position,
       shardCount,
       caller: random.below(2 ** 48),
+      arrivals: this.bodies.arrivals,
       deadline: clock.now() + call.timeoutMs,
       routingKey,
       shard,
@@ -271,7 +274,7 @@ export class Scripts {
   private async fetchBodies(scripts: readonly Evaluation[], state: ScriptState): Promise<void> {
     const wanted = new Set(scripts.map(({ sha }) => sha).filter(sha => !state.bodies.has(sha)))
     for (const sha of wanted) {
-      const body = await this.bodies.fetch(sha, this.timeLeft(state))
+      const body = await this.bodies.fetch(sha, this.timeLeft(state), state.arrivals)
       state.bodies.set(sha, body)
       if (body !== null) this.modes.learn(sha, body)
     }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
 import { before, describe, it } from 'node:test'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
@@ -81,6 +82,23 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
         )
       }
     })
+
+  it('does not run an EVALSHA with the body of an EVAL behind it', async () => {
+    const scene = sceneOf('later body')
+    const { key, other } = scene
+    const script = `${incr} -- later`
+    const bySha = callOf('EVALSHA', createHash('sha1').update(script).digest('hex'), '1', key)
+    const calls = [bySha, callOf('INCR', key), bySha, evalOf(script, key), bySha]
+    const sent = await sendPipeline(
+      scene,
+      other!,
+      calls.map(call => ({ ...call, database: 1 })),
+    )
+    assert.deepEqual(
+      sent.map(({ outcome, text }) => text || outcome),
+      ['rejected', '1', 'rejected', '2', '3'],
+    )
+  })
 
   it('adds nothing to the log for reads that no write precedes, or none follows', async () => {
     const scene = sceneOf('plain reads')
