@@ -27,8 +27,13 @@ const reconfiguring = 'CONFIG DEBUG FAILOVER FLUSHCONFIG MONITOR REMOVE RESET SE
 
 type Query = (client: RespClient, masters: Masters, name: string) => RedisValue
 
+/** These libraries try their next sentinel, which is better than a guess. node-redis would also adopt an empty list of sentinels. */
+const triesNext = /^(node-redis|ioredis|redis-py)/
+
 const masterOf = (client: RespClient, masters: Masters, name: string) =>
-  client.dispatcher.sentinel.masterFor(client, masters, name)
+  triesNext.test(client.library.name)
+    ? masters.masterOf(name)
+    : client.dispatcher.sentinel.masterFor(client, masters, name)
 
 /**
  * Every node reports the role of a master, so a client that checks a replica's role would fail, where it would otherwise read
@@ -110,6 +115,7 @@ const sentinel: Run<RedisValue> = (client, [first, ...args]) => {
       checkArity(0)
       const masters = sentinel.query()
       // redis-py tries its next sentinel if the name is missing, but not after an error.
+      if (masters.serving.length === 0) return array([])
       return array(sentinel.listedNames.flatMap(name => masterInstance(client, masters, name) ?? []))
     }
     case 'MYID':
