@@ -7,12 +7,15 @@
  *
  * Invariant: a store that has landmarks reports every write to them before it makes it.
  */
+import { firstWhere } from '../../lib/bisect.ts'
 import type { Cursor, Row } from './cursor.ts'
 import { endOf, generationBytes } from './rows.ts'
 
 export const landmarkLimits = {
   /** The first chunk of a range in LMDB has this many rows. */
   strideMin: 16,
+  /** A range of up to this many rows keeps all their names instead, so that a search is one lookup. */
+  namesMax: 1_024,
   /** The stride grows so that a range has about this many landmarks. Every shard has a range of keys. */
   ofElements: 8_192,
   ofKeys: 1_024,
@@ -90,12 +93,14 @@ export const strideOf = (prefix: string, size: number) =>
 /** The landmarks of the rows with one prefix. */
 export class Landmarks {
   private root: Landmark | null = null
+  /** The names of all rows, in order. There is no tree then. */
+  private names: readonly string[] | null = null
   private count = 0
   private nameBytes = 0
 
   /** Approximate. */
   get bytes(): number {
-    return 256 + 96 * this.count + this.nameBytes
+    return 256 + 96 * this.count + 32 * (this.names?.length ?? 0) + this.nameBytes
   }
 
   copy(): Landmarks {
@@ -104,7 +109,19 @@ export class Landmarks {
 
   /** A row was added (1) or removed (-1). */
   shift(name: string, by: number): void {
-    if (by !== 0) this.root = shifted(this.root, name, by)
+    if (by === 0) return
+    const { names } = this
+    this.root = shifted(this.root, name, by)
+    if (names === null) return
+    const at = firstWhere(0, names.length, i => names[i]! >= name)
+    this.nameBytes += by * name.length
+    this.names = by < 0 ? names.toSpliced(at, 1) : names.toSpliced(at, 0, name)
+    if (this.names.length > landmarkLimits.namesMax) Object.assign(this, new Landmarks())
+  }
+
+  /** The name of the row with this rank, if it is known without reading any. */
+  nameAt(rank: number): string | undefined {
+    return this.names?.[rank]
   }
 
   /** The last landmark that is not beyond the rank. The start of the range counts as one. */
@@ -123,6 +140,9 @@ export class Landmarks {
 
   /** Adds landmarks until one is near the rank. They stay valid if the meter throws. */
   approach(range: (from: string, to: string) => Cursor, prefix: string, search: RankSearch): this {
+    if (this.count === 0 && this.names === null && search.size <= landmarkLimits.namesMax)
+      this.listNames(range(prefix, endOf(prefix)), prefix.length, search.meter)
+    if (this.names !== null) return this
     const { rank, size, meter, bytesMax = Number.POSITIVE_INFINITY } = search
     // Deletions leave landmarks behind, and have paid for a new count by the time that there are this many.
     if (this.count > landmarkLimits.strideMin + Math.min(size, 8 * countMaxOf(prefix)))
@@ -145,6 +165,25 @@ export class Landmarks {
       meter?.read(row.keyLength + row.valueLength)
     }
     return this
+  }
+
+  /** Gives up if the rows are more or larger than expected. */
+  private listNames(rows: Cursor, prefixLength: number, meter: RankSearch['meter']): void {
+    const names: string[] = []
+    let bytes = 0
+    for (let row = rows.next(); row !== null; row = rows.next()) {
+      meter?.read(row.keyLength + row.valueLength)
+      bytes += row.valueLength
+      // The landmark keeps the next search from trying again.
+      if (names.length === landmarkLimits.namesMax || bytes > landmarkLimits.strideBytes) {
+        this.add(row, prefixLength, names.length)
+        return
+      }
+      row.keyAt += prefixLength
+      names.push(row.key)
+    }
+    this.names = names
+    this.nameBytes = names.reduce((sum, { length }) => sum + length, 0)
   }
 
   private add(row: Row, prefixLength: number, rank: number): void {

@@ -36,23 +36,20 @@ export function rowAt(
   size: number,
   rank: number,
 ): readonly [row: string, value: Bytes] | null {
-  const isNear = rank < landmarkLimits.strideMin
-  const start = (isNear ? undefined : rows.landmarks?.(prefix, { rank, size })?.before(rank)) ?? {
-    name: '',
-    rank: 0,
-  }
+  const landmarks = size <= landmarkLimits.strideMin ? undefined : rows.landmarks?.(prefix, { rank, size })
+  const name = landmarks?.nameAt(rank)
+  if (name !== undefined) return [prefix + name, rows.get(prefix + name)!]
+  const start = landmarks?.before(rank) ?? { name: '', rank: 0 }
   const cursor = rows.range(prefix + start.name, endOf(prefix))
   let row = cursor.next()
   for (let at = start.rank; at < rank && row !== null; at++) row = cursor.next()
   return row && [row.key, row.value]
 }
 
-/** The draw itself counts a range of up to this many rows. */
-const countedAtOnceMax = 1_024
-
 /** Does one increment of the reading that the first search of a range needs. Returns true if none is left. */
 export function countAhead(rows: RowStore, prefix: string, size: number): boolean {
-  if (size <= countedAtOnceMax) return true
+  // The draw itself reads so few rows.
+  if (size <= landmarkLimits.namesMax) return true
   const stride = strideOf(prefix, size)
   const counted = (rank: number) =>
     rows.landmarks?.(prefix, { rank, size, bytesMax: landmarkLimits.incrementBytes })?.before(size).rank ??

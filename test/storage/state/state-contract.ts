@@ -77,7 +77,7 @@ export function stateContract(name: string, create: () => StateHarness): void {
       for (const prefix of [prefixes.header, `${databasePrefix(3)}f${generationOf(1, 0)}`]) {
         const change = (rows: RowStore, count: number, deletedShare: number) => {
           for (let i = 0; i < count; i++) {
-            const key = prefix + random.below(1_500)
+            const key = prefix + random.below(2_000)
             if (random.next() < deletedShare) rows.delete(key)
             else
               rows.put(
