@@ -79,7 +79,7 @@ export class AtomicStreams {
         this.idle = this.idle.filter(each => each !== stream)
       },
     )
-    connection.openCalls++
+    connection.started()
     this.all.add(stream)
     stream.onGone = () => {
       connection.ended()

@@ -3,12 +3,13 @@
  * always pending, which a node ends when the cluster has a new address and before it stops. Each call goes to the next
  * node, so that one that is cut off cannot hide a change for longer than one call.
  *
- * This is also where the client finds out that it can reach no node at all.
+ * This is also where the client finds out that it can reach no node at all. Neither the call nor the pause between two
+ * keeps the process alive.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { addressesIn, nextMapWaitMs } from '../../api/next-map.ts'
 import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
-import { pause } from '../../lib/clock.ts'
 import { type Failure, isUnsupported, unreachable } from './failure.ts'
 import type { NodeLink } from './node-link.ts'
 import type { ShardMap } from './shard-map.ts'
@@ -82,7 +83,10 @@ export class Discovery {
         this.loss = null
         if ((await this.awaitMap(link))?.retry === 'never') roundMs = rejectedRoundMsMin
       }
-      await pause(Math.max(0, startedMs + roundMs - performance.now()), signal)
+      // It rejects only when the client closes, which ends the loop.
+      await delay(Math.max(0, startedMs + roundMs - performance.now()), null, { signal, ref: false }).catch(
+        () => {},
+      )
     }
   }
 
@@ -110,7 +114,13 @@ export class Discovery {
     const { signal } = this.closed
     this.address = link.address
     const requestedAt = nodes.map.mark()
-    const found = await link.call(ShardsClient, each => each.nextMap, { knownAddresses }, callMsMax, signal)
+    const found = await link.callInBackground(
+      ShardsClient,
+      each => each.nextMap,
+      { knownAddresses },
+      callMsMax,
+      signal,
+    )
     if (signal.aborted) return null
     if (!found.ok) {
       if (isUnsupported(found.failure)) await nodes.refresh()

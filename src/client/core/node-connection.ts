@@ -12,6 +12,7 @@ import {
   type ServiceError,
 } from '@grpc/grpc-js'
 import { headerInterceptor } from '../../net/grpc/call-header.ts'
+import { SocketRefs } from './socket-refs.ts'
 import type { Security } from './tls.ts'
 
 /** A service's generated client. */
@@ -40,8 +41,10 @@ const receiveWindowBytes = 2 * 2 ** 20
 export class NodeConnection {
   /** The number of calls that have not ended. */
   openCalls = 0
+  /** Those of them that must not keep the process alive. */
+  private backgroundCalls = 0
   private readonly address: string
-  private readonly credentials: ChannelCredentials
+  private readonly credentials: SocketRefs
   private readonly interceptors: Interceptor[]
   private readonly channel: Channel
   private readonly stubs = new Map<Stub<unknown>, unknown>()
@@ -51,8 +54,8 @@ export class NodeConnection {
   constructor(address: string, { credentials, authorization }: Security, userAgent: string) {
     this.interceptors = authorization === null ? [] : [headerInterceptor('authorization', authorization)]
     this.address = address
-    this.credentials = credentials
-    this.channel = new Channel(address, credentials, {
+    this.credentials = new SocketRefs(credentials)
+    this.channel = new Channel(address, this.credentials, {
       'grpc.primary_user_agent': userAgent,
       'grpc.max_receive_message_length': messageBytesMax,
       'grpc.max_send_message_length': messageBytesMax,
@@ -94,8 +97,12 @@ export class NodeConnection {
     return stub
   }
 
-  ended(): void {
-    this.openCalls--
+  started(isBackground = false): void {
+    this.count(1, isBackground)
+  }
+
+  ended(isBackground = false): void {
+    this.count(-1, isBackground)
     if (this.isLeft && this.openCalls === 0) this.close()
   }
 
@@ -109,6 +116,12 @@ export class NodeConnection {
   /** Closes even with calls in flight. It does so outside the connection's callbacks; see `CommandStream.cancel`. */
   close(): void {
     setImmediate(() => this.channel.close())
+  }
+
+  private count(change: number, isBackground: boolean): void {
+    this.openCalls += change
+    if (isBackground) this.backgroundCalls += change
+    this.credentials.suspend(this.openCalls > 0 && this.openCalls === this.backgroundCalls)
   }
 
   private async connect(): Promise<boolean> {

@@ -6,7 +6,7 @@
  * A connection that does not respond is abandoned, and the next attempt opens a new one. A NAT, a firewall or a
  * suspended laptop may have dropped it, and TCP takes minutes to notice.
  */
-import { type ClientReadableStream, Metadata } from '@grpc/grpc-js'
+import { type ClientReadableStream, Metadata, type ServiceError } from '@grpc/grpc-js'
 import {
   type AtomicRequest,
   type AtomicResponse,
@@ -41,6 +41,13 @@ export interface LinkOptions {
 
 const commandFailureIn = (response: CommandResponse) =>
   response.code === '' ? null : inBandFailure(response)
+
+const attemptOf = <Response>(
+  error: ServiceError | null,
+  response: Response,
+  address: string,
+): Attempt<Response> =>
+  error === null ? { ok: true, response } : { ok: false, failure: statusFailure(error, address) }
 
 export class NodeLink {
   readonly address: string
@@ -187,15 +194,40 @@ export class NodeLink {
         setImmediate(() => call.cancel())
       }
       const options = { deadline: Date.now() + timeoutMs }
-      connection.openCalls++
+      connection.started()
       const call = method(stub).call(stub, request, metadata, options, (error, response) => {
         connection.ended()
         signal?.removeEventListener('abort', onAbort)
-        resolve(
-          error === null ? { ok: true, response } : { ok: false, failure: statusFailure(error, address) },
-        )
+        resolve(attemptOf(error, response, address))
       })
       signal?.addEventListener('abort', onAbort, { once: true })
+    })
+  }
+
+  /** Like `call`, but it does not keep the process alive. It has no gRPC deadline, because the timer of that would. */
+  callInBackground<Service, Request, Response>(
+    service: Stub<Service>,
+    method: (service: Service) => UnaryMethod<Request, Response>,
+    request: Request,
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<Attempt<Response>> {
+    const { address, connection } = this
+    const stub = connection.stub(service)
+    return new Promise(resolve => {
+      const cancel = () => {
+        resolve({ ok: false, failure: brokenOff(address, 'it was aborted') })
+        setImmediate(() => call.cancel())
+      }
+      const timer = setTimeout(cancel, timeoutMs).unref()
+      connection.started(true)
+      const call = method(stub).call(stub, request, new Metadata(), {}, (error, response) => {
+        connection.ended(true)
+        clearTimeout(timer)
+        signal.removeEventListener('abort', cancel)
+        resolve(attemptOf(error, response, address))
+      })
+      signal.addEventListener('abort', cancel, { once: true })
     })
   }
 
@@ -212,7 +244,7 @@ export class NodeLink {
     }
     const taken = connection
     const stub = taken.stub(service)
-    taken.openCalls++
+    taken.started()
     return method(stub)
       .call(stub, request)
       .once('status', () => taken.ended())
@@ -266,7 +298,7 @@ export class NodeLink {
       commandFailureIn,
       () => onEnd(stream),
     )
-    connection.openCalls++
+    connection.started()
     this.streams.add(stream)
     stream.onGone = () => {
       connection.ended()
