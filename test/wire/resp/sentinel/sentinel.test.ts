@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { toUtf8 } from '../../../../src/lib/bytes.ts'
 import type { ClusterStatus, NodeStatus } from '../../../../src/node/cluster/ports.ts'
+import type { RespClient } from '../../../../src/wire/resp/client.ts'
+import { sentinelCommands } from '../../../../src/wire/resp/sentinel/commands.ts'
 import { stableMs } from '../../../../src/wire/resp/sentinel/failures.ts'
 import { Sentinel, type SentinelClient, sentinelLimits } from '../../../../src/wire/resp/sentinel/sentinel.ts'
 import type { AddressKind } from '../../../../src/wire/shared/advertised.ts'
@@ -316,6 +318,24 @@ describe('a client that queries only its first sentinel', () => {
 
 describe('a node that cannot serve', () => {
   const { checkMs, strandedMs, lateConnectionMs } = sentinelLimits
+
+  it('gives no guess to the libraries that try their next sentinel', () => {
+    const { sentinel, clock } = Object.assign(new World(), { isHealthy: false })
+    const { run } = sentinelCommands.find(({ info }) => info.name === 'sentinel')!
+    const replyTo = (name: string) => {
+      const client = {
+        id: 1,
+        sinceMs: clock.now(),
+        library: { name },
+        connection: { addressKind: 'client' },
+        dispatcher: { sentinel },
+      } as RespClient
+      return run(client, [Buffer.from('GET-MASTER-ADDR-BY-NAME'), Buffer.from('db1')])
+    }
+    for (const name of ['node-redis', 'ioredis(bullmq)', 'redis-py'])
+      assert.deepEqual(replyTo(name), { kind: 'null-array' }, name)
+    assert.notDeepEqual(replyTo('Lettuce'), { kind: 'null-array' })
+  })
 
   it('closes its connections, except those of the cluster port, and later ones after a delay', async () => {
     const world = new World()
