@@ -68,7 +68,7 @@ export class BucketRequests {
           continue
         }
         const failure = this.failure(what, error as Error)
-        if (!isRetriable(error)) throw failure
+        if (!isRetriable(error, this.onWait !== null)) throw failure
         untilMs ??= performance.now() + patienceMs
         if (attempt >= attemptsMax) {
           if (this.onWait === null || performance.now() > untilMs) throw failure
@@ -129,14 +129,25 @@ const rejectsCredentials = (error: unknown) =>
 
 /** These fail before a request is sent, and would fail again. */
 const lastingCodes =
-  /^(ENOTFOUND|ERR_INVALID_URL|ERR_SETTING|ERR_PROXY_DENIED|ERR_TLS_|ERR_SSL_|EPROTO|.*CERT|UNABLE_TO_VERIFY)/
+  /^(ERR_INVALID_URL|ERR_SETTING|ERR_PROXY_DENIED|ERR_TLS_|ERR_SSL_|EPROTO|.*CERT|UNABLE_TO_VERIFY)/
 
-function isRetriable(error: unknown): boolean {
+/** The request was damaged or delayed on its way, or the client has corrected its clock, or renews its credentials. */
+const temporaryNames = [
+  'BadDigest',
+  'IncompleteBody',
+  'RequestTimeout',
+  'RequestTimeTooSkewed',
+  'ExpiredToken',
+]
+
+function isRetriable(error: unknown, isPatient: boolean): boolean {
   const { name, code = '' } = error as NodeJS.ErrnoException
   const status = statusOf(error)
-  if (name === 'CredentialsProviderError' || lastingCodes.test(code)) return false
-  // The client has corrected its clock, or renews its credentials.
-  if (['RequestTimeTooSkewed', 'ExpiredToken', 'RequestTimeout', 'BadDigest'].includes(name)) return true
+  // At first, these mean a wrong setting. Patient work starts after the store has responded, so there they mean an outage.
+  if (name === 'CredentialsProviderError' || code === 'ENOTFOUND') return isPatient
+  if (lastingCodes.test(code)) return false
+  // If the connection broke within an error response, its status alone does not tell whether the error lasts.
+  if (temporaryNames.includes(name) || code === 'ECONNRESET') return true
   // A 409 means that another conditional write or a deletion of the same object was in progress.
   if (status >= 300) return [408, 409, 429].includes(status) || (status >= 500 && status !== 501)
   return true

@@ -50,7 +50,10 @@ export interface ObjectStore {
   remove(names: readonly string[]): Promise<void>
   /** Like `create`, but shares the bytes of a local file. Returns false if that is not possible. */
   link?(name: string, path: string): Promise<boolean>
-  /** The same store, whose requests are repeated through an outage of minutes. `onWait` is called when one starts. */
+  /**
+   * The same store, whose requests are repeated through an outage of minutes. `onWait` is called when one starts.
+   * Use it only after the store has responded, because a wrong host name or missing credentials count as an outage.
+   */
   patient?(onWait: (why: string) => void): ObjectStore
   /** Absent if the space is not limited. */
   freeBytes?(): Promise<number>
