@@ -1,13 +1,11 @@
 /** Turns a moment of an archive into a temporary physical backup, which `restore` and `export` read like any other. */
+
 import { installCopy } from '../backup/dump/pull.ts'
 import { copiesOf, type Manifest, sizeOf, streamEntryOf } from '../backup/format/manifest.ts'
 import { copyIn, readerOf } from '../backup/restore/backup-reader.ts'
 import type { StreamsSource } from '../backup/restore/streams/ports.ts'
-import {
-  requireTemporarySpace,
-  type TemporaryShards,
-  withTemporaryShards,
-} from '../backup/restore/temporary-backup.ts'
+import { type TemporaryShards, withTemporaryShards } from '../backup/restore/temporary-backup.ts'
+import { requireTemporarySpace } from '../backup/temporary-directory.ts'
 import { RoundhouseError } from '../errors.ts'
 import { pause } from '../lib/clock.ts'
 import { inParallel } from '../lib/in-parallel.ts'

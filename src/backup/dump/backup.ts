@@ -1,6 +1,5 @@
 import { createHash } from 'node:crypto'
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { hasCode, RemoteError, RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
@@ -34,6 +33,7 @@ import { writeRanges } from '../format/record-ranges.ts'
 import { writeLines } from '../format/shard-file.ts'
 import { finishedManifest, readUnfinished, StepWriter, stepsAmong } from '../format/unfinished.ts'
 import type { Amounts } from '../progress.ts'
+import { createTemporaryDirectory } from '../temporary-directory.ts'
 import { densePartitions, dump, everything } from './dump.ts'
 import { overlappingUploads } from './overlap.ts'
 import type { Pace } from './pace.ts'
@@ -286,7 +286,7 @@ async function openPuller(
   openState: (directory: string) => Promise<StateStore>,
 ) {
   const isBeside = !store.isRemote && keys.current === null
-  const work = isBeside ? join(path, workName) : await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+  const work = isBeside ? join(path, workName) : await createTemporaryDirectory('backup')
   await rm(work, { recursive: true, force: true })
   await mkdir(work, { mode: 0o700 })
   return new Puller(await openState(work), work)

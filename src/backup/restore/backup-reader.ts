@@ -1,6 +1,4 @@
-import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { Storage } from '../../objects/storage.ts'
@@ -10,6 +8,7 @@ import type { ShardEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { readLines } from '../format/shard-file.ts'
 import { readPart } from '../format/snapshot-file.ts'
+import { createTemporaryDirectory } from '../temporary-directory.ts'
 
 /** Reads the shards of a backup without a cluster. Those of a physical backup are installed into a temporary state store. */
 export class BackupReader {
@@ -93,6 +92,6 @@ export function readerOf(storage: Storage, shard: ShardEntry, signal: AbortSigna
 async function openPuller(): Promise<Puller> {
   // LMDB is loaded on demand, because most restores do not need it.
   const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
-  const directory = await mkdtemp(join(tmpdir(), 'roundhouse-unpack-'))
+  const directory = await createTemporaryDirectory('unpack')
   return new Puller(new LmdbStateStore({ directory, isTemporary: true }), directory)
 }

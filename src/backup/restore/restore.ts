@@ -15,6 +15,7 @@ import {
   sizeOf,
 } from '../format/manifest.ts'
 import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
+import { requireTemporarySpace } from '../temporary-directory.ts'
 import { type CommandTarget, restoreByCommands } from './by-commands.ts'
 import { fencesIn, restoreFences } from './fences.ts'
 import { type Choice, Filter } from './filter.ts'
@@ -28,7 +29,6 @@ import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
 import { isOwnStream, restoreStreams, shardsOf } from './streams/restore-streams.ts'
-import { requireTemporarySpace } from './temporary-backup.ts'
 
 export interface RestoreTarget extends CommandTarget {
   readonly images: InstallTarget

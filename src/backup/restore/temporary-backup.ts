@@ -1,35 +1,26 @@
 /** Builds a physical backup in a temporary directory, so that any other source can be restored like one. */
 
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { StateMachine } from '../../commands/machine/machine.ts'
 import { commands } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
-import { bytesText } from '../../lib/units.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import { directoryStorage } from '../../objects/storage.ts'
 import type { ReplicaState, StateStore } from '../../shard/ports.ts'
-import { freeBytes } from '../../system/free-bytes.ts'
 import { fullSpeed } from '../dump/pace.ts'
 import { countsOf, positionOf } from '../dump/shard-facts.ts'
 import { writeSnapshot } from '../dump/write-snapshot.ts'
 import { type Manifest, physicalFormat, type ShardEntry, type StreamEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
+import { createTemporaryDirectory } from '../temporary-directory.ts'
 import type { StreamsSource } from './streams/ports.ts'
 
 const memtableBytesMax = 16 * 1024 * 1024
 /** Two editions of each shard of the largest cluster. */
 const replicasMax = 2 * (metaGroup + 1)
-
-/** Throws BACKUP. */
-export function requireTemporarySpace(bytes: number): void {
-  const free = freeBytes(tmpdir())
-  if (free >= bytes) return
-  const why = `there is no space to prepare the restore, which needs at least ${bytesText(bytes)} and has ${bytesText(free)}; set TMPDIR to a larger disk`
-  throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
-}
 
 /** A shard's state machine outside of any cluster. */
 export class OfflineShard {
@@ -89,7 +80,7 @@ export async function withTemporaryShards<Result>(
   build: (shards: TemporaryShards) => Promise<Manifest>,
   use: (source: StreamsSource) => Promise<Result>,
 ): Promise<Result> {
-  const directory = await mkdtemp(join(tmpdir(), 'roundhouse-restore-'))
+  const directory = await createTemporaryDirectory('restore')
   try {
     const manifest = await buildIn(directory, signal, build).catch((error: Error) => {
       if (!isOutOfSpace(error)) throw error

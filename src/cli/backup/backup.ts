@@ -1,7 +1,6 @@
 /** `backup` copies a running cluster's data into a directory, and `backup verify` checks such a copy. */
 
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { backUp } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
@@ -9,6 +8,7 @@ import { checkShards } from '../../backup/format/checks.ts'
 import { bytesOf, type Manifest } from '../../backup/format/manifest.ts'
 import { type ArchiveWriter, openArchive } from '../../backup/format/tar.ts'
 import { finishedManifest } from '../../backup/format/unfinished.ts'
+import { createTemporaryDirectory } from '../../backup/temporary-directory.ts'
 import { bytesText } from '../../lib/units.ts'
 import { directoryStorage, type Storage } from '../../objects/storage.ts'
 import type { StateStore } from '../../shard/ports.ts'
@@ -116,7 +116,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     const isPiped = directory === '-'
     if (isPiped && shell.stdout.isTerminal)
       throw new UsageError(['-: standard output is a terminal; redirect it to a file or a pipe'])
-    const path = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
+    const path = isPiped ? await createTemporaryDirectory('backup') : directory
     try {
       const isFullSpeed = input.options['full-speed'] === true
       const storage = isPiped ? directoryStorage(path, named.keys) : named

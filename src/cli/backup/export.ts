@@ -1,8 +1,5 @@
 /** `export`: writes keys and records as JSON lines, for other tools and for `import`. */
 
-import { mkdtemp } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
@@ -16,6 +13,7 @@ import {
 } from '../../backup/format/manifest.ts'
 import { BackupReader } from '../../backup/restore/backup-reader.ts'
 import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
+import { createTemporaryDirectory } from '../../backup/temporary-directory.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
@@ -99,7 +97,7 @@ async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<Expor
   const { featureLevel } = await fetchStatus(nodes)
   requireKnownLevel(nodes.address!, featureLevel)
   const source = await sourceOf(nodes)
-  const work = await mkdtemp(join(tmpdir(), 'roundhouse-export-'))
+  const work = await createTemporaryDirectory('export')
   const puller = new Puller(await openState(work), work)
   return {
     id: source.clusterId,

@@ -1,7 +1,6 @@
 /** What `restore`, `export --from` and `backup verify` read: a directory, a bucket, a pipe, or a moment of an archive. */
-import { mkdtemp, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { parseStartPosition } from '../../api/streams/start-position.ts'
 import { archivedClusters } from '../../archive/backup-list.ts'
 import { type Moment, timeText } from '../../archive/moment.ts'
@@ -11,6 +10,7 @@ import { isOutOfSpace } from '../../backup/format/new-file.ts'
 import { unpack } from '../../backup/format/tar.ts'
 import { finishedManifest } from '../../backup/format/unfinished.ts'
 import type { StreamsSource } from '../../backup/restore/streams/ports.ts'
+import { createTemporaryDirectory } from '../../backup/temporary-directory.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { secondsText } from '../../lib/units.ts'
 import { directoryStorage, type Storage } from '../../objects/storage.ts'
@@ -139,7 +139,7 @@ export async function withBackup<Result>(
   const [{ stdin }, keys] = [shell, keysOf(input, shell)]
   if (stdin.isTerminal || stdin.stream === null)
     throw new UsageError(['-: a backup is expected on standard input'])
-  const path = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+  const path = await createTemporaryDirectory('backup')
   try {
     await unpack(inputOf(shell)!, path, isOurs).catch((error: Error) => {
       shell.signal.throwIfAborted()
