@@ -1,17 +1,17 @@
 /** Connects to an HTTPS endpoint as the AWS tools do: it trusts `AWS_CA_BUNDLE`, and uses `HTTPS_PROXY` except for `NO_PROXY`. */
 import { readFileSync } from 'node:fs'
-import http from 'node:http'
+import type http from 'node:http'
 import https from 'node:https'
 import { BlockList, isIP, isIPv6, type Socket } from 'node:net'
-import { unescape as percentDecoded } from 'node:querystring'
-import type { Duplex } from 'node:stream'
 import tls from 'node:tls'
+import { Agent, type AgentConnectOpts } from 'agent-base'
+import { HttpsProxyAgent } from 'https-proxy-agent'
 
 const failure = (code: string, message: string) => Object.assign(new Error(message), { code })
 const withoutBrackets = (host: string) => host.replace(/^\[|\]$/g, '')
 
 /** Throws an error with the code ERR_SETTING. No message quotes the proxy's URL, which may have a password. */
-export function httpsAgentOf(options: https.AgentOptions, env: NodeJS.ProcessEnv): https.Agent {
+export function httpsAgentOf(options: https.AgentOptions, env: NodeJS.ProcessEnv): http.Agent {
   const trusting = { ...options, ...(env.AWS_CA_BUNDLE && { ca: readBundle(env.AWS_CA_BUNDLE) }) }
   const proxy = env.https_proxy || env.HTTPS_PROXY
   return proxy
@@ -49,7 +49,7 @@ export function isExempt(list: string, host: string, port: number): boolean {
 }
 
 /** Opens each connection with CONNECT, so the proxy sees only TLS. */
-class TunnelAgent extends https.Agent {
+class TunnelAgent extends Agent {
   private readonly proxy: string
   private readonly exemptions: string
 
@@ -59,47 +59,25 @@ class TunnelAgent extends https.Agent {
     this.exemptions = exemptions
   }
 
-  override createConnection(
-    options: https.RequestOptions,
-    done: (error: Error | null, socket: Duplex) => void = () => {},
-  ): Duplex | null | undefined {
-    const [host, port] = [withoutBrackets(options.host ?? ''), Number(options.port)]
-    if (isExempt(this.exemptions, host, port)) return super.createConnection(options, done)
-    this.tunnel(`${isIPv6(host) ? `[${host}]` : host}:${port}`).then(
-      socket => done(null, tls.connect({ ...(options as tls.ConnectionOptions), socket })),
-      (error: Error) => done(error, undefined as never),
-    )
-    return undefined
+  /** The library would otherwise guess this from the call stack. */
+  override isSecureEndpoint(): boolean {
+    return true
   }
 
-  private async tunnel(target: string): Promise<Socket> {
+  override async connect(request: http.ClientRequest, options: AgentConnectOpts): Promise<Socket> {
+    if (isExempt(this.exemptions, options.host ?? '', Number(options.port))) return tls.connect(options)
     if (!/^https?:/i.test(this.proxy) || !URL.canParse(this.proxy))
       throw failure('ERR_SETTING', 'HTTPS_PROXY: expected a URL such as http://HOST:PORT')
-    const { protocol, host, hostname, port, username, password } = new URL(this.proxy)
-    const user = Buffer.from(percentDecoded(`${username}:${password}`)).toString('base64')
-    const request = (protocol === 'https:' ? https : http).request({
-      host: withoutBrackets(hostname),
-      // The certificate is that of the proxy, whatever the Host header says.
-      servername: isIP(withoutBrackets(hostname)) ? '' : hostname,
-      port,
-      method: 'CONNECT',
-      path: target,
-      headers: { host: target, ...(username !== '' && { 'proxy-authorization': `Basic ${user}` }) },
-      agent: false,
-      ca: this.options.ca,
-      timeout: this.options.timeout,
+    const tunnel = new HttpsProxyAgent(this.proxy, this.options)
+    const name = `the proxy ${tunnel.proxy.host} (HTTPS_PROXY)`
+    // The library would present the proxy's error as a response of the store.
+    let status = 0
+    tunnel.once('proxyConnect', ({ statusCode }) => (status = statusCode))
+    const socket = await tunnel.connect(request, options).catch(({ code = '', message }) => {
+      throw failure(code, `${name} failed: ${message}`)
     })
-    return await new Promise((resolve, reject) => {
-      const fail = (code: string, why: string) =>
-        reject(failure(code, `the proxy ${host} (HTTPS_PROXY) ${why}`))
-      request.on('timeout', () => request.destroy(failure('ETIMEDOUT', 'it does not respond')))
-      request.on('error', ({ code = '', message }: NodeJS.ErrnoException) => fail(code, `failed: ${message}`))
-      request.on('connect', ({ statusCode = 0 }, socket) => {
-        if (statusCode === 200) return resolve(socket.setTimeout(0))
-        socket.destroy()
-        fail(statusCode >= 500 ? 'ERR_PROXY' : 'ERR_PROXY_DENIED', `returned ${statusCode} for ${target}`)
-      })
-      request.end()
-    })
+    if (status === 200) return socket
+    const code = status >= 500 ? 'ERR_PROXY' : 'ERR_PROXY_DENIED'
+    throw failure(code, `${name} returned ${status} for ${options.host}:${options.port}`)
   }
 }

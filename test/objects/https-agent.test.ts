@@ -6,7 +6,8 @@ import https from 'node:https'
 import { type AddressInfo, connect, type Server, type Socket } from 'node:net'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { BucketStore } from '../../src/objects/bucket.ts'
-import { isExempt } from '../../src/objects/https-agent.ts'
+import type { BucketOptions } from '../../src/objects/bucket-requests.ts'
+import { httpsAgentOf, isExempt } from '../../src/objects/https-agent.ts'
 import { s3Env, useEnv } from '../lib/s3-server.ts'
 import { CertificateDirectory } from '../tls/certificates.ts'
 
@@ -44,6 +45,7 @@ describe('a bucket with a private CA', () => {
   before(async () => {
     for (const proxy of [plainProxy, tlsProxy])
       proxy.on('connect', ({ url, headers }: http.IncomingMessage, socket: Socket) => {
+        if (headers['proxy-authorization'] === `Basic ${btoa('silent:')}`) return
         if (headers['proxy-authorization'] !== `Basic ${btoa('ada:p@ss')}`)
           return void socket.end('HTTP/1.1 407 Denied\r\n\r\n')
         tunnels.push(url!)
@@ -61,10 +63,10 @@ describe('a bucket with a private CA', () => {
   })
   beforeEach(() => void tunnels.splice(0))
 
-  async function listTwice(env: Record<string, string>): Promise<void> {
+  async function listTwice(env: Record<string, string>, options: BucketOptions = {}): Promise<void> {
     const unset = { HTTPS_PROXY: '', https_proxy: '', NO_PROXY: '', no_proxy: '' }
     useEnv({ ...s3Env(`https://127.0.0.1:${portOf(store)}`), ...unset, ...env })
-    const bucket = new BucketStore({ bucket: 'backups', prefix: '' }, { retryMs: 1 })
+    const bucket = new BucketStore({ bucket: 'backups', prefix: '' }, { retryMs: 1, ...options })
     for (let i = 0; i < 2; i++) assert.deepEqual(await bucket.list(''), { objects: [], folders: [] })
   }
 
@@ -92,5 +94,23 @@ describe('a bucket with a private CA', () => {
       listTwice({ HTTPS_PROXY: 'socks5://ada:p@127.0.0.1:1' }),
       /HTTPS_PROXY: expected a URL/,
     )
+  })
+
+  it('does not wait forever for a silent proxy', async () => {
+    await assert.rejects(listTwice(viaProxy('silent'), { silenceMsMax: 20 }), /time/i)
+  })
+
+  it('serves more requests at once than it has connections', async () => {
+    for (const NO_PROXY of ['', '*']) {
+      const agent = httpsAgentOf({ maxSockets: 1 }, { ...viaProxy(), NO_PROXY })
+      const get = async () => {
+        const [response] = await once(
+          https.get({ host: '127.0.0.1', port: portOf(store), agent }),
+          'response',
+        )
+        return response.resume().statusCode
+      }
+      assert.deepEqual(await Promise.all([get(), get(), get()]), [200, 200, 200])
+    }
   })
 })
