@@ -17,6 +17,7 @@ export interface Change {
 
 /** A committed change that stays invisible for this many polls has been replaced by another. */
 const invisiblePollsMax = 10
+const paused = 'rebalancing is paused; "roundhouse rebalance resume" resumes it'
 
 /**
  * Shows the progress of a committed change to the placement. Returns null when it is complete, and otherwise why this
@@ -39,8 +40,7 @@ export async function followChange(
       }
       const { rebalance } = status
       const isDone = progress.done === progress.total
-      if (!isDone && rebalance?.state === 'paused')
-        return 'rebalancing is paused; "roundhouse rebalance resume" resumes it'
+      if (!isDone && rebalance?.state === 'paused') return paused
       if (!isJson(input)) bar.show({ ...progress, detail: isDone || !rebalance ? '' : detailOf(rebalance) })
       if (isDone) return null
     }
@@ -50,8 +50,8 @@ export async function followChange(
   }
 }
 
-/** The exit status for a result of `followChange`. */
+/** The exit status for a result of `followChange`. During a pause the job is to queue the change, and scripts rely on that. */
 export function exitCodeAfter(unfinished: string | null, { signal }: Shell): number {
-  if (unfinished === null) return exitCodes.done
+  if (unfinished === null || unfinished === paused) return exitCodes.done
   return signal.aborted ? interrupted(signal).exitCode : exitCodes.tryAgain
 }

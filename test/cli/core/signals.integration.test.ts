@@ -130,9 +130,13 @@ describe('a signal', () => {
     )
   })
 
-  it('is not needed for a move that waits while rebalancing is paused, which is no success either', async () => {
+  it('is not needed to end a move that is queued while rebalancing is paused', async () => {
     const results = [await run('move 1 node1 --leader'), await run('move 1 node2 --leader')]
-    assert.deepEqual(results.map(({ exit }) => exit).sort(), [0, 75], JSON.stringify(results))
+    assert.deepEqual(
+      results.map(({ exit, text }) => `${exit} ${text.includes('is paused')}`).sort(),
+      ['0 false', '0 true'],
+      JSON.stringify(results),
+    )
     await run('unpin 1')
   })
 
