@@ -220,6 +220,20 @@ describe('backup --follow', () => {
     }
   })
 
+  it('does not succeed if it is interrupted before anything can be restored', async t => {
+    const root = await mkdtemp(join(tmpdir(), 'roundhouse-follow-'))
+    const cluster = await startCluster({ nodes: 1, shardCount: 1 })
+    t.after(() => cluster.stop().then(() => rm(root, { recursive: true, force: true })))
+    const { shell, ended } = start(cluster, 'backup', root, '--follow')
+    const { write } = shell.stderr
+    shell.stderr.write = data => {
+      write(data)
+      if (String(data).startsWith('following')) shell.controller.abort()
+    }
+    const { status, stderr } = await ended
+    assert.match(`${status} ${stderr}`, /^75 .*nothing can be restored yet/s)
+  })
+
   it('restores the latest state although its backup is replaced while it is read', async t => {
     const root = await mkdtemp(join(tmpdir(), 'roundhouse-follow-'))
     const cluster = await startCluster({ nodes: 1, shardCount: 1 })

@@ -68,7 +68,14 @@ export async function follow(directory: string, input: Input, shell: Shell, step
   const work = async (nodes: Nodes) => {
     const storage = await storageOf(directory, input, shell, calls.signal)
     const source = await sourceOf(nodes)
-    const { service, id } = await serviceOf(storage, schedule, nodes, source, shell.stderr, ended.resolve)
+    const { service, id, hasBackup } = await serviceOf(
+      storage,
+      schedule,
+      nodes,
+      source,
+      shell.stderr,
+      ended.resolve,
+    )
     isFollowing = true
     service.start()
     shell.stderr.write(`following cluster ${source.clusterId} as the archive ${id} in ${directory}\n`)
@@ -78,7 +85,9 @@ export async function follow(directory: string, input: Input, shell: Shell, step
     shell.stderr.write(
       `${isDrained ? 'stopped' : 'stopped before the last writes were archived'}; the cluster retains new entries until this command runs again, or until "roundhouse backup unfollow ${id}"\n`,
     )
-    return isDrained ? exitCodes.done : exitCodes.tryAgain
+    if (!hasBackup())
+      shell.stderr.write('nothing can be restored yet, because the first backup is not complete\n')
+    return isDrained && hasBackup() ? exitCodes.done : exitCodes.tryAgain
   }
   return await withNodes(input, { ...shell, signal: calls.signal }, work, stepMs).finally(() => {
     calls.abort()
@@ -94,7 +103,7 @@ async function serviceOf(
   source: BackupSource,
   output: Output,
   onTaken: (error: Error) => void,
-): Promise<{ service: BackupService; id: string }> {
+): Promise<{ service: BackupService; id: string; hasBackup(): boolean }> {
   const { clusterId } = source
   const directory = storage.path
   const reject = (why: string) => new RoundhouseError('BACKUP', { directory, why })
@@ -111,6 +120,7 @@ async function serviceOf(
   const id = (await archiveIdIn(archive, clusterId)) ?? randomBytes(4).toString('hex')
   const latest = basesAmong((await listBackups(storage, clusterId)).backups).slice(-1)
   let backups = latest.map(({ manifest }) => ({ startedMs: Date.parse(manifest.started), error: '' }))
+  let hasBackup = latest.length > 0
   const service: BackupService = new BackupService({
     plan: () => schedule,
     storage,
@@ -129,6 +139,7 @@ async function serviceOf(
     report: async job => void (await reportJob(nodes, job)),
     async note({ directory: path, keys, records, bytes, startedMs, error }) {
       backups = [{ startedMs, error }]
+      hasBackup ||= error === ''
       const counts = { keys: BigInt(keys), records: BigInt(records), bytes: BigInt(bytes) }
       await nodes.admin('recordBackup', {
         backupId: randomUUID(),
@@ -147,7 +158,7 @@ async function serviceOf(
       mayMerge: () => true,
     },
   })
-  return { service, id }
+  return { service, id, hasBackup: () => hasBackup }
 }
 
 function archiveSourceOf(nodes: Nodes, { clusterId, shardCount }: BackupSource): ArchiveSource {
