@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import type { KeyPart } from '../backup/restore/key-writer.ts'
+import { hasCode } from '../errors.ts'
 import { toLatin1 } from '../lib/bytes.ts'
 import { isReserved } from './follow/ledger.ts'
 import { forEachItem, type Strictness } from './items.ts'
@@ -32,7 +33,7 @@ export async function* keyDifferences(
 ): AsyncGenerator<Difference> {
   const compare = async (names: readonly Buffer[]) => {
     const [from, to] = await Promise.all(
-      [source, destination].map(side => retry(() => summariesOf(side, database, names, 'observable'))),
+      [source, destination].map(side => retry(() => readableIn(side, database, names))),
     )
     return names.flatMap(name => {
       const found = differenceOf(from!.get(toLatin1(name)), to!.get(toLatin1(name)))
@@ -73,6 +74,23 @@ function differenceOf(from: Found, to: Found): Pick<Difference, 'how' | 'detail'
   if (from.digest !== to.digest) return { how: 'different', detail: `the contents of the ${from.type}` }
   if (Math.abs((from.expiresAtMs ?? 0) - (to.expiresAtMs ?? 0)) <= expiryToleranceMs) return null
   return both(({ expiresAtMs }) => (expiresAtMs === null ? 'no expiry' : `expiry at ${expiresAtMs} ms`))
+}
+
+/** One unreadable key makes a whole read fail, so the others are found by halving. */
+async function readableIn(
+  reader: KeyReader,
+  database: number,
+  names: readonly Buffer[],
+): Promise<Map<string, Found>> {
+  try {
+    return await summariesOf(reader, database, names, 'observable')
+  } catch (error) {
+    if (!hasCode(error, 'DAMAGED_KEY', 'REPLY_TOO_LARGE')) throw error
+    const half = names.length >> 1
+    if (half === 0) return new Map([[toLatin1(names[0]!), `that cannot be read: ${error.message}`]])
+    const first = await readableIn(reader, database, names.slice(0, half))
+    return new Map([...first, ...(await readableIn(reader, database, names.slice(half)))])
+  }
 }
 
 async function summariesOf(

@@ -48,11 +48,12 @@ const rejections: Readonly<Record<string, string>> = {
   TOO_LARGE: 'that exceed a limit of the destination',
 }
 
+export const mayNotWrite = "that the destination's user may not write"
+
 /** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
 export function rejectionOf(error: unknown): string | null {
   // The errors of a source are not those of a call.
-  if (error instanceof CallError)
-    return isDenied(error) ? "that the destination's user may not write" : (rejections[error.code] ?? null)
+  if (error instanceof CallError) return isDenied(error) ? mayNotWrite : (rejections[error.code] ?? null)
   if (hasCode(error, 'REPLY_TOO_LARGE')) return 'that do not fit in one reply of the source'
   return hasCode(error, 'DAMAGED_KEY') ? 'that are damaged in the source' : null
 }

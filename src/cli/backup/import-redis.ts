@@ -17,7 +17,14 @@ import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
-import { destinationOf, followOrCompare, leftOutJson, leftOutText, rejectionOf } from './import-follow.ts'
+import {
+  destinationOf,
+  followOrCompare,
+  leftOutJson,
+  leftOutText,
+  mayNotWrite,
+  rejectionOf,
+} from './import-follow.ts'
 import { reportMatches } from './matches.ts'
 import { choiceOf, type Selected } from './selection.ts'
 
@@ -132,7 +139,11 @@ export async function importServer(
       continue
     }
     try {
-      more.push({ database, source: await copy(database, null) })
+      const source = await copy(database, null)
+      const { keys, kept } = source.counts
+      if (keys + kept === 0 && source.leftOut.size === 1 && source.leftOut.has(mayNotWrite))
+        skipped.set(database, "the destination's user may not write any of these keys")
+      else more.push({ database, source })
     } catch (error) {
       const cause = shellError(error, shell.signal)
       if (!hasCode(cause) || !skippable.includes(cause.code)) throw error
@@ -147,7 +158,8 @@ export async function importServer(
       `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
     )
   const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
-  const status = isComplete && skipped.size === 0 ? exitCodes.done : exitCodes.failed
+  // A skipped database of a server is no failure: scripts for earlier releases import it with a second command, or do not want it.
+  const status = isComplete && !(isFile && skipped.size > 0) ? exitCodes.done : exitCodes.failed
   return reportMatches(choice.matches, shell.stderr, status)
 }
 

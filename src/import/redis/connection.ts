@@ -4,7 +4,7 @@ import { RemoteError, RoundhouseError } from '../../errors.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import type { Certificates } from '../../net/tls/certificates.ts'
 import { tlsOptions } from '../../net/tls/channel.ts'
-import { ErrorReply, NotRedis, type RedisReply, ReplyParser } from './replies.ts'
+import { ErrorReply, isTooLarge, NotRedis, type RedisReply, ReplyParser } from './replies.ts'
 
 export interface RedisEndpoint {
   readonly host: string
@@ -118,11 +118,11 @@ export class RedisConnection {
   }
 
   /** Converts an error reply to the error that the import reports. */
-  rejection({ code, text }: ErrorReply): Error {
+  rejection(reply: ErrorReply): Error {
+    const { code, text } = reply
     const at = this.address
     if (temporaryText.test(text)) return new RemoteError('NOT_READY', `${at} is not ready: ${text}`)
-    // A Roundhouse node has no error code of its own for this.
-    if (text.startsWith('ERR reply too large')) return new RemoteError('REPLY_TOO_LARGE', `${at}: ${text}`)
+    if (isTooLarge(reply)) return new RemoteError('REPLY_TOO_LARGE', `${at}: ${text}`)
     switch (code) {
       case 'DAMAGED_KEY':
         return new RemoteError('DAMAGED_KEY', `${at}: ${text}`)

@@ -7,7 +7,7 @@ import { packedLength, packInto } from '../../lib/packed.ts'
 import { stepOf } from '../items.ts'
 import type { KeySink } from '../source.ts'
 import type { RedisCommand, RedisConnection } from './connection.ts'
-import { ErrorReply, type RedisReply } from './replies.ts'
+import { ErrorReply, isTooLarge, type RedisReply } from './replies.ts'
 import { isNoSuchKey, StreamChanged, streamItemsOf, wholeStreamOf } from './stream-reader.ts'
 
 export interface RedisSink extends KeySink {
@@ -140,12 +140,13 @@ export class RedisReader {
     return changed
   }
 
-  /** Adds the streams that turn out to be too large to `long`. */
-  private async readShort(found: readonly Found[], long: Found[]): Promise<Buffer[]> {
+  /** Adds the keys that turn out to be too large to `long`. It is null for a list that cannot be read in pages. */
+  private async readShort(found: readonly Found[], long: Found[] | null): Promise<Buffer[]> {
     const changed: Buffer[] = []
     // The expiry is read last, so a key that is deleted between the two commands is skipped.
     const replies = await this.send(
       found.flatMap(({ name, type }) => [types[type].whole(name), this.expiryCommand(name)]),
+      long !== null,
     )
     const fieldExpiries = await this.fieldExpiries(
       found,
@@ -154,11 +155,12 @@ export class RedisReader {
     for (const [i, { name, type }] of found.entries()) {
       const value = replies[2 * i]!
       const expiresAtMs = this.expiryOf(replies[2 * i + 1]!)
-      if (value instanceof ErrorReply) changed.push(name)
+      if (isTooLarge(value)) long!.push({ name, type })
+      else if (value instanceof ErrorReply) changed.push(name)
       if (value instanceof ErrorReply || value === null || expiresAtMs === undefined) continue
       const stream = type === 'stream' ? wholeStreamOf(value) : undefined
       if (stream === null) {
-        long.push({ name, type })
+        long!.push({ name, type })
         continue
       }
       if (stream?.hasGroups === false) this.sink.onStream?.(name, false)
@@ -206,7 +208,7 @@ export class RedisReader {
       }
       if (page === 'read-whole' || page === 'unstable') {
         await this.sink.abandon()
-        if (page === 'read-whole') return (await this.readShort([found], [])).length === 0
+        if (page === 'read-whole') return (await this.readShort([found], null)).length === 0
         this.sink.leaveOut(
           name,
           'with a very long list that changed while it was read (pause its clients and import again)',
@@ -273,11 +275,18 @@ export class RedisReader {
     let [elements, bytes, lastLength] = [0, 0, 0]
     for (;;) {
       const range = [elements - overlap.length, elements + count - 1].map(String)
-      const replies = await this.send([
-        ['LRANGE', name, ...range],
-        ['LLEN', name],
-        ['LINDEX', name, '0'],
-      ])
+      const replies = await this.send(
+        [
+          ['LRANGE', name, ...range],
+          ['LLEN', name],
+          ['LINDEX', name, '0'],
+        ],
+        count > 1,
+      )
+      if (isTooLarge(replies[0])) {
+        count = Math.ceil(count / 8)
+        continue
+      }
       if (replies.some(reply => reply instanceof ErrorReply)) return yield null
       const [all, length, first] = replies as [Buffer[], number, Buffer | null]
       const page = all.slice(overlap.length)
@@ -331,11 +340,16 @@ export class RedisReader {
   }
 
   /** Throws on every error reply except those about a key that has changed its type, is gone (XINFO) or is denied (TYPE). */
-  private async send(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
+  private async send(
+    commands: readonly RedisCommand[],
+    mayBeTooLarge = false,
+  ): Promise<readonly RedisReply[]> {
     const replies = await this.connection.send(commands)
-    for (const [i, reply] of replies.entries())
-      if (reply instanceof ErrorReply && reply.code !== 'WRONGTYPE' && !isNoSuchKey(reply))
-        if (commands[i]![0] !== 'TYPE' || !isKeyDenied(reply)) throw this.connection.rejection(reply)
+    for (const [i, reply] of replies.entries()) {
+      if (!(reply instanceof ErrorReply) || reply.code === 'WRONGTYPE' || isNoSuchKey(reply)) continue
+      if (mayBeTooLarge && isTooLarge(reply)) continue
+      if (commands[i]![0] !== 'TYPE' || !isKeyDenied(reply)) throw this.connection.rejection(reply)
+    }
     return replies
   }
 }

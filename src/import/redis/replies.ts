@@ -20,6 +20,10 @@ export class ErrorReply {
   }
 }
 
+/** A Roundhouse node has no error code of its own for this. */
+export const isTooLarge = (reply: RedisReply | undefined) =>
+  reply instanceof ErrorReply && reply.text.startsWith('ERR reply too large')
+
 /** The server's response is not RESP. */
 export class NotRedis extends Error {
   override readonly name = 'NotRedis'

@@ -212,7 +212,10 @@ export class RedisSource implements Source {
         const fresh = [...this.usedIn(infos)].filter(database => !used.has(database))
         for (const database of fresh) used.add(database)
         changes.everything(fresh, null)
-        if (hasCounters && hasRun(silent.databases))
+        // A failover can keep the connections open. The new copy records the lineage, which a later process must find.
+        if (infos.some((info, i) => idsIn(info)[0] !== idsIn(before[i]!)[0]))
+          changes.everything(this.databases, 'the source has failed over')
+        else if (hasCounters && hasRun(silent.databases))
           changes.everything(this.databases, 'SWAPDB or CONFIG RESETSTAT was run')
         else if (hasRun(silent.groups))
           for (const database of used)

@@ -493,8 +493,7 @@ describe('an import that follows Redis', () => {
     assert.equal(await target('DBSIZE'), 0)
   })
 
-  /** Returns a promoted replica of the source, which shares its replication ID. */
-  async function split(t: TestContext) {
+  async function replica(t: TestContext) {
     await source('CONFIG SET repl-diskless-sync-delay 0')
     const server = (await RealRedis.start('--databases', '17', '--replicaof', '127.0.0.1', `${redis!.port}`))!
     const connection = await RedisConnection.open(server.port)
@@ -503,9 +502,30 @@ describe('an import that follows Redis', () => {
     await eventually('the replica', deadlineMs, async () =>
       /link_status:up/.test(await call('INFO replication')),
     )
-    await call('REPLICAOF NO ONE')
     return { port: server.port, call }
   }
+
+  /** Returns a promoted replica of the source, which shares its replication ID. */
+  async function split(t: TestContext) {
+    const other = await replica(t)
+    await other.call('REPLICAOF NO ONE')
+    return other
+  }
+
+  test('follows a replica through its promotion, and resumes afterward with the same command', async t => {
+    await source('MSET kept 1 deleted 1')
+    const other = await replica(t)
+    const first = spawn(t, urlOf(other))
+    await first.prints(/^following/m)
+    await other.call('REPLICAOF NO ONE')
+    await first.prints(/^copying again: the source has failed over/m)
+    await other.call('SET late 1')
+    await arrives('GET late', '1')
+    await first.kill()
+    await other.call('DEL deleted')
+    await start(t, urlOf(other), '--follow').drain()
+    assert.deepEqual(await target('MGET kept deleted late'), ['1', null, '1'])
+  })
 
   test('leaves the import of a master alone when its promoted replica is imported', async t => {
     await source('SET shared 1')
@@ -656,6 +676,12 @@ describe('an import that follows Redis', () => {
     assert.match(`${exit} ${err}`, /^1 .*not imported: 2 keys that the destination's user may not write/s)
     const compared = await start(t, `${urlOf(redis!)}/0`, '--compare', '--prefix', 'app:', ...node).ended
     assert.equal(compared.out, 'compared 2 keys: no differences\n')
+    // A one-time import succeeds without a whole database, but not without a part of one.
+    assert.equal((await start(t, urlOf(redis!), ...node).ended).exit, 1)
+    await source('DEL other')
+    for (const line of ['SELECT 16', 'SET beyond 1', 'SELECT 2']) await source(line, 2)
+    const once = await start(t, urlOf(redis!), ...node).ended
+    assert.match(`${once.exit} ${once.err}`, /^0 database 2 .*not imported.*database 16 .*not imported/s)
   })
 
   test('lets BullMQ workers switch over without losing a job', async t => {

@@ -74,6 +74,27 @@ describe('a Redis key', () => {
     assert.deepEqual([gone.parts, gone.events], [[], []])
   })
 
+  it('is read in smaller pages if it does not fit into one reply', async () => {
+    const tooLarge = new ErrorReply('ERR reply too large')
+    const page = [Buffer.from('0'), bytes('a', '1')]
+    const hash = await read({
+      TYPE: ['hash'],
+      HLEN: [1],
+      HGETALL: [tooLarge],
+      HSCAN: [page],
+      PEXPIRETIME: [-1],
+    })
+    assert.deepEqual([hash.texts, hash.events], [[['a', '1', '']], []])
+    const list = { TYPE: ['list'], LLEN: [2], LINDEX: bytes('a'), PEXPIRETIME: [-1] }
+    assert.deepEqual((await read({ ...list, LRANGE: [tooLarge, tooLarge, bytes('a', 'b')] })).texts, [
+      ['a', 'b'],
+    ])
+    // It must never seem to be gone, which would delete its copy.
+    await assert.rejects(read({ ...list, LRANGE: [tooLarge] }), /too large/)
+    const repeating = bytes(...'a'.repeat(100))
+    await assert.rejects(read({ ...list, LRANGE: [tooLarge, repeating, tooLarge] }), /too large/)
+  })
+
   it('is abandoned if it is large and disappears during the read', async () => {
     const page = Array.from({ length: 100 }, (_, i) => Buffer.alloc(10_000, i))
     const responses = { TYPE: ['list', 'none'], LLEN: [5_000], LRANGE: [page, wrongType], LINDEX: [page[0]!] }
