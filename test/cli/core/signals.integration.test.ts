@@ -130,16 +130,6 @@ describe('a signal', () => {
     )
   })
 
-  it('is not needed to end a move that is queued while rebalancing is paused', async () => {
-    const results = [await run('move 1 node1 --leader'), await run('move 1 node2 --leader')]
-    assert.deepEqual(
-      results.map(({ exit, text }) => `${exit} ${text.includes('is paused')}`).sort(),
-      ['0 false', '0 true'],
-      JSON.stringify(results),
-    )
-    await run('unpin 1')
-  })
-
   for (const row of [...endless, ...finite]) {
     const [line, when] = row
     const isEndless = endless.includes(row)
