@@ -26,7 +26,7 @@ import type { Locks } from '../../keyspace/transactions/locks.ts'
 import { countForDraws } from '../../keyspace/types/choice.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, equalBytes } from '../../lib/bytes.ts'
 import type { Pausable } from '../../lib/pausable.ts'
 import { indexIn } from '../../lib/short-list.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
@@ -234,10 +234,17 @@ export class StateMachine {
   }
 
   private countForEntry(envelopes: readonly (Envelope | null)[]): boolean {
+    let counted: { readonly key: Bytes; readonly database: number } | null = null
     for (const envelope of envelopes) {
       if (envelope === null || (envelope.level ?? 1) < featureLevels.proportionalCosts) continue
-      for (const { command, args } of envelope.operations)
-        if (this.table.get(command)?.draws === 'elements' && !this.countAhead(args[0]!, envelope.database)) return false
+      const { operations, database = 0 } = envelope
+      for (const { command, args } of operations) {
+        if (this.table.get(command)?.draws !== 'elements') continue
+        const key = args[0]!
+        if (counted !== null && counted.database === database && equalBytes(counted.key, key)) continue
+        if (!this.countAhead(key, database)) return false
+        counted = { key, database }
+      }
     }
     return true
   }

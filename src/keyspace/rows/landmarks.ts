@@ -33,7 +33,7 @@ export interface RankSearch {
   /** The search may end early after this much. */
   readonly bytesMax?: number
   /** Is told about each row that the search reads. It may throw. */
-  readonly meter?: { read(bytes: number): void } | null
+  readonly meter?: { read(bytes: number): void }
 }
 
 /** A node of a treap. It never changes, so a write buffer can share the tree of its base. */

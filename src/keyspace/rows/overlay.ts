@@ -237,11 +237,13 @@ export class Overlay implements RowStore {
   }
 
   landmarks(prefix: string, given: RankSearch): Landmarks {
-    const search = { ...given, meter: given.meter ?? this.meter }
+    const { meter } = this
+    const search = meter === null || given.meter !== undefined ? given : { meter, ...given }
     let own = this.ranked?.get(prefix)
     if (own === undefined) {
       const below = this.base.landmarks?.(prefix, search)
-      const touched = this.order.between(this.keys, this.count, prefix, endOf(prefix))
+      const touched =
+        this.count === 0 ? null : this.order.between(this.keys, this.count, prefix, endOf(prefix))
       if (below !== undefined && touched === null) return below
       own = below?.copy() ?? new Landmarks()
       for (const key of touched ?? []) {
@@ -353,7 +355,12 @@ export class Overlay implements RowStore {
  */
 function writtenBytesOf(key: string, value: RowValue | null, buffered: RowValue | null): number {
   if (value === null) return 0
-  if (value instanceof LongRow) return value.head.length
+  if (value instanceof LongRow) {
+    // A copy or a gap of zeros costs little here, but the effects and the checkpoint will have all its bytes.
+    const { origin } = value.value
+    const stored = origin?.row === key ? value.head.length + origin.bytes.length : 0
+    return value.head.length + Math.max(0, value.length - (buffered?.length ?? stored))
+  }
   if (buffered === null || namespaceOfRow(key) !== headerCode || !isPackedAt(value, 0)) return value.length
   return Math.max(0, value.length - buffered.length) + Math.floor(value.length / copiedBytesPerWritten)
 }

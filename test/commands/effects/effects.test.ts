@@ -9,6 +9,7 @@ import { JobRunner, runJob } from '../../../src/commands/effects/runner.ts'
 import { encodeEnvelope, type Operation } from '../../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../../src/commands/machine/machine.ts'
 import { requestArgs } from '../../../src/commands/scripts/request.ts'
+import type { Supervisor } from '../../../src/commands/scripts/supervision.ts'
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { decodeResult } from '../../../src/commands/shared/entry-result.ts'
 import { commands, parseCall } from '../../../src/commands/table.ts'
@@ -59,14 +60,18 @@ class Replica {
     return this.apply(encodeEnvelope(envelope))
   }
 
-  compute(operations: readonly Operation[], more: Partial<Job> = {}): Effects {
+  compute(
+    operations: readonly Operation[],
+    more: Partial<Job> = {},
+    supervisor: Supervisor = unlimited,
+  ): Effects {
     const { logClockMs, revision } = this.machine
     const job = { operations, isIndependent: true, database: 0, level: this.level, term, nowMs, logClockMs }
     return runJob(
       this.rows,
       commands,
       { ...job, revision: revision + 1, isOutOfSpace: false, ...more },
-      unlimited,
+      supervisor,
     )
   }
 
@@ -181,6 +186,21 @@ describe('effects', () => {
       storing.apply(entry!)
       assert.deepEqual(storing.state(), running.state())
     })
+
+  it('count the copies and the growth of a long string as work, so that they leave the main thread', () => {
+    const replica = new Replica()
+    replica.level = featureLevels.proportionalCosts
+    replica.run([op('SET', 'k', 'x'.repeat(1_000_000)), op('SET', 'j', 'y'.repeat(9_000))])
+    const stepsOf = (body: string) => {
+      const steps: number[] = []
+      const supervisor = { check: (more: number) => void steps.push(more), reserve: () => {} }
+      replica.compute([script(body)], {}, supervisor)
+      return steps.reduce((sum, each) => sum + each, 0)
+    }
+    assert.ok(stepsOf("for i = 1, 4 do redis.call('setbit', 'k', i, 1) end") < 10_000)
+    assert.ok(stepsOf("for i = 1, 4 do redis.call('copy', 'k', 'k' .. i) end") >= 1_000_000)
+    assert.ok(stepsOf("redis.call('setrange', 'j', 1009000, 'z')") >= 250_000)
+  })
 
   it('carry the records of a stream', () => {
     const replica = new Replica()

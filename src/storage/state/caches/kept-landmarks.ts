@@ -7,6 +7,7 @@ import type { CacheBudget, Evictable } from './cache-budget.ts'
 const idleWritesMax = 65_536
 
 interface Kept extends Evictable {
+  readonly landmarks: Landmarks
   idleWrites: number
 }
 
@@ -23,9 +24,8 @@ export class KeptLandmarks {
   }
 
   near(prefix: string, search: RankSearch): Landmarks {
-    const landmarks = this.ranges.of(prefix)
-    const kept = this.kept.get(prefix) ?? { idleWrites: 0, evict: () => this.drop(prefix) }
-    this.kept.set(prefix, kept)
+    const kept = this.kept.get(prefix) ?? this.keep(prefix)
+    const { landmarks } = kept
     kept.idleWrites = 0
     try {
       return landmarks.approach((from, to) => this.rows.range(from, to), prefix, search)
@@ -42,6 +42,12 @@ export class KeptLandmarks {
 
   clear(): void {
     for (const prefix of this.kept.keys()) this.drop(prefix)
+  }
+
+  private keep(prefix: string): Kept {
+    const kept = { landmarks: this.ranges.of(prefix), idleWrites: 0, evict: () => this.drop(prefix) }
+    this.kept.set(prefix, kept)
+    return kept
   }
 
   private drop(prefix: string): void {
