@@ -5,6 +5,7 @@
 
 import type { Keyspace } from '../../src/keyspace/keyspace.ts'
 import { rowInDatabase } from '../../src/keyspace/rows/database-rows.ts'
+import { bytesOf } from '../../src/keyspace/rows/long-row.ts'
 import { isPlainString, prefixes } from '../../src/keyspace/rows/rows.ts'
 import type { SessionStore } from '../../src/keyspace/session-store.ts'
 import type { SessionTable } from '../../src/keyspace/sessions.ts'
@@ -133,10 +134,18 @@ class RowsWatch {
     const remove = state.delete.bind(state)
     const stage = state.stage.bind(state)
     this.readAll(state)
-    state.put = (key, value) => {
+    const noteWrite = (key: string, value: Bytes) => {
       this.note(key, value)
       seen(key, value, () => inspect(() => state.get(key)))
+    }
+    state.put = (key, value) => {
+      noteWrite(key, value)
       put(key, value)
+    }
+    const putPaged = state.putPaged!.bind(state)
+    state.putPaged = (key, row) => {
+      noteWrite(key, bytesOf(row))
+      putPaged(key, row)
     }
     state.delete = key => {
       this.digest = (this.digest - (this.hashes.get(key) ?? 0)) >>> 0
