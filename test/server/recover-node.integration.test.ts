@@ -49,7 +49,7 @@ it('does not force a replica whose state was found damaged after a crash', async
   const file = join(path, 'state', 'data.mdb')
   const text = readFileSync(file, 'latin1')
   writeFileSync(file, text.replaceAll('value of replica 1', 'VALUE OF REPLICA 1'), 'latin1')
-  new ReadMarks(join(path, 'state'), false).set(1)
+  new ReadMarks(join(path, 'state'), 0).set(1)
 
   const survivors = await openSurvivors(path, new Set(['n1', 'n2']), false)
   await survivors.close()

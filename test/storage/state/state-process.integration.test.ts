@@ -389,7 +389,7 @@ describe('a page that crashes the process that reads it', () => {
     )
       bytes[at]! ^= 1
     writeFileSync(file, bytes)
-    new ReadMarks(join(directory, 'state'), false).set(1)
+    new ReadMarks(join(directory, 'state'), 0).set(1)
     const found = await examineCrash(directory)
     assert.deepEqual(
       found.map(({ replica }) => replica),

@@ -8,7 +8,7 @@ import { LmdbCache } from '../pages/lmdb-cache.ts'
 import { keyBytesMax } from '../row-codec.ts'
 import { ChunkCursor, type Handle, lastBefore, openHandle } from '../row-ranges.ts'
 import type { BeforeChunk } from '../state.ts'
-import { ReadMarks, reading, readMarks } from '../upkeep/read-marks.ts'
+import { ReadMarks, reading, readMarks, sweepDeathsMax } from '../upkeep/read-marks.ts'
 import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
 import {
   checkedValue,
@@ -57,7 +57,7 @@ export class LmdbReader {
   /** Replicas whose pages have crashed a process. */
   private readonly lost: ReadonlySet<number>
   private readonly marks: ReadMarks
-  /** True if dropping leftover editions has crashed a process. They are then left in place. */
+  /** True if dropping leftover editions keeps crashing the process. They are then left in place. */
   protected readonly hasSweepDied: boolean
   /** Whether the file has databases that the directory does not reference. */
   protected readonly hasLeftovers: boolean
@@ -67,8 +67,9 @@ export class LmdbReader {
     const { path, replicasMax, isTemporary, mapBytes } = environment
     this.lost = new Set(lost)
     this.broken = new Set(lost)
-    this.hasSweepDied = readMarks(path).hasSweepDied
-    this.marks = new ReadMarks(path, this.hasSweepDied)
+    const { sweepDeaths } = readMarks(path)
+    this.hasSweepDied = sweepDeaths === sweepDeathsMax
+    this.marks = new ReadMarks(path, sweepDeaths)
     this.marks.set(reading.shared)
     this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
     this.directory = openRows(this.root, directoryName)

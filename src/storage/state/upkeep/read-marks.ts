@@ -24,6 +24,11 @@ const fileBytes = (slots.firstViewer + viewersMax) * slotBytes
 /** Special marks used instead of a replica id: no read, pages shared by all replicas, and unreferenced editions. */
 export const reading = { nothing: 0, shared: -1, leftovers: -2 } as const
 
+/** One death may have been a kill. After this many, the editions are taken for unreadable and are left in place. */
+export const sweepDeathsMax = 2
+/** The stored value of each count. Release 0.8 and earlier wrote 1 when they had stopped sweeping. */
+const sweepMarks = [0, -1, 1]
+
 const PROT_READ_WRITE = 3
 const MAP_SHARED = 1
 
@@ -31,8 +36,8 @@ const MAP_SHARED = 1
 export interface LeftMarks {
   readonly replicas: readonly number[]
   readonly isShared: boolean
-  /** True if any earlier process died while dropping unreferenced editions. They are then left in place. */
-  readonly hasSweepDied: boolean
+  /** How many processes in a row have died while dropping unreferenced editions. It stays at `sweepDeathsMax`. */
+  readonly sweepDeaths: number
 }
 
 export function readMarks(statePath: string): LeftMarks {
@@ -45,10 +50,12 @@ export function readMarks(statePath: string): LeftMarks {
     // No file exists before the first start of a release that writes marks.
   }
   const threads = [...marks].filter((_, slot) => slot !== slots.sweepDied)
+  const before = Math.max(0, sweepMarks.indexOf(marks[slots.sweepDied]!))
+  const hasDied = before === sweepDeathsMax || threads.includes(reading.leftovers)
   return {
     replicas: [...new Set(threads.filter(mark => Number.isSafeInteger(mark) && mark > 0))],
     isShared: threads.includes(reading.shared),
-    hasSweepDied: threads.includes(reading.leftovers) || marks[slots.sweepDied] !== 0,
+    sweepDeaths: hasDied ? Math.min(sweepDeathsMax, before + 1) : 0,
   }
 }
 
@@ -58,9 +65,9 @@ export class ReadMarks {
   private release: () => void = () => {}
 
   /** Resets the file. The previous process's marks must be read first. */
-  constructor(statePath: string, hasSweepDied: boolean) {
+  constructor(statePath: string, sweepDeaths: number) {
     const marks = new Float64Array(fileBytes / slotBytes)
-    marks[slots.sweepDied] = hasSweepDied ? 1 : 0
+    marks[slots.sweepDied] = sweepMarks[sweepDeaths]!
     this.marks = marks
     const file = openSync(join(statePath, fileName), 'w+', 0o600)
     try {
