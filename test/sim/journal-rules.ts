@@ -208,6 +208,8 @@ export class JournalRules {
         // If its checkpoint covers the damage, the replica continues with what survived of the write in flight.
         if (ledger.isWriteInFlight && damaged.to <= lastIndex + 1) {
           ledger.durableLast = Math.max(ledger.durableLast, Math.min(lastIndex, ledger.last))
+          // The rest never was durable, and a later write without entries must not make it count as such.
+          ledger.truncate(Math.max(ledger.base, ledger.durableLast))
           if (hardState.term >= ledger.durableTerm) {
             ledger.term = ledger.durableTerm = hardState.term
             ledger.vote = ledger.durableVote = hardState.vote
