@@ -43,7 +43,8 @@ const differencesMax = 10
 
 /** The call sets the counters of a stream, or has an option after its fields. */
 const needsRedis8 = (call: readonly string[]) =>
-  call.some(word => /^ENTRIES(READ|ADDED)$/.test(word)) || (call.includes('FIELDS') && /^(NX|XX|GT|LT)$/.test(call.at(-1)!))
+  call.some(word => /^ENTRIES(READ|ADDED)$/.test(word)) ||
+  (call.includes('FIELDS') && /^(NX|XX|GT|LT)$/.test(call.at(-1)!))
 
 /** Scripts that use what docs/guides/scripts.md lists as different, or an integer of over 8 bytes, which C leaves undefined. */
 const differsOnPurpose = (call: readonly string[]) =>
