@@ -19,6 +19,7 @@ import { assertClientsContinue, type KafkaSample, kafkaContentsOf } from './kafk
 
 const samples = join(import.meta.dirname, 'samples')
 const releasesWithoutArchive = ['e50d3e2', 'f553e7a5', 'e74840d2', 'b7c9d686']
+const releasesWithoutEncryption = [...releasesWithoutArchive, '15d277c7']
 
 /** Node.js options that set a process's wall clock. Otherwise the producers and groups of a sample would expire as it ages. */
 function clockAt(wallMs: number): string[] {
@@ -124,6 +125,10 @@ for (const file of readdirSync(samples))
       })
 
     it('has a backup that is restored with all its contents', () => assertRestored('backup'))
+
+    if (!releasesWithoutEncryption.includes(basename(file, '.tgz')))
+      it('has an encrypted backup that is restored with all its contents', () =>
+        assertRestored('encrypted', '--backup-key-file', join(directory, 'backup.key')))
 
     if (hasArchive)
       it('has an archive that is restored with all its contents', () =>

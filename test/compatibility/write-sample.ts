@@ -4,6 +4,7 @@
  *
  *   data/           a node's directory after a clean stop, more writes and kill -9, so that both state and journal matter
  *   backup/         a backup of that data
+ *   encrypted/      another backup, encrypted with backup.key
  *   continuous/     the continuous backup of that node, up to the kill
  *   contents.json   what the release itself returned for that data (contents.ts)
  *   jobs.json       the same for database 1, which scripts have written
@@ -12,6 +13,7 @@
  * The journal ends with two prepared transactions, of which only the first has committed.
  */
 import { execFileSync, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { cpSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -162,7 +164,9 @@ await withNode({ directory: 'copy', isKilled: false }, async client => {
   writeFileSync(join(baseDir, 'jobs.json'), JSON.stringify(await jobsOf(port)))
   const kafka = { ...kafkaClients, contents: await kafkaContentsOf(address) }
   writeFileSync(join(baseDir, 'kafka.json'), JSON.stringify(kafka, null, 2))
-  execFileSync(process.execPath, [main, 'backup', 'backup', '--node', address], { cwd: baseDir })
+  writeFileSync(join(baseDir, 'backup.key'), randomBytes(32).toString('hex'), { mode: 0o600 })
+  for (const args of [['backup'], ['encrypted', '--backup-key-file', 'backup.key']])
+    execFileSync(process.execPath, [main, 'backup', ...args, '--node', address], { cwd: baseDir })
 })
 const archive = join(import.meta.dirname, 'samples', `${name}.tgz`)
 execFileSync(
@@ -174,6 +178,8 @@ execFileSync(
     '--group=0',
     'data',
     'backup',
+    'encrypted',
+    'backup.key',
     'continuous',
     'contents.json',
     'jobs.json',
