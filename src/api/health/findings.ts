@@ -519,8 +519,8 @@ function shardsPerNode({ nodes, shards }: StatusResponse): Finding[] {
       message: `the cluster has ${amount(shards.length, 'shard')} for ${amount(count, 'node')}; with fewer than ${shardsPerNodeMin} per node, the load is uneven`,
       actions: [
         {
-          text: `The shard count is fixed. To raise it, restore a backup into a new cluster with --shard-count ${enough} or more:`,
-          command: ['restore', '--help'],
+          text: `The shard count is fixed. To raise it, start a new cluster with --shard-count ${enough} or more, and copy this one into it with import --follow:`,
+          command: ['import', '--help'],
         },
       ],
     },

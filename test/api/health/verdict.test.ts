@@ -55,7 +55,8 @@ describe('the verdict', () => {
     const [warning] = findings(64, [...sixteen, 'joining'])
     assert.deepEqual([warning!.code, warning!.severity], ['few_shards', 'warning'])
     assert.match(warning!.message, /64 shards for 17 nodes/)
-    assert.match(warning!.actions[0]!.text, /restore a backup .* --shard-count 128 or more/)
+    assert.match(warning!.actions[0]!.text, /--shard-count 128 or more, .* import --follow/)
+    assert.deepEqual(warning!.actions[0]!.command, ['import', '--help'])
   })
 
   it('reports the voters of live nodes that are not in sync, and slowed writes', () => {

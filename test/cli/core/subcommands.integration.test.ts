@@ -426,8 +426,8 @@ describe('status', () => {
             message: 'the cluster has 2 shards for 1 node; with fewer than 4 per node, the load is uneven',
             actions: [
               {
-                text: 'The shard count is fixed. To raise it, restore a backup into a new cluster with --shard-count 4 or more:',
-                command: ['restore', '--help'],
+                text: 'The shard count is fixed. To raise it, start a new cluster with --shard-count 4 or more, and copy this one into it with import --follow:',
+                command: ['import', '--help'],
               },
             ],
           },
