@@ -17,7 +17,7 @@ const itemCodes: readonly ErrorCode[] = [
   'GROUP_FULL',
   'GROUPS_FULL',
 ]
-/** A denied call is an event of the cluster, so a failed item is not tried in every round. */
+/** A denied call is an event of the cluster, so a failed item is not tried in every wave. */
 const retryMs = 10_000
 
 export class Failures {
@@ -30,7 +30,7 @@ export class Failures {
     this.log = log
   }
 
-  /** Starts a round. It forgets the failures that are due for another attempt, so the round must then attempt every item. */
+  /** Starts a wave. It forgets the failures that are due for another attempt, so the wave must then attempt every item. */
   expire(ageMs = retryMs): void {
     for (const [item, { atMs }] of this.current)
       if (performance.now() - atMs >= ageMs) this.current.delete(item)

@@ -129,13 +129,13 @@ export class RecordBlock {
     this.skipped += count
   }
 
-  /** The position of a record in `image`. For `count`, the length of the image. */
+  /** The position of a record in the bytes that `finish` returns. For `count`, their length. */
   position(index: number): number {
     return this.startOf(index) - this.startOf(0)
   }
 
   /** Fills in the headers and returns the bytes to write. `seedOf` supplies each record's checksum seed. */
-  image(seedOf: (index: number) => number): Bytes {
+  finish(seedOf: (index: number) => number): Bytes {
     const { bytes, count } = this
     for (let i = 0; i < count; i++) {
       const at = this.startOf(i)

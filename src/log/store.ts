@@ -150,9 +150,9 @@ export class Store {
     for (let i = 0; i < block.count; i++)
       if (block.dataBytesOf(i) > recordBytesMax)
         throw new BrokenInvariant(`store ${this.path}: a record of ${block.dataBytesOf(i)} bytes`)
-    const image = block.image(index => this.seed(offset + block.offsetOf(index), block.spanOf(index) > 1))
-    if (image.length > 0) this.file.write(position, image)
-    this.end = { position: position + image.length, offset: offset + block.span }
+    const encoded = block.finish(index => this.seed(offset + block.offsetOf(index), block.spanOf(index) > 1))
+    if (encoded.length > 0) this.file.write(position, encoded)
+    this.end = { position: position + encoded.length, offset: offset + block.span }
     return position
   }
 

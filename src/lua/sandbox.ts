@@ -14,7 +14,7 @@ import { cmsgpack } from './cmsgpack.ts'
 import { type HostFunction, type Library, Lua, LuaError, registry } from './lua.ts'
 import { rejectWrite, replacements } from './standard.ts'
 import { struct } from './struct.ts'
-import type { Image, Variant } from './vm.ts'
+import type { SavedMemory, Variant } from './vm.ts'
 
 /**
  * `newproxy` is removed because it is the only source of finalizers. Without them, no Lua code runs inside an allocation,
@@ -58,8 +58,8 @@ export interface Additions {
 
 export interface Sandbox {
   readonly lua: Lua
-  readonly image: Image
-  /** The main thread in that image. */
+  readonly saved: SavedMemory
+  /** The main thread in that memory. */
   readonly state: Pointer
 }
 
@@ -91,7 +91,7 @@ export function createSandbox(additions: Additions, variant: Variant): Sandbox {
     c.lua_call(state, 3, 1)
     c.lua_replace(state, globalsIndex)
     collectGarbage(lua)
-    return { lua, image: lua.capture(), state }
+    return { lua, saved: lua.capture(), state }
   })
 }
 

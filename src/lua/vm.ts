@@ -1,7 +1,7 @@
 /**
  * The Lua 5.1 interpreter, compiled to WebAssembly. It has no access to the host other than the functions that it is given.
  *
- * Invariant: every run starts by overwriting the memory with an image. A run therefore depends only on the image and its
+ * Invariant: every run starts by overwriting the memory with a saved copy. A run therefore depends only on that copy and its
  * inputs, including addresses, table order and garbage collection, and it can be abandoned at any point by throwing through it.
  *
  * There are two variants. The *replayed* one runs entries of feature level 4 on every replica. It also clears all unused
@@ -64,7 +64,7 @@ export interface RunBudget {
 }
 
 /** The contents of the memory between runs. The rest of it is zero. */
-export interface Image {
+export interface SavedMemory {
   readonly data: Bytes
   readonly heap: Bytes
 }
@@ -82,7 +82,7 @@ export class Vm {
   /** The table index of the first host function. */
   readonly firstHostFunction: number
   /** The state before any code has run. */
-  readonly blank: Image
+  readonly blank: SavedMemory
   /** Called before a run with the memory of an instance that the previous run discarded. Only garbage collection frees it. */
   onGarbage: (bytes: number) => void = () => {}
   readonly isSupervised: boolean
@@ -216,8 +216,8 @@ export class Vm {
     return left
   }
 
-  /** Runs `work` on the image and subtracts its steps from the budget. Throws LimitExceeded and whatever `work` throws. */
-  run<Result>(image: Image, budget: RunBudget, work: () => Result): Result {
+  /** Runs `work` on the saved memory and subtracts its steps from the budget. Throws LimitExceeded and whatever `work` throws. */
+  run<Result>(saved: SavedMemory, budget: RunBudget, work: () => Result): Result {
     assert(!this.isRunning, 'Lua runs do not nest')
     if (this.discardedBytes > 0) this.onGarbage(this.discardedBytes)
     this.discardedBytes = 0
@@ -229,7 +229,7 @@ export class Vm {
       c.steps.value = budget.steps - this.laterSteps
       c.depth.value = this.owedSteps = 0
       c.stackRestore(heapStart)
-      this.restore(image)
+      this.restore(saved)
       const result = work()
       this.settle()
       return result
@@ -252,7 +252,7 @@ export class Vm {
     }
   }
 
-  private restore({ data, heap }: Image): void {
+  private restore({ data, heap }: SavedMemory): void {
     const heapEnd = heapStart + heap.length
     if (heapEnd > this.bytes.length) this.grow(heapEnd)
     this.spendOnCopy(heap.length)
@@ -265,7 +265,7 @@ export class Vm {
   }
 
   /** No C function may be running. */
-  capture(): Image {
+  capture(): SavedMemory {
     const { bytes, words } = this
     return { data: bytes.slice(0, scratch.start), heap: bytes.slice(heapStart, words[this.breakIndex]) }
   }

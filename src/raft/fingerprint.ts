@@ -1,5 +1,5 @@
 /**
- * An index and a term identify an entry only while no voter forgets its vote. After a node is restored from an old image,
+ * An index and a term identify an entry only while no voter forgets its vote. After a node is restored from an old disk,
  * a term can have a second leader, which writes other entries at the same positions. A fingerprint tells them apart.
  *
  * Fingerprints are compared between nodes, so this function must stay the same in all releases.

@@ -26,12 +26,12 @@ describe('a block of records', () => {
   it('is written as records with their headers, one after another', () => {
     const block = blockOf(fromUtf8('-'), ['gone', 'a', 'bcd'].map(fromUtf8))
     block.skip(1)
-    const image = Buffer.from(block.image(index => 7 + index))
+    const encoded = Buffer.from(block.finish(index => 7 + index))
     const sums = [crc32(fromUtf8('-a'), 7), crc32(fromUtf8('-bcd'), 8)]
     const parts = [[2], sums.slice(0, 1)].map(words => Buffer.from(Uint32Array.from(words).buffer))
     const others = [[4], sums.slice(1)].map(words => Buffer.from(Uint32Array.from(words).buffer))
-    assert.deepEqual(image, Buffer.concat([...parts, fromUtf8('-a'), ...others, fromUtf8('-bcd')]))
-    assert.deepEqual([block.position(0), block.position(1), block.position(2)], [0, 10, image.length])
+    assert.deepEqual(encoded, Buffer.concat([...parts, fromUtf8('-a'), ...others, fromUtf8('-bcd')]))
+    assert.deepEqual([block.position(0), block.position(1), block.position(2)], [0, 10, encoded.length])
   })
 
   it('has the same checksums if those of the records’ tails are precomputed', () =>
@@ -43,7 +43,7 @@ describe('a block of records', () => {
         fc.nat(),
         (ahead, rest, tail, seed) => {
           const [plainly, knowing] = [blockOf(ahead, rest), blockOf(ahead, rest, tail)]
-          assert.deepEqual(plain(knowing.image(i => seed + i)), plain(plainly.image(i => seed + i)))
+          assert.deepEqual(plain(knowing.finish(i => seed + i)), plain(plainly.finish(i => seed + i)))
         },
       ),
     ))
@@ -53,16 +53,16 @@ describe('a block of records', () => {
     record[4]! ^= 1
     const block = new RecordBlock(100)
     block.add(emptyBytes, record, 0, 6, 4, sum)
-    const image = Buffer.from(block.image(() => 3))
-    assert.notEqual(image.readUInt32LE(4), crc32(block.data(0), 3))
-    assert.equal(image.readUInt32LE(4), crc32(fromUtf8('intact'), 3))
+    const encoded = Buffer.from(block.finish(() => 3))
+    assert.notEqual(encoded.readUInt32LE(4), crc32(block.data(0), 3))
+    assert.equal(encoded.readUInt32LE(4), crc32(fromUtf8('intact'), 3))
   })
 
   it('keeps its data in place when it is rewritten at another position', () => {
     const block = RecordBlock.of([fromUtf8('one'), emptyBytes])
     const before = block.data(0)
-    block.image(() => 1)
-    block.image(() => 2)
+    block.finish(() => 1)
+    block.finish(() => 2)
     assert.equal(toUtf8(before), 'one')
     assert.deepEqual(allOf(block), [plain(fromUtf8('one')), []])
   })

@@ -10,7 +10,7 @@ import { luaTypes, registryIndex } from '../../lua/c-api.ts'
 import { type Lua, registry } from '../../lua/lua.ts'
 import { collectGarbage, createSandbox, type Sandbox } from '../../lua/sandbox.ts'
 import { seedRandom } from '../../lua/standard.ts'
-import type { Image, Variant } from '../../lua/vm.ts'
+import type { SavedMemory, Variant } from '../../lua/vm.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { lineOf, pushTagged, ReplyReader } from './conversions.ts'
 import { type Run, redisLibrary, redisSetup, type ScriptHost, withRun } from './redis-library.ts'
@@ -21,7 +21,7 @@ export interface Program {
   /** The script starts with `#!lua flags=no-writes`. */
   readonly isReadOnly: boolean
   /** The memory with the error handler and the compiled script on the stack. */
-  readonly image: Image
+  readonly saved: SavedMemory
   readonly variant: Variant
   readonly compileSteps: number
 }
@@ -89,7 +89,7 @@ function loaded(variant: Variant): Sandbox {
 export function engineUsage(): { vmBytes: number; programs: number; programBytes: number } {
   return {
     // The Lua heap between runs.
-    vmBytes: (sandboxes.supervised ?? sandboxes.replayed)?.image.heap.length ?? 0,
+    vmBytes: (sandboxes.supervised ?? sandboxes.replayed)?.saved.heap.length ?? 0,
     programs: programs?.size ?? 0,
     programBytes: programs?.calculatedSize ?? 0,
   }
@@ -115,7 +115,7 @@ export function compile(source: ScriptSource, budget: Budget): Program {
   if (budget.steps === 0) throw limitError(new LimitExceeded('steps'))
   programs ??= new LRUCache({
     maxSize: memory.programCacheBytes,
-    sizeCalculation: ({ image }) => image.data.length + image.heap.length,
+    sizeCalculation: ({ saved }) => saved.data.length + saved.heap.length,
   })
   let program = programs.get(source.digest)
   if (program?.variant !== budget.variant) {
@@ -131,11 +131,11 @@ export function compile(source: ScriptSource, budget: Budget): Program {
 function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
   const { variant } = budget
   const { isReadOnly, code } = splitShebang(body())
-  const { lua, image: base, state } = loaded(variant)
+  const { lua, saved: base, state } = loaded(variant)
   const own = new Budget()
   const spent = () => luaLimits.stepsMax - own.steps
   try {
-    const image = lua.run(base, own, () => {
+    const saved = lua.run(base, own, () => {
       lua.state = state
       lua.pushFunction(describeError)
       if (!lua.load(code, '@user_script'))
@@ -143,7 +143,7 @@ function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
       collectGarbage(lua)
       return lua.capture()
     })
-    return { sha, isReadOnly, image, variant, compileSteps: spent() + (image.heap.length >> 1) }
+    return { sha, isReadOnly, saved, variant, compileSteps: spent() + (saved.heap.length >> 1) }
   } catch (error) {
     budget.steps = Math.max(0, budget.steps - spent())
     throw error instanceof LimitExceeded ? limitError(error) : error
@@ -213,7 +213,7 @@ export function runScript(
     return hasFailed ? errorOnTop(lua, program.sha) : new ReplyReader(lua, run.protocol).read()
   }
   try {
-    return withRun(run, () => lua.run(program.image, budget, work))
+    return withRun(run, () => lua.run(program.saved, budget, work))
   } catch (error) {
     throw error instanceof LimitExceeded ? limitError(error) : error
   } finally {

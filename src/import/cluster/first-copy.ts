@@ -115,7 +115,7 @@ export async function copyFirst(
     Array.from(groups.keys(), name => Buffer.from(name, 'latin1')),
   )
   await rm(directory, { recursive: true, force: true })
-  // An offset that was lowered is written again by the first round.
+  // An offset that was lowered is written again by the first wave.
   const lost = skipped.filter(({ what }) => !what.startsWith('group '))
   if (lost.length === 0) await ledger.add(space, [done])
   return lost.map(

@@ -1,6 +1,6 @@
 /**
  * Another Roundhouse cluster as the source of `import`. The position has one watch cursor, which is valid for the keys of all
- * databases and for all geo objects. Streams and groups need none, because each round compares them with their copies.
+ * databases and for all geo objects. Streams and groups need none, because each wave compares them with their copies.
  */
 import { setMaxListeners } from 'node:events'
 import { singleShardDatabases } from '../../api/databases.ts'
@@ -52,7 +52,7 @@ export class ClusterSource implements Source {
   /** What the first copy has left out. It is null until this process has completed one. */
   private lost: readonly string[] | null = null
   private readonly conflicts = new Set<string>()
-  /** The position of the last round, which is ahead of the one that a subscription resumes at. */
+  /** The position of the last wave, which is ahead of the one that a subscription resumes at. */
   private latest: Position | null = null
   private hasStarted = false
   /** The work in progress. A new subscription waits for it, so that no older state overwrites a newer one. */

@@ -1,8 +1,8 @@
 /**
- * Keeps the streams of the destination equal to those of the source. Each round mirrors the partitions that have grown.
+ * Keeps the streams of the destination equal to those of the source. Each wave mirrors the partitions that have grown.
  *
  * A copy has no retention or compaction until `finish`. It would otherwise delete records under settings that the source may
- * have changed meanwhile, and no later round could put them back. It follows the start of the source's partitions instead.
+ * have changed meanwhile, and no later wave could put them back. It follows the start of the source's partitions instead.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { hasCode, RoundhouseError } from '../../errors.ts'
@@ -134,7 +134,7 @@ export class StreamsCopy {
     )
   }
 
-  /** Rethrows the error unless the source has deleted the stream meanwhile. The next round deletes the copy. */
+  /** Rethrows the error unless the source has deleted the stream meanwhile. The next wave deletes the copy. */
   private async requireDeleted({ id }: Stream, error: unknown): Promise<undefined> {
     const mayBeDeleted = hasCode(error, 'NO_SUCH_STREAM', 'MIRROR', 'INVALID_ARGUMENT')
     if (!mayBeDeleted || (await catalogOf(this.context.source)).streams.some(each => each.id === id))

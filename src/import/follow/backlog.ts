@@ -2,14 +2,14 @@
  * The keys that must be copied again. Each waits once however often it changes, in the order of its first change, and is
  * never copied by two workers at once, so an older value cannot overwrite a newer one. Large keys have their own lane.
  *
- * Work is counted in *rounds*. A round ends with a sync of the source, so once it and all earlier rounds are empty, the
+ * Work is counted in *waves*. A wave ends with a sync of the source, so once it and all earlier waves are empty, the
  * destination has everything that the source had when that sync started.
  */
 
-export interface Round {
+export interface Wave {
   readonly number: number
   unfinished: number
-  /** Null while the round is open. */
+  /** Null while the wave is open. */
   sync: Sync | null
 }
 
@@ -20,7 +20,7 @@ export interface Sync {
 
 export interface Scan {
   readonly database: number
-  readonly round: Round
+  readonly wave: Wave
 }
 
 export type Lane = 'small' | 'large'
@@ -28,7 +28,7 @@ export type Lane = 'small' | 'large'
 export interface Entry {
   /** The database as one character, followed by the name in Latin-1. */
   readonly id: string
-  round: Round
+  wave: Wave
   /** It comes from a scan, which can wait, and not from a change. */
   readonly isScanned: boolean
 }
@@ -45,10 +45,10 @@ export const nameOf = (id: string) => Buffer.from(id.slice(1), 'latin1')
 
 export class Backlog {
   /** The databases that must be copied again as a whole. */
-  private readonly scans = new Map<number, Round>()
+  private readonly scans = new Map<number, Wave>()
   private readonly lanes = { small: new Map<string, Entry>(), large: new Map<string, Entry>() }
   private readonly taken = new Map<string, readonly [Entry, Lane]>()
-  private readonly rounds: Round[] = [{ number: 0, unfinished: 0, sync: null }]
+  private readonly waves: Wave[] = [{ number: 0, unfinished: 0, sync: null }]
   private lastComplete: Sync | null = null
   private readonly bytesMax: number
   private bytes = 0
@@ -58,8 +58,8 @@ export class Backlog {
     this.bytesMax = bytesMax
   }
 
-  get round(): Round {
-    return this.rounds.at(-1)!
+  get wave(): Wave {
+    return this.waves.at(-1)!
   }
 
   get keyCount(): number {
@@ -72,24 +72,24 @@ export class Backlog {
 
   /** The latest sync before which everything is copied. */
   get complete(): Sync | null {
-    while (this.rounds[0]!.sync !== null && this.rounds[0]!.unfinished === 0)
-      this.lastComplete = this.rounds.shift()!.sync
+    while (this.waves[0]!.sync !== null && this.waves[0]!.unfinished === 0)
+      this.lastComplete = this.waves.shift()!.sync
     return this.lastComplete
   }
 
-  endRound(sync: Sync): void {
-    const { round } = this
-    // An empty round completes with the one before it. Merging them bounds the number of rounds.
-    if (round.unfinished === 0 && this.rounds.length > 1) this.rounds.at(-2)!.sync = sync
+  endWave(sync: Sync): void {
+    const { wave } = this
+    // An empty wave completes with the one before it. Merging them bounds the number of waves.
+    if (wave.unfinished === 0 && this.waves.length > 1) this.waves.at(-2)!.sync = sync
     else {
-      round.sync = sync
-      this.rounds.push({ number: round.number + 1, unfinished: 0, sync: null })
+      wave.sync = sync
+      this.waves.push({ number: wave.number + 1, unfinished: 0, sync: null })
     }
   }
 
   /** The IDs of some keys that hold back `complete`: the large ones, if there are any. */
   oldest(countMax: number): string[] {
-    const isOld = ({ round }: Entry) => round.number < this.round.number
+    const isOld = ({ wave }: Entry) => wave.number < this.wave.number
     for (const lane of ['large', 'small'] as const) {
       const ids = new Set<string>()
       const taken = [...this.taken.values()].flatMap(([entry, its]) => (its === lane ? [entry] : []))
@@ -103,7 +103,7 @@ export class Backlog {
   /** Whether the next small key has waited longer than the next large one. */
   get isSmallLaneOlder(): boolean {
     const [[small], [large]] = [this.lanes.small.values(), this.lanes.large.values()]
-    return small !== undefined && large !== undefined && small.round.number < large.round.number
+    return small !== undefined && large !== undefined && small.wave.number < large.wave.number
   }
 
   sizeOf(lane: Lane): number {
@@ -118,7 +118,7 @@ export class Backlog {
   addChanged(id: string): boolean {
     if (this.bytes >= this.bytesMax && !this.isWaiting(id)) return false
     // A large key that changes during its copy does not wait behind the small ones to be found large again.
-    this.add({ id, round: this.round, isScanned: false }, this.taken.get(id)?.[1] ?? 'small')
+    this.add({ id, wave: this.wave, isScanned: false }, this.taken.get(id)?.[1] ?? 'small')
     return true
   }
 
@@ -127,42 +127,42 @@ export class Backlog {
     if (waiting === undefined) {
       this.lanes[lane].set(entry.id, entry)
       this.count(entry, 1)
-      entry.round.unfinished++
+      entry.wave.unfinished++
       return
     }
     // A busy key has changed again by the time it is found to be large, and would otherwise never leave the small lane.
     if (lane === 'large' && this.lanes.small.delete(entry.id)) this.lanes.large.set(entry.id, waiting)
-    if (entry.round.number < waiting.round.number) {
-      waiting.round.unfinished--
-      waiting.round = entry.round
-      entry.round.unfinished++
+    if (entry.wave.number < waiting.wave.number) {
+      waiting.wave.unfinished--
+      waiting.wave = entry.wave
+      entry.wave.unfinished++
     }
   }
 
   /** Returns false if the database is already waiting for a scan. */
-  addScan(database: number, round = this.round): boolean {
+  addScan(database: number, wave = this.wave): boolean {
     const waiting = this.scans.get(database)
-    if (waiting !== undefined && waiting.number <= round.number) return false
+    if (waiting !== undefined && waiting.number <= wave.number) return false
     if (waiting !== undefined) waiting.unfinished--
-    this.scans.set(database, round)
-    round.unfinished++
+    this.scans.set(database, wave)
+    wave.unfinished++
     return waiting === undefined
   }
 
   /** The caller must call `endScan`, after adding the scan again if it has failed. */
   takeScan(): Scan | null {
-    for (const [database, round] of this.scans) {
+    for (const [database, wave] of this.scans) {
       this.scans.delete(database)
       // A key that is being copied may have been deleted since it was read, and may be in neither the ledger nor the source yet.
       for (const id of this.taken.keys())
-        if (databaseOf(id) === database) this.add({ id, round, isScanned: true }, 'small')
-      return { database, round }
+        if (databaseOf(id) === database) this.add({ id, wave, isScanned: true }, 'small')
+      return { database, wave }
     }
     return null
   }
 
-  endScan({ round }: Scan): void {
-    round.unfinished--
+  endScan({ wave }: Scan): void {
+    wave.unfinished--
   }
 
   /** The caller must `release` the entries, after adding those again that it has not copied. */
@@ -180,9 +180,9 @@ export class Backlog {
   }
 
   release(entries: readonly Entry[]): void {
-    for (const { id, round } of entries) {
+    for (const { id, wave } of entries) {
       this.taken.delete(id)
-      round.unfinished--
+      wave.unfinished--
     }
   }
 

@@ -6,7 +6,7 @@ import { setMaxListeners } from 'node:events'
 import { quote } from '../../lib/bytes.ts'
 import { pause } from '../../lib/clock.ts'
 import type { ChangeSource, Changes, Retry, Subscription } from '../source.ts'
-import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Round } from './backlog.ts'
+import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Wave } from './backlog.ts'
 import { copyKeys, type Destination, removeStaged } from './copy-keys.ts'
 import { isReserved } from './ledger.ts'
 import { Patches } from './patches.ts'
@@ -56,8 +56,8 @@ const rests = { patched: { factor: 3, msMax: 1_000 }, whole: { factor: 2, msMax:
 /** The rest lasts up to this much longer while small keys are further behind, since both lanes share one thread. */
 const yieldMs = 30_000
 const positionEveryMs = 1_000
-/** The second round confirms that the source did not fail over or move keys during the first. */
-const drainRounds = 2
+/** The second wave confirms that the source did not fail over or move keys during the first. */
+const drainWaves = 2
 const leftOutMax = 10_000
 
 export class Follower {
@@ -206,7 +206,7 @@ export class Follower {
       },
       keys: async (database, names, position) => {
         await this.addScanned(database, names, null, signal)
-        if (position !== undefined) this.backlog.endRound({ startedMs: performance.now(), position })
+        if (position !== undefined) this.backlog.endWave({ startedMs: performance.now(), position })
       },
     }
   }
@@ -216,7 +216,7 @@ export class Follower {
     const { stop } = this.options
     const retry = this.retryUntil(signal)
     let savedMs = 0
-    for (let drained = 0; drained < drainRounds; ) {
+    for (let drained = 0; drained < drainWaves; ) {
       const { isDraining, ...sync } = await retry(async () => {
         const [isDraining, startedMs] = [stop.aborted, performance.now()]
         await this.destination.ledger?.requireOwner()
@@ -227,7 +227,7 @@ export class Follower {
       if (isDraining && drained === 0 && this.destination.ledger !== null)
         for (const id of this.leftOut.keys()) this.backlog.addChanged(id)
       signal.throwIfAborted()
-      this.backlog.endRound(sync)
+      this.backlog.endWave(sync)
       if (isDraining) drained++
       // A slow sync burdens the source, so it takes at most half of the time.
       const nextMs = performance.now() + Math.max(paceMs, performance.now() - startedMs)
@@ -259,17 +259,17 @@ export class Follower {
         await pause(pollMs, signal)
         continue
       }
-      const { database, round } = scan
+      const { database, wave } = scan
       this.vanished.onScan(database)
       try {
         const leftOut = [...this.leftOut.keys()].filter(id => databaseOf(id) === database).map(nameOf)
-        await this.addScanned(database, leftOut, round, signal)
+        await this.addScanned(database, leftOut, wave, signal)
         for await (const names of this.destination.ledger?.pages(database, retry) ?? [])
-          await this.addScanned(database, await retry(() => from.missing(database, names)), round, signal)
+          await this.addScanned(database, await retry(() => from.missing(database, names)), wave, signal)
         for await (const names of from.scan(database, retry))
-          await this.addScanned(database, names, round, signal)
+          await this.addScanned(database, names, wave, signal)
       } catch (error) {
-        backlog.addScan(database, round)
+        backlog.addScan(database, wave)
         throw error
       } finally {
         backlog.endScan(scan)
@@ -277,11 +277,11 @@ export class Follower {
     }
   }
 
-  /** Without a round, the keys belong to the one that is open when there is capacity. */
+  /** Without a wave, the keys belong to the one that is open when there is capacity. */
   private async addScanned(
     database: number,
     names: readonly Buffer[],
-    round: Round | null,
+    wave: Wave | null,
     signal: AbortSignal,
   ) {
     while (this.backlog.isFullOfScanned && !signal.aborted) await pause(pollMs, signal)
@@ -289,7 +289,7 @@ export class Follower {
     for (const name of names)
       if (!isReserved(database, name))
         this.backlog.add(
-          { id: idOf(database, name), round: round ?? this.backlog.round, isScanned: true },
+          { id: idOf(database, name), wave: wave ?? this.backlog.wave, isScanned: true },
           'small',
         )
   }

@@ -1,6 +1,6 @@
 /**
  * Updates a large key of the destination by writing only the elements that differ. The source still yields the whole key, and it
- * is compared with an *image* of the destination's. An image is remembered with the key's revision, and otherwise read from
+ * is compared with a *baseline* of the destination's. A baseline is remembered with the key's revision, and otherwise read from
  * there. Each write is guarded by that revision, so a patch never applies to other contents, not even if it arrives late.
  */
 
@@ -19,8 +19,8 @@ import type { KeyReader } from '../source.ts'
 import { idOf } from './backlog.ts'
 import { type Edit, listEdits, removalsOf } from './edits.ts'
 
-/** The estimated memory of all images. A key whose image is larger is always written whole. */
-const imageBytesMax = 192 * 1024 * 1024
+/** The estimated memory of all baselines. A key whose baseline is larger is always written whole. */
+const baselineBytesMax = 192 * 1024 * 1024
 const itemBytes = 112
 /** A longer value is remembered by its hash. */
 const valueLengthMax = 128
@@ -46,7 +46,7 @@ const hashOf = (text: string) => `\u0100${createHash('sha256').update(text, 'lat
 /** An item in the form of KEY.LOAD. */
 type Item = readonly Bytes[]
 
-class Image {
+class Baseline {
   /** By name, with the number of the last read that has found it. A list has `elements` instead. */
   readonly values = new Map<string, { print: string | number; read: number }>()
   readonly elements: string[] = []
@@ -60,10 +60,10 @@ class Image {
   private read = 0
 
   get isComplete(): boolean {
-    return this.bytes <= imageBytesMax
+    return this.bytes <= baselineBytesMax
   }
 
-  /** Starts another read of the key, which updates the image in place. */
+  /** Starts another read of the key, which updates the baseline in place. */
   restart(): this {
     this.read++
     this.bytes = 1
@@ -104,8 +104,8 @@ class Image {
 
 export class Patches {
   private readonly target: PatchTarget
-  private readonly images = new LRUCache<string, Image>({
-    maxSize: imageBytesMax,
+  private readonly baselines = new LRUCache<string, Baseline>({
+    maxSize: baselineBytesMax,
     sizeCalculation: ({ bytes }) => bytes,
   })
   /** The keys to write whole: the next time, or always. */
@@ -123,13 +123,13 @@ export class Patches {
     if (type === 'string' || unfit !== undefined) return null
     const { client } = await this.target.targetOf(database)
     // A patch only saves writes, so a key that cannot be read here is written whole.
-    const before = await this.imageOf(database, key, client).catch(() => null)
+    const before = await this.baselineOf(database, key, client).catch(() => null)
     if (before?.isComplete === false) this.unfit.set(id, 'always')
     if (before?.type !== type || !before.isComplete) return null
     const { revision, expiresAtMs: expiryBefore } = before
-    const after = type === 'list' ? new Image() : before.restart()
-    // An image that is updated in place is that of the destination only once the whole patch is applied.
-    if (after === before) this.images.delete(id)
+    const after = type === 'list' ? new Baseline() : before.restart()
+    // A baseline that is updated in place is that of the destination only once the whole patch is applied.
+    if (after === before) this.baselines.delete(id)
     const changed: Item[] = []
     let bytes = 0
     const apply = async (expiresAtMs: number | null) => {
@@ -144,7 +144,7 @@ export class Patches {
           expiresAtMs === null ? ['PERSIST', key] : ['PEXPIREAT', key, expiresAtMs],
         ])
       after.revision = revision
-      this.images.delete(id)
+      this.baselines.delete(id)
       for (const some of commands) {
         const { replies } = await client.atomic([
           ['KEY.GUARD', key, after.revision],
@@ -153,7 +153,7 @@ export class Patches {
         ])
         after.revision = Number(replies.at(-1))
       }
-      this.images.set(id, after)
+      this.baselines.set(id, after)
       return commands.length > 0 ? 'written' : 'same'
     }
     return {
@@ -174,31 +174,31 @@ export class Patches {
     }
   }
 
-  private async imageOf(
+  private async baselineOf(
     database: number,
     key: Buffer,
     client: Pick<Client<Buffer>, 'run'>,
-  ): Promise<Image | null> {
+  ): Promise<Baseline | null> {
     // The revision is read first, so that a change during the read fails the guard.
     const revision = Number(await client.run('KEY.REVISION', key))
-    const known = this.images.get(idOf(database, key))
+    const known = this.baselines.get(idOf(database, key))
     if (known?.revision === revision) return known
-    let [image, isWhole] = [new Image(), false]
+    let [baseline, isWhole] = [new Baseline(), false]
     await this.target.keys.read(database, [key], {
       add: async part => {
-        if (part.isFirst) image = new Image()
-        image.add(part)
+        if (part.isFirst) baseline = new Baseline()
+        baseline.add(part)
         isWhole = part.isLast
       },
       abandon: async () => {},
       leaveOut: () => {},
     })
-    return isWhole ? Object.assign(image, { revision }) : null
+    return isWhole ? Object.assign(baseline, { revision }) : null
   }
 }
 
 /** Returns null if the key is better written whole. */
-function editsOf(after: Image, listBefore: readonly string[], changed: readonly Item[]): Edit[] | null {
+function editsOf(after: Baseline, listBefore: readonly string[], changed: readonly Item[]): Edit[] | null {
   const { type } = after
   if (type === 'list') return listEdits(listBefore, after.elements)
   const removed = after.takeRemoved()

@@ -13,7 +13,7 @@ export interface MirrorOptions extends Sides, Pick<StreamOptions, 'skipGaps' | '
   log(line: string): void
 }
 
-/** The time for one partition in a round before the drain, so that a long backlog does not hold back the others. */
+/** The time for one partition in a wave before the drain, so that a long backlog does not hold back the others. */
 const turnMs = 1_000
 /** The stream that represents a plain log. */
 const plainLog = Stream.fromPartial({ name: 'default', partitions: 1 })
@@ -41,7 +41,7 @@ export class Mirror implements ChangeSource {
   private async sync(isDraining: boolean): Promise<null> {
     this.failures.expire()
     const listed = await this.discover()
-    // The round fails only at its end, so that an unavailable partition does not stop the others.
+    // The wave fails only at its end, so that an unavailable partition does not stop the others.
     const temporary: unknown[] = []
     const attempt = <Result>({ name }: StreamMirror, work: () => Promise<Result>) =>
       this.failures.attempt(`stream ${name}`, work).catch(error => {

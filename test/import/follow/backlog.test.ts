@@ -16,8 +16,8 @@ describe('the backlog of an import', () => {
   it('knows which lane is further behind', () => {
     const backlog = new Backlog()
     const isOlder = ['a', 'large', 'b'].map((id, i) => {
-      backlog.add({ id, round: backlog.round, isScanned: false }, id === 'large' ? 'large' : 'small')
-      backlog.endRound(syncAt(i))
+      backlog.add({ id, wave: backlog.wave, isScanned: false }, id === 'large' ? 'large' : 'small')
+      backlog.endWave(syncAt(i))
       return backlog.isSmallLaneOlder
     })
     backlog.take('small', 1)
@@ -37,14 +37,14 @@ describe('the backlog of an import', () => {
   it('completes a sync once the keys before it are copied, even while they keep changing', () => {
     const backlog = new Backlog()
     backlog.addChanged('a')
-    backlog.endRound(syncAt(1))
-    backlog.endRound(syncAt(2))
+    backlog.endWave(syncAt(1))
+    backlog.endWave(syncAt(2))
     const small = backlog.take('small', 9)
     backlog.add(small[0]!, 'large')
     backlog.release(small)
     const large = backlog.take('large', 1)
     backlog.addChanged('a')
-    backlog.endRound(syncAt(3))
+    backlog.endWave(syncAt(3))
     assert.equal(backlog.complete, null)
     backlog.release(large)
     assert.deepEqual(backlog.complete, syncAt(2))
@@ -62,11 +62,11 @@ describe('the backlog of an import', () => {
 
   it('counts a key toward an earlier scan that finds it already waiting', () => {
     const backlog = new Backlog()
-    const { round } = backlog
+    const { wave } = backlog
     backlog.addScan(0)
-    backlog.endRound(syncAt(1))
+    backlog.endWave(syncAt(1))
     backlog.addChanged('a')
-    backlog.add({ id: 'a', round, isScanned: true }, 'small')
+    backlog.add({ id: 'a', wave, isScanned: true }, 'small')
     backlog.endScan(backlog.takeScan()!)
     assert.equal(backlog.complete, null)
     backlog.release(backlog.take('small', 9))

@@ -54,7 +54,7 @@ async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
     keys,
     targetOf: async () => target,
   } as const
-  const entries = [{ id: idOf(0, key), round: new Backlog().round, isScanned: false }]
+  const entries = [{ id: idOf(0, key), wave: new Backlog().wave, isScanned: false }]
   const patches = new Patches(destination)
   const batch = { database: 0, entries, lane: 'large', patches, beforeDeleting: () => assert.fail() } as const
   await copyKeys(keys, destination, batch).catch(({ code }) => steps.push(code))
