@@ -20,7 +20,13 @@ function marked(isAwaited = false) {
     () => isAwaited,
   )
   const [quiet, busy] = [0, 1].map(
-    group => ({ group, appliedBytes: 0, copiedAt: null, state: { checkpointed: { index } } }) as Replica,
+    group =>
+      ({
+        group,
+        appliedBytes: 0,
+        copiedAt: null,
+        state: { memtableBytes: 0, checkpointed: { index } },
+      }) as Replica,
   ) as [Replica, Replica]
   copies.mark([quiet, busy].map(replica => ({ replica, index })))
   busy.appliedBytes = barrierLimits.earlyBytes
@@ -32,7 +38,7 @@ describe('the shards of a barrier', () => {
     const { copies, events, quiet, busy, world, pass } = marked()
     await pass(1_000)
     assert.deepEqual([events, quiet.copiedAt], [['copy 1'], index])
-    await Promise.all([copies.take(busy, index), copies.take(quiet, index)])
+    await Promise.all([copies.take(busy.group, index), copies.take(quiet.group, index)])
     await pass(1_000)
     assert.deepEqual([events, world.waiting], [['copy 1', 'copy 0'], 0])
   })
@@ -58,10 +64,10 @@ describe('the shards of a barrier', () => {
     const states = [copies.isInUse]
     for (const step of [
       () => pass(barrierLimits.startMs),
-      () => copies.take(quiet, index),
+      () => copies.take(quiet.group, index),
       () => pass(barrierLimits.exclusiveMs),
       () => copies.noteUse(),
-      () => copies.take(busy, index),
+      () => copies.take(busy.group, index),
     ]) {
       await step()
       states.push(copies.isInUse)

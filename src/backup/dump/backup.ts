@@ -141,7 +141,7 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
       if (isLost) await pause(Math.random() * barrierPauseMs, run.signal)
       if (barriers < barriersMax) continue
       const why = isLost
-        ? `nodes could not keep the shards as of a barrier until they were copied (${error.message}); retry when all nodes are running, no shard is moving and the write load is lower`
+        ? `nodes could not keep the shards as of a barrier until they were copied (${error.message}); retry when all nodes are running and the write load is lower`
         : 'transactions across shards were still in progress at each barrier; retry when all nodes are reachable'
       throw new RoundhouseError('BACKUP', { directory: run.storage.path, why })
     }

@@ -14,7 +14,7 @@ interface Marked extends Mark {
 }
 
 export const barrierLimits = {
-  /** A shard is copied early once it has applied this much after the barrier, well before memory forces a checkpoint. */
+  /** A shard is copied early once this much has changed after the barrier, well before memory forces a checkpoint. */
   earlyBytes: 256 * 1024,
   /** It is also copied early after this time, so that its entries do not stay in the journal. */
   earlyMs: 300_000,
@@ -27,10 +27,14 @@ export const barrierLimits = {
 }
 const pollMs = 100
 
+/** A short write can change a long row, and records bypass the memtable. */
+const changedBytesOf = ({ appliedBytes, state }: Replica) => Math.max(appliedBytes, state.memtableBytes)
+
 /**
  * Keeps the shards that this node marked at a barrier available until the backup requests them, which can take as long
  * as the whole backup. A quiet shard just keeps its checkpoint. An active one could not keep its later changes in memory for
- * that long, so it is copied to the local disk early. So is one whose next checkpoint is awaited, as by a new replica.
+ * that long, so it is copied to the local disk early. So is one whose next checkpoint is awaited, as by a new replica or a full
+ * journal, and one that may be about to leave this node.
  */
 export class BarrierCopies {
   private readonly clock: Clock
@@ -70,14 +74,14 @@ export class BarrierCopies {
     if (!this.isPolling) this.poll()
   }
 
-  /** The caller owns the copy. Rejects with NO_SUCH_TRANSFER if the checkpoint is gone. */
-  take(replica: Replica, index: number): Promise<Snapshot> {
+  /** Returns null unless the shard is marked at `index`. The caller owns the copy, which fails if the checkpoint is gone. */
+  take(shard: number, index: number): Promise<Snapshot> | null {
     this.noteUse()
-    const marked = this.byShard.get(replica.group)
-    if (marked?.index !== index) return this.copy(replica, index)
-    this.byShard.delete(replica.group)
+    const marked = this.byShard.get(shard)
+    if (marked?.index !== index) return null
+    this.byShard.delete(shard)
     this.hasTaken = true
-    return marked.early ?? this.copy(replica, index)
+    return marked.early ?? this.copy(marked.replica, index)
   }
 
   noteUse(): void {
@@ -113,9 +117,11 @@ export class BarrierCopies {
       )
       .filter(
         ({ replica, markedAtMs }) =>
-          replica.appliedBytes >= barrierLimits.earlyBytes || markedAtMs < oldMs || this.isAwaited(replica),
+          changedBytesOf(replica) >= barrierLimits.earlyBytes ||
+          markedAtMs < oldMs ||
+          this.isAwaited(replica),
       )
-      .sort((a, b) => b.replica.appliedBytes - a.replica.appliedBytes)
+      .sort((a, b) => changedBytesOf(b.replica) - changedBytesOf(a.replica))
     if (busiest === undefined) return
     this.isCopying = true
     const next = () => {

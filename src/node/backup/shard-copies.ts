@@ -40,6 +40,10 @@ const copyMsMax = 300_000
 const pollMs = 10
 export const copyReadBytesMax = 1024 * 1024
 
+/** Makes the backup take a new barrier. */
+const lostBarrier = (shard: number, index: number) =>
+  new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${shard} at entry ${index}` })
+
 /**
  * Shard copies for backups. The leader confirms its leadership as for a read, then copies a checkpoint that includes
  * everything it has applied. The copy therefore reflects one committed entry and contains every write acknowledged
@@ -70,7 +74,8 @@ export class ShardCopies implements CopyService {
     this.marked = new BarrierCopies(
       options.clock,
       (replica, index) => this.copyAt(replica, index),
-      replica => options.host.snapshotter.wantsCheckpoint(replica),
+      replica =>
+        !replica.isLeader || replica.wantsCheckpoint || options.host.snapshotter.wantsCheckpoint(replica),
     )
   }
 
@@ -227,15 +232,14 @@ export class ShardCopies implements CopyService {
   }
 
   async createLocally(shard: number, at: number | null = null): Promise<ShardCopy> {
-    const { host, nodeId } = this.options
-    const replica = host.group(shard)
-    if (replica === undefined || (at === null && !replica.isLeader))
-      throw new RoundhouseError('NOT_LEADER', { shard, leader: this.options.leaderOf(shard), address: null })
+    const { nodeId } = this.options
     if (this.held.size + this.making >= copiesMax)
       throw new RoundhouseError('OVERLOADED', { what: 'shard copies', max: copiesMax })
     this.making++
     try {
-      const snapshot = await (at === null ? this.copyNow(replica) : this.marked.take(replica, at))
+      const snapshot = await (at === null
+        ? this.copyNow(shard)
+        : (this.marked.take(shard, at) ?? this.copyAgain(shard, at)))
       if (this.isStopped) {
         snapshot.release()
         throw new RoundhouseError('SHUTTING_DOWN', {})
@@ -252,19 +256,37 @@ export class ShardCopies implements CopyService {
     }
   }
 
-  private async copyNow(replica: Replica): Promise<Snapshot> {
+  private async copyNow(shard: number): Promise<Snapshot> {
+    const replica = this.options.host.group(shard)
+    if (!replica?.isLeader)
+      throw new RoundhouseError('NOT_LEADER', { shard, leader: this.options.leaderOf(shard), address: null })
     const index = await confirmedIndex(this.options, replica, this.options.timeoutMsMax)
     await this.options.host.checkpointer.cover(replica, index)
     return await replica.state.takeSnapshot()
   }
 
+  /** Serves a repeated request, if the shard has had no later checkpoint. */
+  private async copyAgain(shard: number, index: number): Promise<Snapshot> {
+    const replica = this.options.host.group(shard)
+    if (replica === undefined) throw lostBarrier(shard, index)
+    return await this.copyAt(replica, index)
+  }
+
   private async copyAt(replica: Replica, index: number): Promise<Snapshot> {
-    await this.options.host.checkpointer.cover(replica, index)
-    const snapshot = await replica.state.takeSnapshot()
-    if (replica.copiedAt === index) replica.copiedAt = null
-    if (snapshot.manifest.index === index) return snapshot
-    snapshot.release()
-    throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${replica.group} at entry ${index}` })
+    const { host } = this.options
+    try {
+      if (host.replica(replica.id) !== replica) throw lostBarrier(replica.group, index)
+      await host.checkpointer.cover(replica, index)
+      // Another leader may have replaced the entries up to this index with writes from after the barrier.
+      if (!replica.marks.isAt(index) || replica.state.checkpointed?.index !== index)
+        throw lostBarrier(replica.group, index)
+      const snapshot = await replica.state.takeSnapshot()
+      if (snapshot.manifest.index === index) return snapshot
+      snapshot.release()
+      throw lostBarrier(replica.group, index)
+    } finally {
+      if (replica.copiedAt === index) replica.copiedAt = null
+    }
   }
 
   private async callOther<Name extends PeerMethod>(

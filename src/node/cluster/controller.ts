@@ -199,7 +199,8 @@ export class Controller {
     }
     for (const replica of host.all()) {
       if (replica.isDiverged) this.saveDiverged(metadata, replica)
-      else this.destroyIfOut(metadata, replica.group, replica.id)
+      // A removed replica does not lead, so its copy starts at once (backup/barrier-copies.ts).
+      else if (!replica.awaitsCopy) this.destroyIfOut(metadata, replica.group, replica.id)
     }
   }
 

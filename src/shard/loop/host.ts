@@ -412,7 +412,8 @@ export class Host implements Loop {
     this.images.review()
     const isSending = this.catchUp.lags.some(({ state, isHurried }) => state === 'snapshot' && isHurried)
     const { state, pace } = this.options
-    const isHurried = isSending || this.snapshotReceiver.isHurried || !pace.yieldsToClients
+    const isHurried =
+      isSending || this.snapshotReceiver.isHurried || this.checkpointer.isCopyUrgent || !pace.yieldsToClients
     state.setBulkShare(isHurried ? 1 : pace.shareOf())
   }
 

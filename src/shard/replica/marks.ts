@@ -17,6 +17,11 @@ export class Marks {
     return this.pausedAt === index || this.writing === index
   }
 
+  /** Whether the latest VERIFY checkpoint is at `index`, or one is about to be. */
+  isAt(index: number): boolean {
+    return this.isPending(index) || this.verified?.index === index
+  }
+
   /** A checkpoint has frozen the rows, so applying resumes. */
   frozen(): void {
     this.writing = this.pausedAt

@@ -400,6 +400,11 @@ export class Replica {
     return this.machine.sessionUsage(level)
   }
 
+  /** Whether its durable checkpoint is one that a backup has yet to copy. */
+  get awaitsCopy(): boolean {
+    return this.halted === null && this.state.checkpointed?.index === this.copiedAt
+  }
+
   get wantsCheckpoint(): boolean {
     return (this.state.checkpointed?.index ?? 0) < this.checkpointWantedAt
   }

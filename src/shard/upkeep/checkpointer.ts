@@ -8,7 +8,7 @@ import type { Replicas } from '../loop/replicas.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Compactor } from './compactor.ts'
 
-/** The shares of memory that a replica may accumulate while its checkpoint is retained for copying. */
+/** The shares of memory that a replica may always accumulate while its checkpoint is retained for copying. */
 export const copiedMemtables = 4
 /** On a busy node, checkpoints queue up. */
 const coverMsMax = 60_000
@@ -148,8 +148,11 @@ export class Checkpointer {
       if (replica.marks.pausedAt !== null && replica.rules.checkpoint === 'go') return replica
     const broken = this.withBrokenEntries()
     if (broken !== null) return broken
-    const holding = this.compactor.relieve().find(replica => this.isBehind(replica))
-    if (holding !== undefined) return holding
+    for (const replica of this.compactor.relieve().filter(each => this.isBehind(each))) {
+      if (!this.isRetained(replica)) return replica
+      // This has its checkpoint copied first (node/backup/barrier-copies.ts).
+      replica.checkpointWantedAt = Math.max(replica.checkpointWantedAt, replica.appliedIndex)
+    }
     // Pick the oldest checkpoint. Otherwise, on a slow disk, the first replicas would starve the rest.
     let oldest: Replica | null = null
     const nowMs = this.options.clock.now()
@@ -163,20 +166,39 @@ export class Checkpointer {
   }
 
   private isDue(replica: Replica, nowMs: number): boolean {
-    const { memtableBytesMax, activeSharesMax, checkpointAgeMsMax } = this.limits
-    if (!this.isBehind(replica)) return false
-    if (replica.copiedAt !== null) {
-      // Until that checkpoint is durable, the earlier rows are still in memory too.
-      const before = (replica.state.checkpointed?.index ?? 0) < replica.copiedAt ? activeSharesMax : 0
-      if (replica.state.memtableBytes < (before + copiedMemtables) * memtableBytesMax) return false
-      replica.copiedAt = null
-    }
+    const { checkpointAgeMsMax } = this.limits
+    if (!this.isBehind(replica) || this.isRetained(replica)) return false
     if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
     if (replica.checkpointedAtMs < this.dueBeforeMs) return true
     if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
     // All replicas reach the age limit together. Back-to-back checkpoints would stall writes, so space them out.
     const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)
     return nowMs - replica.checkpointedAtMs > checkpointAgeMsMax && nowMs - this.startedMs >= pauseMs
+  }
+
+  /** Whether the replica's checkpoint must stay until a backup has copied it. Ends that if it has become impossible. */
+  private isRetained(replica: Replica): boolean {
+    const { copiedAt, marks, state, group } = replica
+    if (copiedAt === null) return false
+    const { memtableBytesMax, activeSharesMax, amplificationMax, nodeSharesMax } = this.limits
+    // Until that checkpoint is durable, the earlier rows are still in memory too.
+    const before = (state.checkpointed?.index ?? 0) < copiedAt ? activeSharesMax : 0
+    const hasSpareMemory = this.shares < nodeSharesMax && !this.exceeds(1)
+    const sharesMax = copiedMemtables + (hasSpareMemory ? activeSharesMax * amplificationMax : before)
+    const isReplaced = replica.appliedIndex >= copiedAt && !marks.isAt(copiedAt)
+    if (!isReplaced && state.memtableBytes < sharesMax * memtableBytesMax) return true
+    const why = isReplaced ? 'another entry has replaced it' : 'later writes need the memory'
+    this.options.log.info('the checkpoint of a barrier is no longer retained', { group, why })
+    replica.copiedAt = null
+    return false
+  }
+
+  /** Whether writes are using up the memory that lets a replica retain its checkpoint. */
+  get isCopyUrgent(): boolean {
+    const bytesMin = (copiedMemtables / 2) * this.limits.memtableBytesMax
+    for (const { copiedAt, state } of this.replicas.all())
+      if (copiedAt !== null && state.memtableBytes >= bytesMin) return true
+    return false
   }
 
   /** The work applied since the replica's last checkpoint, in shares (host-options.ts). */
