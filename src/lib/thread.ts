@@ -13,3 +13,21 @@ export function startThread(entry: URL, options: WorkerOptions): Worker {
   const script = `import(${JSON.stringify(tsx)}).then(tsx => { tsx.register(); return import(${JSON.stringify(file.href)}) })`
   return new Worker(script, { ...options, execArgv: [], eval: true })
 }
+
+const exitMsMax = 5_000
+
+/**
+ * Waits for a thread that has released everything it held, but not forever. An exiting thread first waits for V8's background
+ * tasks of the whole process, and can deadlock there as the main thread can (system/exit-limit.ts).
+ */
+export function awaitExit(worker: Worker, msMax = exitMsMax): Promise<void> {
+  return new Promise(resolve => {
+    if (worker.threadId === -1) return resolve()
+    worker.unref()
+    const timer = setTimeout(resolve, msMax)
+    worker.once('exit', () => {
+      clearTimeout(timer)
+      resolve()
+    })
+  })
+}

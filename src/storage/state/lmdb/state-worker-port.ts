@@ -2,7 +2,7 @@ import type { Worker } from 'node:worker_threads'
 import { RoundhouseError } from '../../../errors.ts'
 import type { Image } from '../../../keyspace/rows/image.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
-import { startThread } from '../../../lib/thread.ts'
+import { awaitExit, startThread } from '../../../lib/thread.ts'
 import type { CheckpointMeta } from '../../../shard/ports.ts'
 import type { Part } from '../../../transfer/parts.ts'
 import type { PartitionRows } from '../../images/image-partitions.ts'
@@ -126,12 +126,11 @@ export class StateWorker {
     this.stopThrottling()
     if (this.worker === null) return
     const worker = this.worker
-    const exited = new Promise(resolve => worker.once('exit', resolve))
     const closing = this.request({ kind: 'close' })
     this.closed = true
     await closing
-    worker.ref()
-    await exited
+    // The thread has closed its environment before it replied.
+    await awaitExit(worker)
   }
 
   private start(): Worker {
