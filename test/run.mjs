@@ -77,12 +77,12 @@ const isUnitTier = values.tier === 'unit' && !hasNamedFiles
 process.execArgv.push(...v8Flags, ...(isUnitTier ? unitFlags : []), '--import', preload)
 
 const batches = writeBatches(compiled)
-const isExiting = batch =>
-  readTimes(compiled).some(({ file, exitCode }) => exitCode === 0 && file === batches.get(batch)?.at(-1))
+const exitCodeOf = batch =>
+  readTimes(compiled).find(({ file }) => file === batches.get(batch)?.at(-1))?.exitCode
 const report = new Report({
   title: hasNamedFiles ? 'tests' : values.tier,
   batches,
-  exits: watchExits(isExiting),
+  exits: watchExits(exitCodeOf),
   isVerbose: values.verbose,
   showsOutput: hasNamedFiles || values.verbose,
   isStrict: process.env.TEST_STRICT === '1',

@@ -7,7 +7,9 @@ import { rejectionIn } from '../../src/commands/server/exec.ts'
 import { commands } from '../../src/commands/table.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
+import { Overlay } from '../../src/keyspace/rows/overlay.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
+import { ScriptedNode } from './scripts/harness.ts'
 import { plain, Shard, sessionId } from './shard.ts'
 
 /** Runs the lines as a transaction. Returns each reply or error code, or else the reason that nothing was applied. */
@@ -21,6 +23,17 @@ function exec(shard: Shard, lines: readonly string[], session: SessionUse | null
 }
 
 describe('a transaction', () => {
+  it('releases the savepoint of a rejected command, also inside a script', async ({ mock }) => {
+    const shard = new Shard()
+    shard.call('SET', 's', 'text')
+    const created = mock.method(Overlay.prototype, 'savepoint').mock
+    const released = mock.method(Overlay.prototype, 'release').mock
+    assert.deepEqual(exec(shard, ['INCR s', 'INCR s']), ['NOT_INTEGER', 'NOT_INTEGER'])
+    assert.deepEqual([created.callCount(), released.callCount()], [2, 2])
+    await new ScriptedNode([shard]).eval("redis.pcall('INCR', KEYS[1])", ['s'])
+    assert.deepEqual([created.callCount(), released.callCount()], [3, 3])
+  })
+
   it("continues after a rejected command, and discards that command's writes", () => {
     const shard = new Shard()
     shard.call('SET', '{t}s', 'text')
