@@ -13,6 +13,7 @@ import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
 import { Pipeline } from './commands/pipeline.ts'
+import { PipelineStages } from './commands/pipeline-stages.ts'
 import {
   type Decode,
   decodeBytes,
@@ -267,14 +268,14 @@ class Base<Data> extends PubSubMethods<Data> {
   /** Runs any command by name and returns its reply untyped. */
   async run(command: string, ...args: readonly Input[]): Promise<Value<Data>> {
     const name = command.toUpperCase()
-    const { response } = await this.send(name, factsOf(name), args, false)
+    const { response } = await this.send(name, factsOf(name), args, null)
     return readValue(response, this.settings.decode)
   }
 
   /** Like `run`, but also returns the revision, the lag and the node. */
   async execute(command: string, ...args: readonly Input[]): Promise<Reply<Data>> {
     const name = command.toUpperCase()
-    const { response, address } = await this.send(name, factsOf(name), args, false)
+    const { response, address } = await this.send(name, factsOf(name), args, null)
     return {
       value: readValue(response, this.settings.decode),
       revision: Number(response.revision),
@@ -300,7 +301,10 @@ class Base<Data> extends PubSubMethods<Data> {
 
   /** Collects calls and sends them in order: `await client.pipeline().set('a', 1).incr('a').run()`. */
   pipeline(): Pipeline<Data, []> {
-    return new Pipeline((spec, args) => this.invoke(spec, args, true))
+    return new Pipeline(() => {
+      const stages = new PipelineStages(this.engine)
+      return (spec, args) => this.invoke(spec, args, stages)
+    })
   }
 
   /** Iterates over the keys of all shards. A key that exists during the whole scan is returned exactly once. */
@@ -513,9 +517,9 @@ class Base<Data> extends PubSubMethods<Data> {
   protected async invoke(
     spec: AnyMethodSpec,
     args: readonly unknown[],
-    isOrdered: boolean,
+    stages: PipelineStages | null,
   ): Promise<unknown> {
-    const { response } = await this.send(spec.name, spec, spec.args(...args), isOrdered)
+    const { response } = await this.send(spec.name, spec, spec.args(...args), stages)
     return readReply(spec, response, this.settings.decode)
   }
 
@@ -540,20 +544,21 @@ class Base<Data> extends PubSubMethods<Data> {
     command: string,
     { access, keys }: CommandFacts,
     args: readonly Input[],
-    isOrdered: boolean,
+    stages: PipelineStages | null,
   ): Promise<EngineReply> {
     const { isStale, timeoutMs, signal } = this.settings
     const bytes = args.map((arg, index) => argumentBytes(arg, command, index))
-    return executeCommand(this.engine, {
+    const call = {
       command,
       args: bytes,
       access,
       keys: keysAmong(bytes, keys),
       isStale: isStale && access === 'read',
-      isOrdered,
+      isOrdered: stages !== null,
       timeoutMs,
       signal,
-    })
+    }
+    return stages === null ? executeCommand(this.engine, call) : stages.execute(call)
   }
 }
 
@@ -563,7 +568,7 @@ export interface Client<Data = string> extends CommandMethods<Data> {}
 export class Client<Data = string> extends Base<Data> {}
 
 defineMethods(Client.prototype, function (this: Client<unknown>, spec, args) {
-  return this.invoke(spec, args, false)
+  return this.invoke(spec, args, null)
 })
 
 function argumentBytes(value: Input, command: string, index: number): Buffer {

@@ -372,6 +372,32 @@ describe('calls made in the same tick', () => {
     )
   })
 
+  it('wait for a slow read of a pipeline while its node responds to PING', async () => {
+    const pinged = () => nodes[0]!.calls.filter(({ command }) => command === 'PING').length
+    nodes[0]!.onExecute = async ({ command }) => {
+      if (command !== 'GET') return done
+      await eventually('the attempt has been extended', 20_000, () => pinged() >= 3)
+      return value('old')
+    }
+    const client = await connected({ timeout: 20_000, retry: { attemptTimeout: 1_000 } })
+    assert.deepEqual(await client.pipeline().get('k').set('k', 'new').run(), ['old', true])
+  })
+
+  it('keep their order around a call on several shards in a pipeline', async () => {
+    assert.notEqual(shardOf('a'), shardOf('b'))
+    const events: string[] = []
+    for (const node of nodes)
+      node.onExecute = async ({ command }) => {
+        events.push(command)
+        await sleep(20)
+        events.push('end')
+        return count(1)
+      }
+    const client = await connected()
+    await client.pipeline().incr('a').del('a', 'b').strlen('b').run()
+    assert.deepEqual(events, ['INCR', 'end', 'DEL', 'end', 'STRLEN', 'end'])
+  })
+
   it('each report their own outcome in a pipeline', async () => {
     nodes[0]!.onExecute = async ({ command }) => {
       if (command === 'INCR') throw new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })

@@ -23,11 +23,11 @@ export type PipelineMethods<Data, Results extends readonly unknown[]> = {
 type Invoke = (spec: AnyMethodSpec, args: readonly unknown[]) => Promise<unknown>
 
 class Base<Results extends readonly unknown[]> {
-  private readonly invoke: Invoke
+  private readonly startRun: () => Invoke
   private readonly calls: { readonly spec: AnyMethodSpec; readonly args: readonly unknown[] }[] = []
 
-  constructor(invoke: Invoke) {
-    this.invoke = invoke
+  constructor(startRun: () => Invoke) {
+    this.startRun = startRun
   }
 
   get length(): number {
@@ -44,7 +44,8 @@ class Base<Results extends readonly unknown[]> {
   /** Like `run`, but returns the outcome of each call. Never rejects. */
   async settle(): Promise<{ -readonly [Index in keyof Results]: PromiseSettledResult<Results[Index]> }> {
     const calls = this.calls.splice(0)
-    const results = await Promise.allSettled(calls.map(({ spec, args }) => this.invoke(spec, args)))
+    const invoke = this.startRun()
+    const results = await Promise.allSettled(calls.map(({ spec, args }) => invoke(spec, args)))
     return results as { -readonly [Index in keyof Results]: PromiseSettledResult<Results[Index]> }
   }
 

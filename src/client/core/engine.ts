@@ -253,7 +253,7 @@ export class Engine {
     call.isInFlight = true
     this.inFlight++
     this.window.started(call.bytes)
-    this.locate(call)
+    call.shard = this.shardOf(call)
     this.enqueueOrdered(call)
     this.attempt(call)
     return true
@@ -294,7 +294,7 @@ export class Engine {
     call.cancel = null
     call.commandStream = null
     // The map may have arrived or changed since the last attempt.
-    if (call.attemptId > 0) this.locate(call)
+    if (call.attemptId > 0) call.shard = this.shardOf(call)
     const target = this.target(call)
     const link = this.nodes.link(target.address)
     if (call.queue?.mayGo(call, !target.isLeader || !link.isReady) === false) {
@@ -323,15 +323,14 @@ export class Engine {
     }
   }
 
-  private locate(call: Call): void {
-    const [first] = call.keys
-    if (first !== undefined && this.database !== undefined && !isOutsideDatabases(call.command)) {
-      call.shard = this.nodes.map.shardOfDatabase(this.database)
-      return
-    }
-    const shard = first === undefined ? null : this.nodes.map.shardOf(first)
-    const isOne = call.keys.every(key => key === first || this.nodes.map.shardOf(key) === shard)
-    call.shard = isOne ? shard : null
+  /** Returns null if the call has no keys, or keys of several shards. */
+  shardOf({ command, keys }: Pick<CallSpec, 'command' | 'keys'>): number | null {
+    const [first] = keys
+    if (first === undefined) return null
+    const { map } = this.nodes
+    if (this.database !== undefined && !isOutsideDatabases(command)) return map.shardOfDatabase(this.database)
+    const shard = map.shardOf(first)
+    return keys.every(key => key === first || map.shardOf(key) === shard) ? shard : null
   }
 
   private target(call: Call): { readonly address: string; readonly isLeader: boolean } {
@@ -359,7 +358,10 @@ export class Engine {
       void link.sendAlone(request, timeoutMs, end.signal).then(settle)
     } else if (call.queue === null) call.commandStream = link.sendRead(request, settle)
     else call.commandStream = link.sendOrdered(call.shard!, request, settle)
-    if (call.access === 'read' && longReads.has(call.command)) this.waitWhileAlive(call, link.pinger())
+    // A read in a pipeline may get no second attempt (`maySeeLaterWrite`), so a slow shard must not end its first.
+    const isInOrderedStream = call.isOrdered && call.queue !== null && call.isToLeader
+    if (call.access === 'read' && (isInOrderedStream || longReads.has(call.command)))
+      this.waitWhileAlive(call, link.pinger())
   }
 
   /** The PING is sent after half of an attempt's time, so that a silent node is left as soon as for any other call. */

@@ -59,6 +59,8 @@ export class NodeLink {
   private reads: (CommandStream | null)[] = []
   private readonly streams = new Set<CommandStream>()
   private readonly atomicStreams: AtomicStreams
+  /** The calls that wait on a connection share the PING in flight. */
+  private readonly pings = new Map<NodeConnection, Promise<boolean>>()
   private nextRead = 0
   private suspectMs = suspectMs.min
   /** The time of the last response or successful connect, from `performance.now()`. */
@@ -147,20 +149,26 @@ export class NodeLink {
   /** Returns a function that checks whether the node responds on the current connection, even after it was replaced. */
   pinger(): (timeoutMs: number) => Promise<boolean> {
     const { connection } = this
-    return async timeoutMs => {
-      const ping = CommandRequest.fromPartial({ command: 'PING' })
-      const attempt = await this.call(
-        ClusterNodeClient,
-        node => node.runCommand,
-        ping,
-        timeoutMs,
-        null,
-        connection,
-      )
-      const isAlive = attempt.ok || attempt.failure.isFromNode
-      if (isAlive) this.noteContact()
-      return isAlive
+    return timeoutMs => {
+      if (!this.pings.has(connection)) this.pings.set(connection, this.ping(connection, timeoutMs))
+      return this.pings.get(connection)!
     }
+  }
+
+  private async ping(connection: NodeConnection, timeoutMs: number): Promise<boolean> {
+    const ping = CommandRequest.fromPartial({ command: 'PING' })
+    const attempt = await this.call(
+      ClusterNodeClient,
+      node => node.runCommand,
+      ping,
+      timeoutMs,
+      null,
+      connection,
+    )
+    this.pings.delete(connection)
+    const isAlive = attempt.ok || attempt.failure.isFromNode
+    if (isAlive) this.noteContact()
+    return isAlive
   }
 
   async sendAtomic(
