@@ -17,8 +17,8 @@ import { isBackground } from '../upkeep/background.ts'
 export const entryLimits = {
   /** A batch is applied without a pause, so this bounds how long it holds up the loop. */
   batchWritesMax: 64,
-  /** The same for a batch with a write that returns stored data, because each reply can take 8 MiB to copy and send. */
-  returningWritesMax: 4,
+  /** The same for a batch with a write that returns stored data, because all its replies are in memory at once. */
+  returningWritesMax: 16,
   batchBytesMax: 32 * 1024,
   /** Above this size, an extra copy costs more than a separate buffer. */
   smallBytesMax: 2 * 1024,

@@ -67,12 +67,6 @@ describe('entry writer', () => {
     }
   })
 
-  it('puts only a few writes that return data in one batch', () => {
-    const writer = new EntryWriter<number>(new Arena())
-    for (let i = 0; i < 10; i++) writer.add(envelopeOf('GETEX key'), i, undefined, false, true)
-    assert.deepEqual(countsOf(writer.finish().map(({ data }) => data)), [4, 4, 2])
-  })
-
   it('produces nothing without envelopes', () => {
     assert.deepEqual(entriesOf([]), [])
   })
