@@ -42,8 +42,10 @@ export function encodeResult(result: EntryResult, bytesMax: number = limits.sess
   writer.varint(result.replies.length)
   let isRetained = true
   for (const reply of result.replies) {
-    writeReply(writer, reply)
-    isRetained = writer.written <= bytesMax
+    // A long value would be copied only to be discarded.
+    const mayFit = reply.kind !== 'value' || reply.value.length <= bytesMax
+    if (mayFit) writeReply(writer, reply)
+    isRetained = mayFit && writer.written <= bytesMax
     // The remaining replies would be discarded, so they are not encoded.
     if (!isRetained) break
   }
