@@ -182,7 +182,7 @@ describe('a restore of streams', () => {
     await start()
     await assert.rejects(restore({ publish: interrupt }, only('orders', 'live')), /interrupted/)
     await to.settled()
-    const impatient = await connect({ addresses: to.addresses, timeout: 300 })
+    const impatient = await connect({ addresses: to.addresses, retry: { attempts: 6 } })
     const produced = impatient.produce('live', 'x').finally(() => impatient.close())
     await assert.rejects(produced, /stream live is being restored/)
     assert.deepEqual(await exported('--stream', 'live'), old)
