@@ -32,8 +32,8 @@ export interface OwnClusterOptions {
   readonly shardCount: number
   /** Extra `serve` flags for all nodes. */
   readonly flags?: readonly string[]
-  /** Extra `serve` flags for one node, by ID. */
-  readonly flagsOf?: (id: string) => readonly string[]
+  /** Extra `serve` flags for one node. */
+  readonly flagsOf?: (id: string, port: number) => readonly string[]
   /** The data directory of a stopped single node. The first node starts from a copy of it, which needs GNU cp. */
   readonly copyOf?: string
   readonly signal: AbortSignal
@@ -189,7 +189,14 @@ export class OwnCluster {
     const { program, shardCount, flags = [], flagsOf = () => [] } = this.options
     const [host, port] = address.split(':')
     const own = ['--node-id', id, '--host', host!, '--port', port!, '--data-dir', this.dataDirectory(id)]
-    const settings = ['--shard-count', String(shardCount), '--log-level', 'warn', ...flags, ...flagsOf(id)]
+    const settings = [
+      '--shard-count',
+      String(shardCount),
+      '--log-level',
+      'warn',
+      ...flags,
+      ...flagsOf(id, Number(port)),
+    ]
     return new OwnProcess({
       name: id,
       command: [...program, 'serve', ...own, ...settings, ...location],

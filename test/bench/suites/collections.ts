@@ -41,10 +41,8 @@ const calls: Readonly<Record<string, readonly [words: () => string[], head: stri
 
 export const collections: Suite = {
   name: 'collections',
-  summary:
-    'CPU time per call on collections, compared with Redis and --baseline; it rewrites its table in benchmarks.md',
+  summary: 'CPU time per call on collections, compared with Redis and --baseline',
   spaceNeeded: () => spaceNeeded(3),
-  writesPage: true,
   async run(context) {
     const { program, options } = context
     const mains = [program.at(-1)!, ...(options.baselinePath === null ? [] : [options.baselinePath])]

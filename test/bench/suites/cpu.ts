@@ -66,6 +66,7 @@ const parts: Readonly<Record<string, Part>> = {
   set: keys({ workloads: ['set'] }),
   'pipelined-set': keys({ workloads: ['set'], calls: ['pipelined'], inFlight: [256] }),
   get: keys({ workloads: ['get'] }),
+  'pipelined-get': keys({ workloads: ['get'], calls: ['pipelined'], inFlight: [256] }),
   job,
 }
 export const cpuParts = Object.keys(parts)
@@ -97,7 +98,7 @@ export const cpu: Suite = {
       notes: [
         `Figures are medians of ${options.cpuRounds} runs of ${seconds(options.cpuMs)}, each on a new cluster after a warm-up of ` +
           `${seconds(options.cpuWarmUpMs)}. A ratio is the median of the rounds' ratios, with their range in parentheses.`,
-        'The load is a closed loop with 64 calls, 256 pipelined SETs or 100 jobs in flight. The V8 threads compile and collect ' +
+        'The load is a closed loop with 64 calls, 256 pipelined calls or 100 jobs in flight. The V8 threads compile and collect ' +
           'garbage, and the libuv threads read and write files.',
         ...(options.isCpuTogether
           ? ['The builds ran at the same time, so each had half of the machine.']

@@ -19,6 +19,7 @@ import { bucket } from './bucket.ts'
 import { cold, coldParts } from './cold.ts'
 import { collections } from './collections.ts'
 import { cpu, cpuParts } from './cpu.ts'
+import { delay } from './delay.ts'
 import { disk } from './disk.ts'
 import { freeBytes, shortage, sparedBytes } from './disk-space.ts'
 import { etcd, failover } from './etcd.ts'
@@ -35,6 +36,7 @@ import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
 import { nats } from './nats.ts'
 import { pageFlags, sections, writeSections } from './page.ts'
+import { patterns } from './patterns.ts'
 import { svgOf } from './plot.ts'
 import { queueParts, queues } from './queues.ts'
 import { quick, streams } from './quick.ts'
@@ -49,6 +51,8 @@ const suites: readonly Suite[] = [
   ...[
     quick,
     cpu,
+    patterns,
+    delay,
     collections,
     streams,
     kafka,
@@ -399,8 +403,7 @@ async function main(): Promise<number> {
     try {
       const limitMs = givenLimitMs ?? suite.limitMs ?? limitMsDefault
       result = await guarded(suite, { options, program, print, signal: controller.signal }, limitMs)
-      if ((isForPage || suite.writesPage) && (result.missing ?? []).length === 0)
-        writeSections(root, facts, name, result.tables)
+      if (isForPage && (result.missing ?? []).length === 0) writeSections(root, facts, name, result.tables)
     } catch (thrown) {
       const text = thrown instanceof Error ? thrown.message : String(thrown)
       print(`not measured: ${text}`)

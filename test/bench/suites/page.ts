@@ -7,27 +7,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { withTable } from '../../docs/tables.ts'
 import type { Facts } from './facts.ts'
-import { cellText, tableText } from './markdown.ts'
+import { tableText } from './markdown.ts'
 import type { Cell, Table } from './suite.ts'
 
 /** The defaults of a run for the page. The first value size only warms up the new cluster. */
 export const pageFlags: readonly string[] = [
   ...['--rounds', '3', '--duration', '2s', '--values', '128,1KiB,16KiB,128KiB,1MiB'],
-  ...[
-    '--things',
-    '100000',
-    '--area-shards',
-    '64',
-    '--queue-parts',
-    'rate,rate-sharded',
-    '--queue-duration',
-    '3s',
-  ],
-  ...['--follow-keys', '1000000', '--follow-type-keys', '50000', '--follow-duration', '20s'],
-  ...['--follow-nodes', '1'],
-  // Loading 50 million keys takes over an hour.
-  ...['--large-keys', '5000000'],
-  ...['--cpu-duration', '6s'],
+  ...['--queue-parts', 'rate,rate-sharded', '--queue-duration', '3s'],
+  ...['--large-keys', '2000000', '--large-records', '1GiB', '--archive-keys', '1000000'],
   ...['--out', join(tmpdir(), 'roundhouse-figures')],
 ]
 
@@ -44,7 +31,7 @@ interface Section {
   readonly columns: Readonly<Record<string, string>>
   readonly keeps?: (row: Row) => boolean
   /** What the label adds to the machine and the release. */
-  readonly detail?: (table: Table, rows: readonly Row[]) => string
+  readonly detail?: (table: Table) => string
 }
 
 const etcdColumns = {
@@ -77,15 +64,19 @@ export const sections: readonly Section[] = [
     columns: etcdColumns,
     keeps: row => row.by === 'own client' && row['in flight'] !== 1,
   },
+  { suite: 'patterns', page, columns: same('Pattern', 'Per second', 'CPU µs', 'Alone, ms') },
   {
-    suite: 'cpu',
+    suite: 'delay',
     page,
-    columns: { Operation: 'operation', 'CPU µs': 'current' },
-  },
-  {
-    suite: 'collections',
-    page,
-    columns: { Call: 'call', 'Roundhouse µs': 'current', 'Redis µs': 'Redis', Ratio: 'ratio to Redis' },
+    columns: same(
+      'Database',
+      'Round trip, ms',
+      'GET ms',
+      'SET ms',
+      'MSET ms',
+      'Requests/s, 1 connection',
+      '50 connections',
+    ),
   },
   {
     suite: 'redis',
@@ -98,26 +89,6 @@ export const sections: readonly Section[] = [
       'Redis Cluster': 'Redis Cluster',
       Ratio: 'ratio of the last two',
     },
-  },
-  {
-    suite: 'nats',
-    page,
-    detail: ({ caption }) => `Compared with ${caption.split(';')[0]}.`,
-    columns: same(
-      'Partitions',
-      'In flight',
-      'Roundhouse records/s',
-      'NATS records/s',
-      'Ratio',
-      'Roundhouse CPU µs/record',
-      'NATS CPU µs/record',
-    ),
-  },
-  {
-    suite: 'kafka-cost',
-    page,
-    columns: { Measure: 'measure', Result: 'result' },
-    keeps: row => !/^(SET|kafka-python)/.test(String(row.measure)),
   },
   {
     suite: 'kafka',
@@ -133,63 +104,15 @@ export const sections: readonly Section[] = [
     },
   },
   {
-    suite: 'transactions',
-    page,
-    columns: {
-      Operation: 'operation',
-      Clients: 'clients',
-      'Ops/s': 'ops/s',
-      'p50 ms': 'p50 ms',
-      'p99 ms': 'p99',
-    },
-    // The page has the rate of SET once, in the comparison with etcd, and describes only the highest feature level.
-    keeps: row => !/^SET|feature level/.test(String(row.operation)),
-    detail: (_, [set, transfer]) =>
-      `With ${set!.clients} clients, transfers reach ${cellText(Number(transfer!['ops/s']) / Number(set!['ops/s']))} times the rate of SET.`,
-  },
-  {
     suite: 'queues',
     page,
     columns: { Store: 'store', 'Jobs/s': 'jobs/s', 'Ratio to Redis': 'ratio to Redis' },
-  },
-  {
-    suite: 'areas',
-    page,
-    detail: ({ caption }) => `There are ${caption.split(' ')[0]} objects.`,
-    columns: {
-      System: '',
-      Shards: 'shards',
-      'Saves/s': 'saved/s',
-      'Get by ID': 'one by id p50',
-      '10 results': '10 hits p50',
-      '1,000 results': '1,000 hits p50',
-      '10,000 results': '10,000 hits p50',
-    },
   },
   {
     suite: 'values',
     page,
     columns: { Value: 'value', Operation: 'workload', 'Ops/s': 'ops/s', 'MB/s': 'MB/s' },
     keeps: row => row.value !== '128 B',
-  },
-  {
-    suite: 'follow',
-    page,
-    detail: () => 'The destination is one node.',
-    columns: { Type: 'type', 'Keys/s': 'keys/s' },
-  },
-  {
-    suite: 'follow',
-    page,
-    other: { position: 1, name: 'follow-load' },
-    columns: {
-      Source: 'source',
-      Keys: 'keys',
-      'First copy, keys/s': 'first copy, keys/s',
-      'Lag p99, s': 'behind p99, s',
-      'Drain, s': 'drain, s',
-      'Importer MiB': 'peak MiB',
-    },
   },
   {
     suite: 'idle',
@@ -250,7 +173,7 @@ export function writeSections(root: string, facts: Facts, suite: string, tables:
     const missing = Object.values(columns).filter(head => !table.head.includes(head))
     if (missing.length > 0) throw new Error(`the table of ${suite} has no column ${missing.join(', ')}`)
     const shown = rows.filter(keeps).map(row => Object.values(columns).map(head => nameOf(row[head]!)))
-    const text = `${tableText({ caption: '', head: Object.keys(columns), rows: shown })}\n\n${label}${detail === undefined ? '' : `\n${detail(table, rows)}`}`
+    const text = `${tableText({ caption: '', head: Object.keys(columns), rows: shown })}\n\n${label}${detail === undefined ? '' : `\n${detail(table)}`}`
     const path = join(root, page)
     writeFileSync(path, withTable(readFileSync(path, 'utf8'), `bench ${other?.name ?? suite}`, text))
   }
@@ -259,14 +182,12 @@ export function writeSections(root: string, facts: Facts, suite: string, tables:
 const names: Readonly<Record<string, string>> = {
   set: 'SET',
   get: 'GET',
-  'pipelined-set': 'Pipelined SET',
-  job: 'BullMQ job',
   reshard: 'Restore into 128 shards',
   prefix: 'Restore with `--prefix`',
 }
 
 /** Spells out the suites' short names, and starts other names with a capital, except for those of products. */
 function nameOf(cell: Cell): Cell {
-  if (typeof cell !== 'string' || /^(gRPC|librdkafka|kafka-python|zstd)/.test(cell)) return cell
+  if (typeof cell !== 'string' || /^(gRPC|librdkafka)/.test(cell)) return cell
   return names[cell] ?? cell.charAt(0).toUpperCase() + cell.slice(1)
 }

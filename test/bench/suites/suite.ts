@@ -13,8 +13,6 @@ export interface Suite {
   spaceNeeded(options: SuiteOptions): number
   /** Replaces the default of `--limit`. */
   readonly limitMs?: number
-  /** It rewrites its tables in the documentation even without `page`. */
-  readonly writesPage?: true
   run(context: Context): Promise<SuiteResult>
 }
 
