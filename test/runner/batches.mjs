@@ -27,7 +27,7 @@ function needsOwnProcess(source) {
 }
 
 /** These assert that no election happens, and how long a failover takes. Another test's load on the disk could disturb both. */
-const quietFiles = [join('cluster', 'sizes.e2e.test.ts'), join('sentinel', 'failover.e2e.test.ts')]
+const quietFiles = [join('cluster', 'sizes.soak.test.ts'), join('sentinel', 'failover.e2e.test.ts')]
 export const needsQuietMachine = source => quietFiles.some(file => source.endsWith(file))
 
 /** Writes the batches and returns a map from the path of each to its source files, in the order in which to start them. */
