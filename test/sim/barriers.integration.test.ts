@@ -71,3 +71,32 @@ it('a barrier whose entry another leader has replaced is reported as lost, witho
     code: 'NO_SUCH_TRANSFER',
   })
 })
+
+describe('the copy of a retained checkpoint is hurried', () => {
+  /** A shard whose copy does not end. */
+  async function duringCopy() {
+    const { cluster, shards, run, assertKept } = await afterBarrier(1)
+    await assertKept()
+    const leader = cluster.machines.find(({ nodeId }) => nodeId === shards[0]!.node)!
+    const { host } = leader.node!
+    host.group(0)!.copiedAt = shards[0]!.index
+    return { leader, host, run }
+  }
+
+  it('before the memtable forces another checkpoint', async () => {
+    const { host, run } = await duringCopy()
+    assert.ok(!host.checkpointer.isCopyUrgent)
+    for (let i = 0; i < 1_500 && !host.checkpointer.isCopyUrgent; i++)
+      await run('SETRANGE', `k${i}`, '3900', 'v')
+    assert.ok(host.checkpointer.isCopyUrgent)
+  })
+
+  it('when the journal reaches its budget, although the memtable stays empty', async () => {
+    const { leader, host, run } = await duringCopy()
+    const { budgetBytes } = leader.journalStats()!
+    let percent = 0
+    for (; percent < 110 && !host.checkpointer.isCopyUrgent; percent++)
+      await run('SET', 'absent', 'v'.repeat(budgetBytes / 100), 'XX')
+    assert.ok(percent > 50 && percent < 110, `hurried at ${percent}% of the budget`)
+  })
+})

@@ -193,11 +193,11 @@ export class Checkpointer {
     return false
   }
 
-  /** Whether writes are using up the memory that lets a replica retain its checkpoint. */
+  /** Whether writes are using up the memory or the journal space that lets a replica retain its checkpoint. */
   get isCopyUrgent(): boolean {
     const bytesMin = (copiedMemtables / 2) * this.limits.memtableBytesMax
-    for (const { copiedAt, state } of this.replicas.all())
-      if (copiedAt !== null && state.memtableBytes >= bytesMin) return true
+    for (const { id, copiedAt, state } of this.replicas.all())
+      if (copiedAt !== null && (state.memtableBytes >= bytesMin || this.compactor.overflows(id))) return true
     return false
   }
 

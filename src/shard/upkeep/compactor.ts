@@ -71,6 +71,11 @@ export class Compactor {
     return wanted
   }
 
+  /** Whether the journal is at its budget and needs the space of this replica's entries. */
+  overflows(id: number): boolean {
+    return this.options.journal.overflow(each => this.isProtected(each)).some(({ replica }) => replica === id)
+  }
+
   /** Drops the entries up to `index` that a checkpoint covers, whichever member needs them. */
   compactThrough(replica: Replica, index: number): void {
     const { journal } = this.options
