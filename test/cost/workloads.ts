@@ -165,6 +165,11 @@ export const workloads: Readonly<Record<string, Workload>> = {
   'mixed-database': mixed(1, user => [
     ['MGET', `session:${user}`, `limit:${user}`],
     ['HSCAN', 'none', '0'],
+    ['SCAN', '0', 'MATCH', 'none*'],
+    ['MULTI'],
+    ['HSCAN', 'none', '0'],
+    ['EXEC'],
+    ['SELECT', '1'],
   ]),
   job: { operation: 'a BullMQ job in database 1', operationsPerRequest: 1, requests: 240, setUp: jobClients },
   'grpc-produce': perBatch('by unary gRPC', grpcProducers),

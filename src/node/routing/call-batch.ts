@@ -95,8 +95,8 @@ export function mayBeBatched(located: LocatedCall, { level, commands }: BatchRul
 /** In database 0, a read of all keys must wait for transactions that lock none of its arguments (transactions/all-keys.ts). */
 function isReadOfKeys({ name, redis, mayBeAtomic, keys }: Command, database = 0): boolean {
   if (name === internalNames.read) return true
-  const isOnAllKeys = keys === 'shard-by-shard' || (keys === 'every-shard' && database === 0)
-  return redis !== undefined && mayBeAtomic !== false && !isOnAllKeys
+  const isOnAllKeys = keys === 'shard-by-shard' || keys === 'every-shard'
+  return redis !== undefined && mayBeAtomic !== false && (database !== 0 || !isOnAllKeys)
 }
 
 function mayFollow(write: LocatedCall, next: LocatedCall, { level, commands }: BatchRules): boolean {

@@ -56,7 +56,7 @@ export class RespClient implements PipelineProtocol<Request> {
   principal: Principal
   version: RespVersion = 2
   clientName = ''
-  /** The selected database. SELECT waits for earlier commands, so it is constant while a command runs. */
+  /** The selected database. A change waits for earlier commands, so it is constant while a command runs. */
   database = 0
   /** CLIENT REPLY. `skip`: the next command gets no reply. `skipped`: the current one gets none. */
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'

@@ -10,6 +10,7 @@ import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { slotOf } from '../../api/slot.ts'
 import type { Command } from '../../commands/command.ts'
 import { usesDatabase } from '../../commands/shared/databases.ts'
+import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { ScriptMode } from '../../node/scripts/ports.ts'
@@ -46,6 +47,9 @@ const fixedClasses: ReadonlyMap<string, ConcurrencyClass> = new Map([
   ...['PUBLISH', 'SPUBLISH'].map(name => [name, writeClass] as const),
 ])
 
+/** The plans of other commands, such as KEYS, return to a shard, and would then see the commands behind them. */
+const oneStepPerShard: ReadonlySet<string> = new Set(['SCAN', 'RANDOMKEY'])
+
 export function concurrencyOf({ name, known, args }: RedisRequest, client: RespClient): ConcurrencyClass {
   const { transaction, database } = client
   if (transaction !== null) {
@@ -55,6 +59,8 @@ export function concurrencyOf({ name, known, args }: RedisRequest, client: RespC
   }
   const fixed = fixedClasses.get(name)
   if (fixed !== undefined) return fixed
+  // StackExchange.Redis selects its database again after every transaction.
+  if (name === 'SELECT' && args.length === 1 && parseSafeInteger(args[0]!) === database) return localClass
   if (known?.isOwn === true || isBlockingRead(name, args)) return exclusiveClass
   const command = known?.command
   if (command === undefined || command.keys === 'none') return localClass
@@ -78,9 +84,10 @@ function scriptClassOf(
 }
 
 function reachesShardsAtOnce(command: Command, args: readonly Bytes[], database: number): boolean {
-  if (command.plan !== undefined || command.keys === 'catalogue') return false
-  if (database !== 0 && usesDatabase(command)) return true
-  if (command.keys === 'every-shard') return false
+  if (database !== 0 && usesDatabase(command))
+    return command.plan === undefined || oneStepPerShard.has(command.name)
+  if (command.plan !== undefined || command.keys === 'catalogue' || command.keys === 'every-shard')
+    return false
   if (command.across === undefined) return true
   try {
     return new Set(keysOf(command, args).map(key => slotOf(key))).size === 1

@@ -21,7 +21,7 @@ import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts
 import type { Trace } from '../../node/slow-log/trace.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { RespClient } from './client.ts'
-import { isScan, withCursor, withPosition } from './cursors.ts'
+import { isScan, withCursor, withKnownPosition, withPosition } from './cursors.ts'
 import { selectable } from './databases.ts'
 import { rejectLostReply } from './lost-replies.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
@@ -103,7 +103,11 @@ export class Transaction {
     const { commands } = this
     if (commands.length > stepCommandsMax || !commands.some(({ kind }) => kind === 'keyed')) return false
     if (this.hasScripts && this.client.database === 0) return false
-    return commands.every(each => (each.kind === 'keyed' ? !isScan(each.name) : each.role === 'publish'))
+    return commands.every(each =>
+      each.kind === 'keyed'
+        ? !isScan(each.name) || withKnownPosition(this.client, each.name, each.args) !== null
+        : each.role === 'publish',
+    )
   }
 
   get hasScripts(): boolean {
@@ -244,7 +248,11 @@ export class Transaction {
       if (command.kind !== 'keyed') continue
       try {
         const { name, database } = command
-        const args = isScan(name) ? await withPosition(client, name, command.args) : command.args
+        // With a known position it must not wait, because later commands would overtake the transaction (`isOneEntry`).
+        const args = isScan(name)
+          ? (withKnownPosition(client, name, command.args) ??
+            (await withPosition(client, name, command.args)))
+          : command.args
         const checked = withoutLongKeys(name, args, table)
         const parsed = parseSpanningCall(name, checked, table, false, database)
         operations.push({ command: name, args, parsed: checked === args ? parsed : undefined })

@@ -101,6 +101,27 @@ describe('databases on two nodes', () => {
     ])
   })
 
+  it('runs each scan of a pipeline at its place among the writes, at every node', async () => {
+    const names = Array.from({ length: 40 }, (_, i) => `k${i}`)
+    const lines = names.map(
+      name =>
+        `SADD ${name} a; SCAN 0; RANDOMKEY; MULTI; SSCAN ${name} 0; EXEC; SELECT 1; DEL ${name}; SCAN 0; RANDOMKEY`,
+    )
+    const replies = names.flatMap(name => [
+      ...[1, ['0', [name]], name, 'OK', 'QUEUED', [['0', ['a']]]],
+      ...['OK', 1, ['0', []], null],
+    ])
+    for (const send of [first, second])
+      assert.deepEqual(await send(`SELECT 1; ${lines.join('; ')}`), ['OK', ...replies])
+  })
+
+  it('hides keys from a pipelined scan as from any other', async () => {
+    await first('SELECT 1; SET a 1; SET b 1')
+    const send = await logIn('one')
+    const replies = await Promise.all(['SELECT 1', 'GET a', 'SCAN 0', 'GET a'].map(send))
+    assert.deepEqual(replies, ['OK', '1', ['0', ['a']], '1'])
+  })
+
   it('runs a transaction on keys of any slots, with SELECT inside it', async () => {
     for (const [i, send] of [first, second].entries()) {
       const replies = await send('MULTI; DBSIZE; SELECT 2; INCR a; SELECT 99; INCR b; DBSIZE; EXEC; GET a')

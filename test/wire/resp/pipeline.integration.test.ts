@@ -113,17 +113,34 @@ describe('a pipeline', () => {
       'PUBLISH c m',
       'SINTER a b',
       'DBSIZE',
+      'SCAN 0',
+      'RANDOMKEY',
       'MULTI',
       'EVAL return 0',
+      'HSCAN h 0',
       'PUBLISH c m',
       'EXEC',
+      'SELECT 1',
       'GET a',
     ]
     socket.write(`${lines.join('\r\n')}\r\n`)
-    await until('all have started', () => commands().length === 7)
-    assert.deepEqual(commands(), ['SET', 'HSCAN', 'EVAL', 'SINTER', 'DBSIZE', 'KEY.EXEC', 'GET'])
+    await until('all have started', () => commands().length === 9)
+    assert.equal(commands().join(' '), 'SET HSCAN EVAL SINTER DBSIZE SCAN RANDOMKEY KEY.EXEC GET')
     release.resolve()
   })
+
+  for (const line of ['SELECT 2', 'KEYS *', 'FLUSHDB'])
+    it(`starts nothing from ${line} on until an earlier write in database 1 has finished`, async t => {
+      const { node, socket, commands } = await open(t)
+      const status = node.service.status()
+      node.service.status = () => ({ ...status, level: supportedLevel })
+      const release = holdCommands(node)
+      socket.write(`SELECT 1\r\nSET a 1\r\n${line}\r\nINCR b\r\n`)
+      await until('SET has started', () => commands().length > 0)
+      assert.deepEqual(commands(), ['SET'])
+      release.resolve()
+      await until('INCR has started', () => commands().includes('INCR'))
+    })
 
   it('encodes each reply in the protocol version that was in effect for its command', async t => {
     const { socket, received } = await open(t)
