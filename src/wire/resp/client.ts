@@ -15,6 +15,7 @@ import {
   type PipelineProtocol,
   pipelineLimits,
 } from '../shared/pipeline.ts'
+import type { ResponseParts } from '../shared/response-parts.ts'
 import { encodeOnce, sharedBytesMin } from '../shared/shared-messages.ts'
 import type { Tally } from './client-totals.ts'
 import { failedBeforeExecution } from './command-stats.ts'
@@ -200,7 +201,7 @@ export class RespClient implements PipelineProtocol<Request> {
     return this.dispatcher.concurrencyOf(this, request)
   }
 
-  start(request: Request, respond: (response: Buffer) => void): void {
+  start(request: Request, respond: (response: ResponseParts) => void): void {
     if (request.kind === 'malformed') {
       respond(new RespWriter(this.version).error(`ERR Protocol error: ${request.reason}`).finish())
       this.end()
@@ -233,7 +234,7 @@ export class RespClient implements PipelineProtocol<Request> {
       // A blocking command runs alone, so a change of `blocks` is its own. Its wait is not latency.
       if (request.kind === 'command')
         this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs, trace)
-      respond(this.encode(value, isSilent))
+      respond(this.encode(value, isSilent || this.connection.isForceClosed))
     }
     if (result instanceof KeyCall) result.onReply = reply
     else if (result instanceof Promise) result.then(reply, reply)
@@ -343,7 +344,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.queued.add(bytes)
   }
 
-  private encode(value: RespReply | Error, isSilent: boolean): Buffer {
+  private encode(value: RespReply | Error, isSilent: boolean): ResponseParts {
     const writer = new RespWriter(this.version)
     this.dispatcher.totals.noteActive(this)
     if (value instanceof Error) {
@@ -353,7 +354,7 @@ export class RespClient implements PipelineProtocol<Request> {
       if (!isSilent) writer.error(text)
     } else if (value.kind === 'pushes') for (const items of value.items) writer.push(items)
     else if (!isSilent) writer.value(value)
-    return writer.finish()
+    return writer.finishParts()
   }
 }
 

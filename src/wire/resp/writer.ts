@@ -9,6 +9,7 @@ import {
   wordsBytesMax,
   writeLatin1,
 } from '../../lib/bytes.ts'
+import { isWorthReference, type ResponseParts } from '../shared/response-parts.ts'
 
 export type RespVersion = 2 | 3
 
@@ -20,6 +21,8 @@ export class RespWriter {
   private readonly version: RespVersion
   private bytes = noBytes
   private length = 0
+  /** What comes before `bytes`, if the reply has a large value. */
+  private parts: Buffer[] | null = null
 
   constructor(version: RespVersion) {
     this.version = version
@@ -99,6 +102,16 @@ export class RespWriter {
   }
 
   finish(): Buffer {
+    const parts = this.finishParts()
+    return Array.isArray(parts) ? Buffer.concat(parts) : parts
+  }
+
+  /** Like `finish`, without copying large values. Stored values never change (keyspace/rows/row-store.ts). */
+  finishParts(): ResponseParts {
+    return this.parts === null ? this.lastPart() : [...this.parts, this.lastPart()]
+  }
+
+  private lastPart(): Buffer {
     return this.length === this.bytes.length ? this.bytes : this.bytes.subarray(0, this.length)
   }
 
@@ -149,6 +162,20 @@ export class RespWriter {
   }
 
   private bulk(value: Bytes): void {
+    if (isWorthReference(value)) this.referencedBulk(value)
+    else this.copiedBulk(value)
+  }
+
+  private referencedBulk({ buffer, byteOffset, length }: Bytes): void {
+    this.text(`$${length}\r\n`)
+    this.parts ??= []
+    this.parts.push(this.lastPart(), Buffer.from(buffer, byteOffset, length))
+    this.bytes = noBytes
+    this.length = 0
+    this.text('\r\n')
+  }
+
+  private copiedBulk(value: Bytes): void {
     const digits = String(value.length)
     const bytes = this.reserve(digits.length + value.length + 5)
     bytes[this.length] = dollar

@@ -15,6 +15,7 @@ import type { CallMemory, Connection } from './connections.ts'
 import type { Session } from './listener.ts'
 import { Pace } from './pace.ts'
 import type { RequestSource } from './request-budget.ts'
+import { joinSmall, type ResponseParts, referencedBytesMin, sizeOf } from './response-parts.ts'
 import { sharedBytesMin } from './shared-messages.ts'
 
 export const pipelineLimits = {
@@ -65,7 +66,7 @@ export interface PipelineProtocol<Request> {
   /** Called when the request is next in line, possibly more than once. */
   concurrencyOf(request: Request): ConcurrencyClass
   /** Calls `respond` exactly once, at once or later. Never throws. */
-  start(request: Request, respond: (response: Buffer) => void): void
+  start(request: Request, respond: (response: ResponseParts) => void): void
   /** The client has ended its input, or the connection is ending: a request that waits without limit must return. */
   interrupt?(): void
   /** Whether the connection stays open for pushed messages after the client has ended its input. */
@@ -83,7 +84,7 @@ interface Queued<Request> {
 }
 
 interface Slot {
-  response: Buffer | null
+  response: ResponseParts | null
   readonly requestBytes: number
   /** Runs once everything up to this slot has been written. */
   readonly onWritten: (() => void) | null
@@ -380,18 +381,19 @@ export class Pipeline<Request> implements Session {
       }
       if (returnsData) {
         this.runningReads--
-        this.expectedBytes = Math.max(response.length, this.expectedBytes * fading)
+        this.expectedBytes = Math.max(sizeOf(response), this.expectedBytes * fading)
       }
       this.fill(slot, response)
     })
     return true
   }
 
-  private fill(slot: Slot, response: Buffer): void {
+  private fill(slot: Slot, response: ResponseParts): void {
     if (this.state === 'closed') return
     slot.response = response
-    this.waitingBytes += response.length
-    this.memory.addResponse(response.length)
+    const bytes = sizeOf(response)
+    this.waitingBytes += bytes
+    this.memory.addResponse(bytes)
     this.flushSoon()
   }
 
@@ -417,7 +419,7 @@ export class Pipeline<Request> implements Session {
     while (this.slots.first?.response != null || this.passBlocked()) {
       const slot = this.slots.first!
       if (slot.shared !== undefined) {
-        const rest = slot.response!
+        const rest = slot.response as Buffer
         if (!this.memory.mayCopyShared) {
           this.isSharedDue = true
           if (this.unsentBytes + bytes > 0) break
@@ -437,18 +439,19 @@ export class Pipeline<Request> implements Session {
         callbacks ??= []
         callbacks.push(slot.onWritten)
       }
-      responses = appended(responses, slot.response!)
-      bytes += slot.response!.length
+      const response = slot.response!
+      if (Array.isArray(response)) responses.push(...response)
+      else responses = appended(responses, response)
+      bytes += sizeOf(response)
       requestBytes += slot.requestBytes
     }
     if (responses.length === 0) return
     this.waitingBytes -= bytes
     this.memory.add(-requestBytes)
-    this.write(
-      responses.length === 1 ? responses[0]! : Buffer.concat(responses, bytes),
-      null,
-      mayCallBack && callbacks === null,
-    )
+    const isAtOnce = mayCallBack && callbacks === null
+    if (responses.length === 1) this.write(responses[0]!, null, isAtOnce)
+    else if (bytes < referencedBytesMin) this.write(Buffer.concat(responses, bytes), null, isAtOnce)
+    else this.writeParts(responses)
     if (callbacks !== null) for (const run of callbacks) run()
   }
 
@@ -465,10 +468,18 @@ export class Pipeline<Request> implements Session {
     return true
   }
 
+  private writeParts(parts: readonly Buffer[]): void {
+    const { socket } = this.connection
+    socket.cork()
+    for (const part of joinSmall(parts)) this.write(part, null)
+    socket.uncork()
+  }
+
   /** The bytes are already charged. With `mayCallBack`, the write may finish before it returns, and the caller must then `advance`. */
   private write(bytes: Buffer, onSent: (() => void) | null, mayCallBack = false): void {
-    const { socket } = this.connection
-    if (bytes.length === 0 || !socket.writable) {
+    const { socket, isForceClosed } = this.connection
+    // A socket that is closed by force stays writable for a turn, and TLS would copy the bytes.
+    if (bytes.length === 0 || !socket.writable || isForceClosed) {
       this.memory.addResponse(-bytes.length)
       onSent?.()
       return

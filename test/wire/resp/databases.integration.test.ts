@@ -115,6 +115,20 @@ describe('databases on two nodes', () => {
       assert.deepEqual(await send(`SELECT 1; ${lines.join('; ')}`), ['OK', ...replies])
   })
 
+  it('sends a large value as it was read, although later commands change it before it is sent', async t => {
+    for (const node of [0, 1]) {
+      const redis = new Redis({ host: '127.0.0.1', port: portOf(node), db: 1 })
+      t.after(() => redis.disconnect())
+      const value = Buffer.alloc(2 * 1024 * 1024, 'a')
+      await redis.set('page', value)
+      const reads = Array.from({ length: 8 }, (_, i) =>
+        Promise.all([redis.getexBuffer('page'), redis.setrange('page', value.length - 1 - i, 'b')]),
+      )
+      for (const [i, [read]] of (await Promise.all(reads)).entries())
+        assert.ok(read!.equals(value.fill('b', value.length - i)), `read ${i}`)
+    }
+  })
+
   it('hides keys from a pipelined scan as from any other', async () => {
     await first('SELECT 1; SET a 1; SET b 1')
     const send = await logIn('one')
