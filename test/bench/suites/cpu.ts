@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { median } from '../../../src/bench/against/ratio.ts'
 import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import type { BenchPlan } from '../../../src/bench/ports.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
 import { portOfAddress } from '../../lib/redis-failover.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { cellText } from './markdown.ts'
@@ -25,9 +26,13 @@ export interface Run {
   readonly measured: Window
 }
 
+/** The speed of a shared machine can halve within a minute, so the builds take turns of about this length. */
+const turnMs = 1_000
+
 type Build = readonly [name: Run['build'], mainPath: string]
 /** Lets the load run for this long, and returns the number of operations. */
 type Load = (durationMs: number) => Promise<number>
+type Started = readonly [build: Run['build'], cluster: OwnCluster, load: Load]
 type Part = <Result>(
   context: Context,
   cluster: OwnCluster,
@@ -51,15 +56,24 @@ function keys(plan: Partial<BenchPlan>): Part {
 
 const job: Part = async ({ signal }, cluster, use) => {
   const port = portOfAddress((await leaderOfQueue(cluster, 1, queueName)).address)
-  return await whileJobsRun({ port, db: 1 }, signal, async completed => {
+  let turn = deferred<void>()
+  turn.resolve()
+  const observe = async (completed: () => number) => {
     // The clients first connect and send their scripts.
     while (completed() === 0) await sleep(10, null, { signal })
+    turn = deferred<void>()
+    let counted = completed()
     return await use(async durationMs => {
-      const before = completed()
+      turn.resolve()
       await sleep(durationMs, null, { signal })
-      return completed() - before
-    })
-  })
+      turn = deferred<void>()
+      // The jobs in flight count toward the next turn.
+      const before = counted
+      counted = completed()
+      return counted - before
+    }).finally(() => turn.resolve())
+  }
+  return await whileJobsRun({ port, db: 1 }, signal, observe, () => turn.promise)
 }
 
 const parts: Readonly<Record<string, Part>> = {
@@ -74,7 +88,7 @@ export const cpuParts = Object.keys(parts)
 export const cpu: Suite = {
   name: 'cpu',
   summary: 'CPU time per SET, GET and BullMQ job, by thread, compared with --baseline',
-  spaceNeeded: () => spaceNeeded(3),
+  spaceNeeded: () => spaceNeeded(6),
   limitMs: 4 * 3_600_000,
   async run(context) {
     const { options, program, print } = context
@@ -82,14 +96,13 @@ export const cpu: Suite = {
     if (options.baselinePath !== null) builds.push(['baseline', options.baselinePath])
     const runs: Run[] = []
     for (let round = 1; round <= options.cpuRounds; round++) {
-      // The order alternates, so that a machine that speeds up or slows down favors neither build.
+      // The order alternates, so that starting first favors neither build.
       const ordered = round % 2 === 1 ? builds : builds.toReversed()
       for (const part of options.cpuParts)
-        for (const group of options.isCpuTogether ? [ordered] : ordered.map(build => [build]))
-          for (const run of await runTogether(context, part, group)) {
-            runs.push(run)
-            print(`round ${round}, ${part}, ${run.build}: ${cellText(run.measured.totalUs)} µs per operation`)
-          }
+        for (const run of await runRound(context, part, ordered)) {
+          runs.push(run)
+          print(`round ${round}, ${part}, ${run.build}: ${cellText(run.measured.totalUs)} µs per operation`)
+        }
     }
     const seconds = (ms: number) => `${cellText(ms / 1_000)} s`
     return {
@@ -100,28 +113,24 @@ export const cpu: Suite = {
           `${seconds(options.cpuWarmUpMs)}. A ratio is the median of the rounds' ratios, with their range in parentheses.`,
         'The load is a closed loop with 64 calls, 256 pipelined calls or 100 jobs in flight. The V8 threads compile and collect ' +
           'garbage, and the libuv threads read and write files.',
-        ...(options.isCpuTogether
-          ? ['The builds ran at the same time, so each had half of the machine.']
-          : []),
+        `The builds take turns of ${seconds(turnMs)}. A cluster's CPU time includes what it spends between its turns.`,
       ],
       data: runs,
     }
   },
 }
 
-/** Starts a cluster of each build, and then measures all of them at the same time. */
-async function runTogether(
+/** Starts a cluster of each build, and then measures them in turns. */
+async function runRound(
   context: Context,
   part: string,
   [next, ...later]: readonly Build[],
-  started: readonly (readonly [Run['build'], OwnCluster, Load])[] = [],
+  started: readonly Started[] = [],
 ): Promise<Run[]> {
   const { options, program } = context
   if (next === undefined) {
-    const windows = (durationMs: number) =>
-      Promise.all(started.map(([, cluster, load]) => windowOf(cluster, load, durationMs)))
-    const warmUps = await windows(options.cpuWarmUpMs)
-    const measured = await windows(options.cpuMs)
+    const warmUps = await windowsOf(started, options.cpuWarmUpMs)
+    const measured = await windowsOf(started, options.cpuMs)
     return started.map(([build], i) => ({ part, build, warmUp: warmUps[i]!, measured: measured[i]! }))
   }
   const [build, mainPath] = next
@@ -132,19 +141,28 @@ async function runTogether(
   }
   return await withCluster(own, {}, cluster =>
     parts[part]!(context, cluster, load =>
-      runTogether(context, part, later, [...started, [build, cluster, load]]),
+      runRound(context, part, later, [...started, [build, cluster, load]]),
     ),
   )
 }
 
-async function windowOf(cluster: OwnCluster, load: Load, durationMs: number): Promise<Window> {
-  const before = usageOf(cluster)
-  const operations = await load(durationMs)
-  if (operations === 0) throw new Error(`no operation has finished in ${durationMs} ms`)
-  return {
-    ...perOperation(before, usageOf(cluster), operations),
-    perSecond: (1_000 * operations) / durationMs,
-  }
+async function windowsOf(started: readonly Started[], durationMs: number): Promise<Window[]> {
+  const sides = started.map(([, cluster, load]) => ({
+    cluster,
+    load,
+    before: usageOf(cluster),
+    operations: 0,
+  }))
+  const turns = Math.ceil(durationMs / turnMs)
+  for (let turn = 0; turn < turns; turn++)
+    for (const side of sides) side.operations += await side.load(durationMs / turns)
+  return sides.map(({ cluster, before, operations }) => {
+    if (operations === 0) throw new Error(`no operation has finished in ${durationMs} ms`)
+    return {
+      ...perOperation(before, usageOf(cluster), operations),
+      perSecond: (1_000 * operations) / durationMs,
+    }
+  })
 }
 
 /** `runs` must be in the order of their rounds. */

@@ -137,8 +137,8 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --kafka-parts compressed,records,partitions
                                 parts of the kafka-cost suite
   --cpu-parts ${cpuParts.join(',')}
-                                parts of the cpu suite, which needs Linux; --cpu-rounds 7 runs of --cpu-duration 10s,
-                                each after --cpu-warm-up 15s; --cpu-together runs the two builds at the same time
+                                parts of the cpu suite, which needs Linux; --cpu-rounds 6 runs of --cpu-duration 10s,
+                                each after --cpu-warm-up 15s
   --baseline COMMIT             a commit, or the main.js of a build, that the cpu, collections and kafka-cost suites also measure
   --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
@@ -217,17 +217,16 @@ const { values: flags, positionals } = parseArgs({
     'cold-iops': { type: 'string', default: '3000' },
     'kafka-parts': { type: 'string', default: kafkaParts.join(',') },
     'cpu-parts': { type: 'string', default: cpuParts.join(',') },
-    'cpu-rounds': { type: 'string', default: '7' },
+    'cpu-rounds': { type: 'string', default: '6' },
     'cpu-warm-up': { type: 'string', default: '15s' },
     'cpu-duration': { type: 'string', default: '10s' },
-    'cpu-together': { type: 'boolean', default: false },
     baseline: { type: 'string', default: '' },
     limit: { type: 'string', default: '' },
     out: { type: 'string', default: 'docs/plots' },
     help: { type: 'boolean', default: false },
   },
 })
-type Flag = Exclude<keyof typeof flags, 'help' | 'out' | 'cpu-together'>
+type Flag = Exclude<keyof typeof flags, 'help' | 'out'>
 
 const limitMsDefault = 30 * 60_000
 
@@ -272,7 +271,6 @@ function optionsOf(): SuiteOptions {
     floorPath: flags.floor === '' ? null : resolve(flags.floor),
     baselinePath: flags.baseline === '' ? null : baselineOf(flags.baseline),
     cpuParts: flags['cpu-parts'].split(','),
-    isCpuTogether: flags['cpu-together'],
     cpuRounds: one('cpu-rounds'),
     cpuWarmUpMs: one('cpu-warm-up', parseDuration),
     cpuMs: one('cpu-duration', parseDuration),

@@ -88,6 +88,7 @@ export async function whileJobsRun<Result>(
   { port, db }: Pick<Side, 'port' | 'db'>,
   signal: AbortSignal,
   observe: (completed: () => number) => Promise<Result>,
+  beforeJob?: () => Promise<void>,
 ): Promise<Result> {
   const connection = { host: '127.0.0.1', port, db }
   const queue = new Queue(queueName, { connection, defaultJobOptions: { removeOnComplete: true } })
@@ -101,6 +102,7 @@ export async function whileJobsRun<Result>(
   })
   const produce = async (producer: number) => {
     while (!isOver) {
+      await beforeJob?.()
       const done = new Promise<void>(resolve => (wakers[producer] = resolve))
       await queue.add('job', { producer, payload })
       await done

@@ -31,7 +31,6 @@ export interface SuiteOptions {
   readonly cpuRounds: number
   readonly cpuWarmUpMs: number
   readonly cpuMs: number
-  readonly isCpuTogether: boolean
   readonly kafkaParts: readonly string[]
   readonly inFlight: readonly number[]
   readonly nodes: readonly number[]
