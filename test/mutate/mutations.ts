@@ -422,8 +422,8 @@ export const mutations: readonly Mutation[] = [
     name: 'waiting-write-overtakes',
     reason:
       'A write that waits at the leader is applied before the retry of an earlier one that Raft has dropped.',
-    file: 'src/shard/writes/writes.ts',
-    find: 'this.rejectQueued(this.replica.notLeader())',
+    file: 'src/node/routing/call-order.ts',
+    find: 'this.queue.retries++',
     replace: '',
   },
   {

@@ -13,8 +13,8 @@ type Barrier = Map<number, Ticket>
  *
  * A call starts once its predecessors on the shard have settled, and takes the calls that wait behind it along in its batch
  * (call-batch.ts). Two kinds of calls need not wait at all:
- * - Plain writes to a locally led shard. The replica's queue and the Raft log preserve their order, and a
- *   leader change that rejects one also rejects all later ones.
+ * - Plain writes to a locally led shard. The replica's queue and the Raft log preserve their order. If one
+ *   must be sent again, those behind it are withdrawn, as in a batch.
  * - Consecutive reads of one replica, because this stream changes nothing between them. The replica
  *   usually serves them in order. A read that has overtaken another is repeated (ordered-reads.ts).
  *
@@ -80,6 +80,7 @@ export class CallOrder {
         lastOther: null,
         revision: 0,
         unversioned: 0,
+        retries: 0,
       }
       this.queues.add(queue)
     }
@@ -143,6 +144,7 @@ interface ShardQueue {
   revision: number
   /** The number of settled reads that have seen an unknown revision. */
   unversioned: number
+  retries: number
 }
 
 const bucketCount = 64
@@ -257,8 +259,19 @@ export class Ticket {
       ticket.held?.resolve()
   }
 
+  /**
+   * Returns `Write.isWithdrawn` for a write that starts before its predecessors have settled. A leader can reject one of them and
+   * stay in office, while this write still waits there for a lock, for its rows or for space in the log.
+   */
+  withdrawal(): () => boolean {
+    const { queue } = this
+    const { retries } = queue
+    return () => queue.retries !== retries
+  }
+
   /** Prepares a retry, which must wait for all predecessors and may no longer be overtaken. */
   retry(): Promise<void> | null {
+    this.queue.retries++
     if (!this.isBlocking) this.queue.blocking++
     this.isBlocking = true
     if (!this.isOther) this.stopReads()

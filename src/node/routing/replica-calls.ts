@@ -28,7 +28,7 @@ export interface ReplicaCallsOptions {
   readonly fitted: (located: LocatedCall, outcome: CallOutcome) => CallOutcome
 }
 
-/** What ties a call to the others of its batch. */
+/** What ties a call to the others of its batch or pipeline. */
 type Position = Pick<Write, 'isWithdrawn' | 'onComputed' | 'orderKey'>
 
 const proposalFailures: readonly ErrorKind[] = ['unavailable', 'outcome_unknown', 'exhausted', 'data_loss']

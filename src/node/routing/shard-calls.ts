@@ -150,19 +150,27 @@ export class ShardCalls {
       return
     }
     // Fast path without a promise: the replica is local and there is nothing to wait for.
-    this.local.start(replica, located, outcome => {
+    const settle = (outcome: CallOutcome) => {
       if (
         outcome.status !== 'applied' ||
         (isReading && ticket?.isInOrder(outcome.result.revision) === false)
       ) {
         located.outcome = outcome
+        // This reaches `ticket.retry` without yielding, so the later writes are withdrawn before the replica looks at them.
         void this.runInOrder(located, ticket).then(done)
       } else {
         if (isReading) ticket?.noteRead(outcome.result.revision)
         ticket?.leave()
         done(outcome)
       }
-    })
+    }
+    const isBehindWrites = !isReading && ticket?.isFirst === false
+    this.local.start(
+      replica,
+      located,
+      settle,
+      isBehindWrites ? { isWithdrawn: ticket.withdrawal() } : undefined,
+    )
   }
 
   /** Whether the local follower can serve the call. A caller that routes by itself is sent to the leader instead. */

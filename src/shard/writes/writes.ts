@@ -149,11 +149,7 @@ export class Writes {
     if (raft.proposeAll(entries.map(({ data }) => data)) === 'ok') {
       let index = raft.lastIndex - entries.length
       for (const { items } of entries) this.noteProposed(++index, items)
-    } else {
-      for (const { items } of entries) reject(items, this.replica.notLeader())
-      // A transfer of leadership may be aborted. The writes that still wait would then overtake the retries of these.
-      this.rejectQueued(this.replica.notLeader())
-    }
+    } else for (const { items } of entries) reject(items, this.replica.notLeader())
     budget.bytesLeft -= raft.uncommittedBytes - before
   }
 
@@ -248,8 +244,6 @@ export class Writes {
         write.settle({ ok: false, error, isDefinite: true })
       }
     }
-    // These writes are retried, so those that still wait must not overtake them.
-    if (context === null) this.rejectQueued(replica.clockUnknown())
     return entries
   }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import { before, describe, it } from 'node:test'
+import { before, describe, it, mock } from 'node:test'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
 import { batchLimits } from '../../../src/node/routing/call-batch.ts'
@@ -82,6 +82,23 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
         )
       }
     })
+
+  it('keeps a write that waits for a lock behind the retry of an earlier one', async () => {
+    const cluster = new SimCluster(3, { isWatched: true, shardCount: 2 })
+    assert.ok(await cluster.boot(1))
+    const { world, machines } = cluster
+    const [leader, order] = [machines[0]!, new CallOrder()]
+    const replica = leader.node!.host.group(0)!
+    const [locked, key] = [keyIn(0, 2), `{${keyIn(0, 2)}}free`]
+    send(leader, callOf('MSET', locked, 'second', keyIn(1, 2), 'v'))
+    assert.ok(await world.run(world.nowMs + 1_000, () => replica.locks.size > 0))
+    // Raft drops one proposal, as during a transfer of leadership that is then aborted.
+    mock.method(replica.raft, 'proposeAll', () => 'transferring', { times: 1 })
+    const calls = [callOf('SET', key, 'first'), callOf('RENAME', locked, key), callOf('GET', key)]
+    const sent = calls.map(call => send(leader, { ...call, order }))
+    await settle(cluster, sent)
+    assert.equal(sent[2]!.text, 'second')
+  })
 
   it('does not run an EVALSHA with the body of an EVAL behind it', async () => {
     const scene = sceneOf('later body')
