@@ -205,10 +205,10 @@ export class Archiver {
       compresses,
       identity: { cluster_id: source.clusterId, archive_id: id, writer, nonce },
       format: () => (mayMerge() ? archiveFormat : 1),
-      onStored: (name, run, block) => {
-        this.lastStored = { run, throughMs: block.throughMs }
+      onStored: (name, header, block) => {
+        this.lastStored = { run: header.run, throughMs: block.throughMs }
         this.isContested = false
-        if (mayMerge()) onStored(name, run, block)
+        if (mayMerge()) onStored(name, header, block)
       },
     })
   }

@@ -5,6 +5,7 @@
  * listing always has one or the other. The newest file is never merged, because its successor's name is the fence.
  */
 
+import { crc32 } from '@node-rs/crc32'
 import { isError } from '../errors.ts'
 import { emptyBytes } from '../lib/bytes.ts'
 import { inParallel } from '../lib/in-parallel.ts'
@@ -17,6 +18,7 @@ import {
   type Block,
   encodeBlock,
   encodeHeader,
+  type Header,
   isAppended,
   readBlocks,
   readHeader,
@@ -44,9 +46,17 @@ export interface MergerOptions {
 interface Known {
   /** Null if the file cannot be merged. */
   readonly run: string | null
+  /** The checksum of the positions at which it starts. */
+  readonly start?: number
   /** The block of a round without entries, which need not be read again. */
   readonly idle?: Block
 }
+
+const checksumOf = ({ run, positions }: Pick<Header, 'run' | 'positions'>) =>
+  crc32(`${run} ${positions.map(({ index }) => index).join()}`)
+
+/** A file does not start where the one before it ends. */
+class Discontinuity extends Error {}
 
 export class Merger {
   /** The error of each file that was found damaged, by name. */
@@ -60,11 +70,16 @@ export class Merger {
   }
 
   /** Call it for each file that this process stores while merging is allowed. An idle cluster then reads almost nothing. */
-  noteStored(name: string, run: string, block: Block): void {
+  noteStored(name: string, header: Header, block: Block): void {
+    const { run } = header
     // Storage that was emptied has the same names again, in another run.
     if (run !== this.run) this.known.clear()
     this.run = run
-    this.known.set(name, block.slices.length === 0 ? { run, idle: block } : { run })
+    this.known.set(name, {
+      run,
+      start: checksumOf(header),
+      ...(block.slices.length === 0 && { idle: block }),
+    })
   }
 
   /** One pass over a new listing. Calls must not overlap. It stops early unless `isWanted`, and throws if the storage fails. */
@@ -114,7 +129,7 @@ export class Merger {
     await inParallel(unknown, headersAtOnce, file =>
       this.reading(file, async () => {
         const { header } = await this.opened(file)
-        this.known.set(file.name, { run: isAppended(header) ? null : header.run })
+        this.known.set(file.name, { run: isAppended(header) ? null : header.run, start: checksumOf(header) })
       }),
     )
     const runOf = (file: ListedFile) => (isSmall(file) ? (this.known.get(file.name)?.run ?? null) : null)
@@ -147,12 +162,16 @@ export class Merger {
         await append(encodeHeader({ ...header, format: archiveFormat }))
         // Consecutive blocks without entries are reduced to the last, so a roll-forward stops in front of the same entries.
         let idle: Block | null = null
+        const end = { run: header.run, positions: [...header.positions] }
         for (current of group) {
+          // A late request of a writer can create a file under a number that has been pruned, with other entries than the original.
+          if (checksumOf(end) !== this.known.get(current.name)?.start) throw new Discontinuity()
           const known = idleOf(current)
           const blocks = known
             ? [known]
             : readBlocks(storage, withHeader(current, header), read(unread.indexOf(current)))
           for await (const block of blocks) {
+            for (const { log, last } of block.slices) end.positions[log] = last
             const isIdle: boolean = block.slices.length === 0
             if (!isIdle)
               for (const each of idle === null ? [block] : [idle, block]) await append(encodeBlock(each))
@@ -163,7 +182,12 @@ export class Merger {
         await append(emptyBytes)
       })
     }
-    await creating().catch(error => this.noteDamage(current, error))
+    await creating().catch(error => {
+      if (!(error instanceof Discontinuity)) return this.noteDamage(current, error)
+      // The next pass merges without the late file, which no backup needs. A new run may have cleared `known` instead.
+      const late = group[group.indexOf(current) - 1] ?? current
+      if (this.known.has(current.name)) this.known.set(late.name, { run: null })
+    })
   }
 
   private async opened(file: ListedFile): Promise<ArchiveFile> {

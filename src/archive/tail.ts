@@ -24,7 +24,7 @@ export interface TailOptions {
   /** The fields that all files of this writer share. */
   readonly identity: Required<Pick<Header, 'cluster_id' | 'archive_id' | 'writer' | 'nonce'>>
   readonly format: () => number
-  readonly onStored: (name: string, run: string, block: Block) => void
+  readonly onStored: (name: string, header: Header, block: Block) => void
 }
 
 /** Another process has added to the archive, or may have. */
@@ -135,7 +135,7 @@ export class Tail {
     this.sequence = sequence
     this.lastWriter = identity
     this.lastBytes = bytes
-    onStored(fileName(sequence), run, block)
+    onStored(fileName(sequence), header, block)
   }
 }
 

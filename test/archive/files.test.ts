@@ -202,6 +202,22 @@ describe('merging', () => {
     )
   })
 
+  for (const isNoticed of [true, false])
+    it(`leaves out a late file under a pruned number, ${isNoticed ? 'after' : 'without'} a pass in between`, async () => {
+      const { store, storage, merge, merger, names, write, backUp, found } = await setUp()
+      await write(7)
+      const base = backUp()
+      const { files } = (await found()).spans[0]!
+      const { name, header } = files[3]!
+      await storage.remove(files.slice(0, 4).map(each => each.name))
+      if (isNoticed) await merge()
+      store.objects.set(folder + name, await fileWith(header, { throughMs: header.through_ms, slices: [] }))
+      await write(12)
+      for (const _ of ['notices', 'creates', 'deletes']) await merge()
+      assert.deepEqual((await found(true, [base])).problems, [])
+      assert.deepEqual([names().slice(0, 2), merger.damaged.size], [[name, fileName(5, 14)], 0])
+    })
+
   it('continues past a file that cannot be deleted', async () => {
     const { store, merge, names, write } = await setUp()
     await write(25)
