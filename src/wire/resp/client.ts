@@ -234,6 +234,7 @@ export class RespClient implements PipelineProtocol<Request> {
       // A blocking command runs alone, so a change of `blocks` is its own. Its wait is not latency.
       if (request.kind === 'command')
         this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs, trace)
+      // After a forced close the pipeline writes nothing more, so no later reply can be taken for this one.
       respond(this.encode(value, isSilent || this.connection.isForceClosed))
     }
     if (result instanceof KeyCall) result.onReply = reply
