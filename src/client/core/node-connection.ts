@@ -31,8 +31,8 @@ export type UnaryMethod<Request, Response> = (
 ) => ClientUnaryCall
 export type StreamMethod<Request, Response> = (request: Request) => ClientReadableStream<Response>
 
-/** A node that accepts no connection within this time counts as stopped or partitioned, and another one is tried. */
-const connectMsMax = 1_500
+/** How long a failed connect stands for the state of the node. */
+const failureMsMax = 100
 /** A reply is at most 65 MiB, and its encoding adds overhead. */
 const messageBytesMax = 80 * 2 ** 20
 /** HTTP/2's default window would cost a round trip per 64 KiB, which is too slow for a stream of records. */
@@ -50,6 +50,7 @@ export class NodeConnection {
   private readonly stubs = new Map<Stub<unknown>, unknown>()
   private connecting: Promise<boolean> | null = null
   private isLeft = false
+  private readonly dialedMs = performance.now()
 
   constructor(address: string, { credentials, authorization }: Security, userAgent: string) {
     this.interceptors = authorization === null ? [] : [headerInterceptor('authorization', authorization)]
@@ -76,10 +77,22 @@ export class NodeConnection {
     return this.channel.getConnectivityState(false) === connectivityState.READY
   }
 
+  /**
+   * True if only a new connection can tell whether the node is still down. After a failed connect, grpc-js fails every call
+   * until its own next attempt, and keeps the address of a name for 30 s.
+   */
+  get isOutdated(): boolean {
+    return (
+      !this.isLeft &&
+      this.channel.getConnectivityState(false) === connectivityState.TRANSIENT_FAILURE &&
+      performance.now() - this.dialedMs >= failureMsMax
+    )
+  }
+
   /** Returns false if the connection is refused or times out. Concurrent callers resume in the order they called. */
-  ready(): Promise<boolean> {
+  ready(timeoutMs: number): Promise<boolean> {
     if (this.isReady) return Promise.resolve(true)
-    this.connecting ??= this.connect().finally(() => {
+    this.connecting ??= this.connect(timeoutMs).finally(() => {
       this.connecting = null
     })
     return this.connecting
@@ -115,6 +128,7 @@ export class NodeConnection {
 
   /** Closes even with calls in flight. It does so outside the connection's callbacks; see `CommandStream.cancel`. */
   close(): void {
+    this.isLeft = true
     setImmediate(() => this.channel.close())
   }
 
@@ -124,8 +138,8 @@ export class NodeConnection {
     this.credentials.suspend(this.openCalls > 0 && this.openCalls === this.backgroundCalls)
   }
 
-  private async connect(): Promise<boolean> {
-    const deadline = Date.now() + connectMsMax
+  private async connect(timeoutMs: number): Promise<boolean> {
+    const deadline = Date.now() + timeoutMs
     for (;;) {
       const state = this.channel.getConnectivityState(true)
       if (state === connectivityState.READY) return true

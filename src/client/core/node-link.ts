@@ -28,6 +28,10 @@ const readStreams = 4
 const retiredStreamsMax = 8
 /** How long an unresponsive node is avoided. The time doubles with each consecutive failure. */
 const suspectMs = { min: 1_000, max: 10_000 }
+/** A node that accepts no connection within this time counts as stopped or partitioned, and another one is tried. */
+const connectMsMax = 1_500
+/** The same for a node that was down, because a connect to a missing host takes seconds to fail. It continues in the background. */
+const reconnectMsMax = 100
 /** A node accepts 1,000 calls per connection. Further calls would wait forever behind the long-lived ones. */
 const openCallsMax = 500
 /** A connection that has pending requests and stays silent for this long is abandoned. */
@@ -62,6 +66,7 @@ export class NodeLink {
   /** The calls that wait on a connection share the PING in flight. */
   private readonly pings = new Map<NodeConnection, Promise<boolean>>()
   private nextRead = 0
+  private connectMs = connectMsMax
   private suspectMs = suspectMs.min
   /** The time of the last response or successful connect, from `performance.now()`. */
   private lastContactMs = Number.NEGATIVE_INFINITY
@@ -112,12 +117,17 @@ export class NodeLink {
     this.lastContactMs = performance.now()
     this.silentSinceMs = Number.POSITIVE_INFINITY
     this.suspectMs = suspectMs.min
+    this.connectMs = connectMsMax
   }
 
   /** Returns false if the connection is refused or times out. */
   async ready(): Promise<boolean> {
     if (this.isReady) return true
-    const isReady = await this.connection.ready()
+    if (this.connection.isOutdated) {
+      this.redial()
+      this.connectMs = reconnectMsMax
+    }
+    const isReady = await this.connection.ready(this.connectMs)
     if (isReady) {
       this.lastContactMs = performance.now()
       this.silentSinceMs = Number.POSITIVE_INFINITY
@@ -245,6 +255,9 @@ export class NodeLink {
     method: (service: Service) => StreamMethod<Request, Response>,
     request: Request,
   ): ClientReadableStream<Response> {
+    const outdated = this.followed.filter(each => each.isOutdated)
+    for (const each of outdated) each.leave()
+    this.followed = this.followed.filter(each => !outdated.includes(each))
     let connection = this.followed.find(each => each.openCalls < openCallsMax)
     if (connection === undefined) {
       connection = this.dial()

@@ -1,0 +1,63 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { describe, it, type TestContext } from 'node:test'
+import { Client, experimental, status } from '@grpc/grpc-js'
+import { engineDefaults } from '../../../src/client/core/engine-options.ts'
+import { NodeLink } from '../../../src/client/core/node-link.ts'
+import { securityOf } from '../../../src/client/core/tls.ts'
+import { eventually } from '../../lib/cluster-harness.ts'
+import { FakeNodes } from '../fake-nodes.ts'
+
+const waitMsMax = 10_000
+const same = (bytes: Buffer) => bytes
+const unknownMethod = (client: Client) => (request: Buffer) =>
+  client.makeServerStreamRequest('/test.Test/Unknown', same, same, request)
+
+/** Returns a link to a stopped node. The pause of grpc-js after a failed connect never ends. */
+async function start(t: TestContext) {
+  t.mock.method(
+    experimental.BackoffTimeout.prototype as unknown as { runTimer(): void },
+    'runTimer',
+    () => {},
+  )
+  const [node] = (await FakeNodes.start(1)).nodes
+  await node!.close()
+  const security = securityOf(false)
+  const dials = t.mock.method(security.credentials, '_createSecureConnector').mock
+  const link = new NodeLink(node!.address, { security, userAgent: 'test', retry: engineDefaults.retry })
+  t.after(() => Promise.all([link.close(), node!.close()]))
+  return { node: node!, link, dials }
+}
+
+describe('a link to a node that was down', { timeout: 6 * waitMsMax }, () => {
+  it('connects when a call needs it', async t => {
+    const { node, link } = await start(t)
+    assert.equal(await link.ready(), false)
+    await node.listen()
+    await eventually('the link is ready', waitMsMax, () => link.ready())
+  })
+
+  it('opens a stream, although the connection of the last one has failed', async t => {
+    const { node, link } = await start(t)
+    const reachesNode = async () => {
+      const call = link.open(Client, unknownMethod, Buffer.alloc(0))
+      const [error] = await once(call, 'error')
+      return error.code === status.UNIMPLEMENTED
+    }
+    assert.equal(await reachesNode(), false)
+    await node.listen()
+    await eventually('the stream reaches the node', waitMsMax, reachesNode)
+  })
+
+  it('dials at most ten times per second, and not after it has closed', async t => {
+    let nowMs = 0
+    t.mock.method(performance, 'now', () => nowMs)
+    const { link, dials } = await start(t)
+    for (; nowMs < 1_000; nowMs++) assert.equal(await link.ready(), false)
+    const count = dials.callCount()
+    assert.ok(count > 1 && count <= 10, `${count} dials`)
+    link.close()
+    assert.equal(await link.ready(), false)
+    assert.equal(dials.callCount(), count)
+  })
+})
