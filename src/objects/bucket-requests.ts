@@ -23,7 +23,7 @@ const retryMsMax = 5_000
 const patienceMs = 300_000
 /** Bounds a request that makes progress, however slowly. S3 can take minutes to complete a large upload. */
 const requestMsMax = 900_000
-/** What a cancelled command may still spend on cleaning up. */
+/** What a cancelled command may still spend on each step of cleaning up. */
 const cleanUpMsMax = 2_000
 
 export class BucketRequests {
@@ -50,15 +50,18 @@ export class BucketRequests {
     return requests
   }
 
-  /** `what` says what the request does, as in "cannot read NAME". The request must be safe to repeat. Throws StorageError. */
-  async send<Response>(what: string, request: Request<Response>): Promise<Response> {
+  /**
+   * `what` says what the request does, as in "cannot read NAME". The request must be safe to repeat. Throws StorageError.
+   * With `needsCleanUp`, the signal gives an attempt in flight a moment to finish, because the store may perform it anyway.
+   */
+  async send<Response>(what: string, request: Request<Response>, needsCleanUp = false): Promise<Response> {
     const { signal, retryMs = 100 } = this.options
     let untilMs: number | undefined
     for (let attempt = 1, isRenewed = false; ; attempt++) {
       signal?.throwIfAborted()
       const client = this.client.get()
       try {
-        const response = await this.attempt(client, request, requestMsMax, signal)
+        const response = await this.attempt(client, request, requestMsMax, signal, needsCleanUp)
         if (attempt > attemptsMax) this.isWaiting = false
         return response
       } catch (error) {
@@ -91,16 +94,22 @@ export class BucketRequests {
     request: Request<Response>,
     ms: number,
     signal?: AbortSignal,
+    needsCleanUp = false,
   ) {
     const limit = new AbortController()
     const abort = () => limit.abort()
-    const timer = setTimeout(abort, ms)
-    signal?.addEventListener('abort', abort)
+    let timer = setTimeout(abort, ms)
+    const onSignal = () => {
+      clearTimeout(timer)
+      if (needsCleanUp) timer = setTimeout(abort, cleanUpMsMax)
+      else abort()
+    }
+    signal?.addEventListener('abort', onSignal)
     try {
       return await request(await client, { abortSignal: limit.signal })
     } finally {
       clearTimeout(timer)
-      signal?.removeEventListener('abort', abort)
+      signal?.removeEventListener('abort', onSignal)
     }
   }
 

@@ -30,6 +30,7 @@ export class BucketUpload {
   private readonly metadata = { [tokenKey]: randomBytes(16).toString('hex') }
   private buffer = Buffer.allocUnsafeSlow(firstBufferBytes)
   private bufferedBytes = 0
+  private isMultipart = false
   private uploadId: string | null = null
   /** The ETag of each part. */
   private readonly parts: Promise<string>[] = []
@@ -51,7 +52,8 @@ export class BucketUpload {
     } finally {
       const { object, uploadId: UploadId } = this
       if (!isCreated && UploadId !== null) {
-        // S3 would store and bill the parts forever, including one that arrives after the abort.
+        // S3 would store and bill the parts forever, including one that arrives after the abort. In MinIO, not even
+        // a second abort removes that one.
         await Promise.allSettled(this.parts)
         await this.requests.cleanUp((s3, limit) => s3.abortMultipartUpload({ ...object, UploadId }, limit))
       }
@@ -77,6 +79,7 @@ export class BucketUpload {
 
   private async sendPart(): Promise<void> {
     const { object, metadata: Metadata } = this
+    this.isMultipart = true
     this.uploadId ??= (
       await this.send((s3, limit) => s3.createMultipartUpload({ ...object, Metadata }, limit))
     ).UploadId!
@@ -130,6 +133,6 @@ export class BucketUpload {
   }
 
   private send<Response>(request: Request<Response>): Promise<Response> {
-    return this.requests.send(`write ${this.name}`, request)
+    return this.requests.send(`write ${this.name}`, request, this.isMultipart)
   }
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, beforeEach, describe, it } from 'node:test'
+import { setTimeout as pause } from 'node:timers/promises'
 import { BucketStore } from '../../src/objects/bucket.ts'
 import type { BucketOptions } from '../../src/objects/bucket-requests.ts'
 import { partBytesOf } from '../../src/objects/bucket-upload.ts'
@@ -115,7 +116,7 @@ describe('a bucket behind a proxy', { skip: missingS3('minio') }, () => {
     await assertNoUpload('a')
 
     const cancel = new AbortController()
-    proxy.rule = inTurn('UploadPart', passing, () => {
+    proxy.rule = inTurn('UploadPart', 'stall', () => {
       cancel.abort(new Error('cancelled'))
       return 'stall'
     })
@@ -123,6 +124,24 @@ describe('a bucket behind a proxy', { skip: missingS3('minio') }, () => {
     await assertNoUpload('a')
     assert.equal(countOf('AbortMultipartUpload'), 2)
   })
+
+  for (const operation of ['CreateMultipartUpload', 'UploadPart']) {
+    it(`aborts a cancelled upload only after the response to ${operation}`, async () => {
+      const cancel = new AbortController()
+      let earlyAborts: number | undefined
+      const slow: Rule = async (_, forward) => {
+        const reply = await forward()
+        cancel.abort(new Error('cancelled'))
+        await pause(100)
+        earlyAborts = countOf('AbortMultipartUpload')
+        return reply
+      }
+      proxy.rule = inTurn(operation, slow, { status: 200 })
+      await assert.rejects(put(open({ signal: cancel.signal }), 'a', large), /cancelled/)
+      assert.deepEqual([earlyAborts, countOf('AbortMultipartUpload')], [0, 1])
+      await assertNoUpload('a')
+    })
+  }
 
   it('repeats a read or a listing whose response stalls or is truncated', { timeout: 60_000 }, async () => {
     const content = 'content'.repeat(1_000)
