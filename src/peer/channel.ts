@@ -17,6 +17,7 @@ import {
 import { peerHeader } from '../auth/peer-proof.ts'
 import { encodedBytesMax } from '../commands/machine/call-codec.ts'
 import { type RemoteError, RoundhouseError } from '../errors.ts'
+import { HandshakeLimit } from '../net/grpc/handshake-limit.ts'
 import { remoteErrorOf } from '../net/grpc/status.ts'
 
 export const channelOptions = {
@@ -71,7 +72,7 @@ export class Channel {
     this.now = now
     this.idleSinceMs = now()
     this.createdAtMs = now()
-    this.client = new Client(address, credentials, channelOptions)
+    this.client = new Client(address, new HandshakeLimit(credentials), channelOptions)
     this.watch()
   }
 

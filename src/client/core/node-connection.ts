@@ -12,6 +12,7 @@ import {
   type ServiceError,
 } from '@grpc/grpc-js'
 import { headerInterceptor } from '../../net/grpc/call-header.ts'
+import { HandshakeLimit } from '../../net/grpc/handshake-limit.ts'
 import { SocketRefs } from './socket-refs.ts'
 import type { Security } from './tls.ts'
 
@@ -31,8 +32,8 @@ export type UnaryMethod<Request, Response> = (
 ) => ClientUnaryCall
 export type StreamMethod<Request, Response> = (request: Request) => ClientReadableStream<Response>
 
-/** How long a failed connect stands for the state of the node. */
-const failureMsMax = 100
+/** A failed connection that is younger than this is not replaced, which limits the rate of dials. */
+const ageMsMin = 100
 /** A reply is at most 65 MiB, and its encoding adds overhead. */
 const messageBytesMax = 80 * 2 ** 20
 /** HTTP/2's default window would cost a round trip per 64 KiB, which is too slow for a stream of records. */
@@ -55,7 +56,7 @@ export class NodeConnection {
   constructor(address: string, { credentials, authorization }: Security, userAgent: string) {
     this.interceptors = authorization === null ? [] : [headerInterceptor('authorization', authorization)]
     this.address = address
-    this.credentials = new SocketRefs(credentials)
+    this.credentials = new SocketRefs(new HandshakeLimit(credentials))
     this.channel = new Channel(address, this.credentials, {
       'grpc.primary_user_agent': userAgent,
       'grpc.max_receive_message_length': messageBytesMax,
@@ -85,7 +86,7 @@ export class NodeConnection {
     return (
       !this.isLeft &&
       this.channel.getConnectivityState(false) === connectivityState.TRANSIENT_FAILURE &&
-      performance.now() - this.dialedMs >= failureMsMax
+      performance.now() - this.dialedMs >= ageMsMin
     )
   }
 

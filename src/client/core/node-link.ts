@@ -30,8 +30,11 @@ const retiredStreamsMax = 8
 const suspectMs = { min: 1_000, max: 10_000 }
 /** A node that accepts no connection within this time counts as stopped or partitioned, and another one is tried. */
 const connectMsMax = 1_500
-/** The same for a node that was down, because a connect to a missing host takes seconds to fail. It continues in the background. */
-const reconnectMsMax = 100
+/**
+ * A node that was down gets only this much more than its longest connect so far, because a connect to a missing host takes
+ * seconds to fail. It continues in the background.
+ */
+const reconnectMarginMs = 100
 /** A node accepts 1,000 calls per connection. Further calls would wait forever behind the long-lived ones. */
 const openCallsMax = 500
 /** A connection that has pending requests and stays silent for this long is abandoned. */
@@ -67,6 +70,7 @@ export class NodeLink {
   private readonly pings = new Map<NodeConnection, Promise<boolean>>()
   private nextRead = 0
   private connectMs = connectMsMax
+  private longestConnectMs = 0
   private suspectMs = suspectMs.min
   /** The time of the last response or successful connect, from `performance.now()`. */
   private lastContactMs = Number.NEGATIVE_INFINITY
@@ -125,11 +129,13 @@ export class NodeLink {
     if (this.isReady) return true
     if (this.connection.isOutdated) {
       this.redial()
-      this.connectMs = reconnectMsMax
+      this.connectMs = Math.min(connectMsMax, this.longestConnectMs + reconnectMarginMs)
     }
+    const startedMs = performance.now()
     const isReady = await this.connection.ready(this.connectMs)
     if (isReady) {
       this.lastContactMs = performance.now()
+      this.longestConnectMs = Math.max(this.longestConnectMs, this.lastContactMs - startedMs)
       this.silentSinceMs = Number.POSITIVE_INFINITY
     }
     return isReady

@@ -3,20 +3,12 @@
  * and has no option against that, so the channel gets credentials that intercept the references of its sockets.
  */
 import { Socket } from 'node:net'
-import { ChannelCredentials } from '@grpc/grpc-js'
+import { type Connect, ConnectorCredentials } from '../../net/grpc/connector-credentials.ts'
 
-type CreateConnector = ChannelCredentials['_createSecureConnector']
-
-export class SocketRefs extends ChannelCredentials {
-  private readonly credentials: ChannelCredentials
+export class SocketRefs extends ConnectorCredentials {
   /** The sockets that grpc-js wants to keep the process alive. */
   private readonly referenced = new Set<Socket>()
   private isSuspended = false
-
-  constructor(credentials: ChannelCredentials) {
-    super()
-    this.credentials = credentials
-  }
 
   /** While the references are suspended, no socket of the channel keeps the process alive. */
   suspend(isSuspended: boolean): void {
@@ -25,25 +17,11 @@ export class SocketRefs extends ChannelCredentials {
     for (const socket of this.referenced) this.apply(socket)
   }
 
-  override _isSecure(): boolean {
-    return this.credentials._isSecure()
-  }
-
-  override _equals(other: ChannelCredentials): boolean {
-    return other === this
-  }
-
-  override _createSecureConnector(...args: Parameters<CreateConnector>): ReturnType<CreateConnector> {
-    const connector = this.credentials._createSecureConnector(...args)
-    return {
-      connect: async socket => {
-        const connected = await connector.connect(socket)
-        this.intercept(connected.socket)
-        return connected
-      },
-      waitForReady: () => connector.waitForReady(),
-      getCallCredentials: () => connector.getCallCredentials(),
-      destroy: () => connector.destroy(),
+  protected override wrap(connect: Connect): Connect {
+    return async socket => {
+      const connected = await connect(socket)
+      this.intercept(connected.socket)
+      return connected
     }
   }
 

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { describe, it, type TestContext } from 'node:test'
 import { Client, experimental, status } from '@grpc/grpc-js'
 import { engineDefaults } from '../../../src/client/core/engine-options.ts'
+import { NodeConnection } from '../../../src/client/core/node-connection.ts'
 import { NodeLink } from '../../../src/client/core/node-link.ts'
 import { securityOf } from '../../../src/client/core/tls.ts'
 import { eventually } from '../../lib/cluster-harness.ts'
@@ -47,6 +48,22 @@ describe('a link to a node that was down', { timeout: 6 * waitMsMax }, () => {
     assert.equal(await reachesNode(), false)
     await node.listen()
     await eventually('the stream reaches the node', waitMsMax, reachesNode)
+  })
+
+  it('waits for it a little longer than an earlier connect has taken', async t => {
+    let nowMs = 0
+    t.mock.method(performance, 'now', () => nowMs)
+    const { link } = await start(t)
+    const { mock } = t.mock.method(NodeConnection.prototype, 'ready')
+    mock.mockImplementationOnce(() => {
+      nowMs += 600
+      return Promise.resolve(true)
+    })
+    assert.deepEqual([await link.ready(), await link.ready(), await link.ready()], [true, false, false])
+    assert.deepEqual(
+      mock.calls.map(call => call.arguments[0]),
+      [1_500, 1_500, 700],
+    )
   })
 
   it('dials at most ten times per second, and not after it has closed', async t => {
