@@ -129,6 +129,8 @@ class LmdbBase extends LmdbReader implements StateBase {
         if (!isError(error, 'NO_SPACE')) throw error
       })
     await this.work.ready()
+    // lmdb ends this thread's read transaction only by a timer. Until then, it keeps the pages of the last checkpoint.
+    this.root.resetReadTxn()
     return await this.work.writer.request({ kind: 'punch', fromPage })
   }
 

@@ -108,7 +108,9 @@ const killer = `
   int fdatasync(int fd) { return step("sync", fd, syscall(SYS_fdatasync, fd)); }`
 
 describe('returning free pages to the file system', { skip: process.platform !== 'linux' }, () => {
-  it('shrinks the file to its data, without another checkpoint', async () => {
+  it('shrinks the file to its data, without another checkpoint', async t => {
+    // The store's own read transaction then stays open, as it does if the pass is faster than lmdb's timer.
+    t.mock.timers.enable({ apis: ['setTimeout'] })
     const directory = join(root, 'shrinks')
     const store = await filled(directory)
     const fullBytes = bytesOf(directory)
