@@ -5,6 +5,7 @@
 
 import { isIP } from 'node:net'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../lib/units.ts'
+import { isBareNumber } from '../net/address.ts'
 
 /** The syntax of a value. `parse` returns undefined for invalid input. `accepted` completes the phrase "is not …". */
 export interface Form<T> {
@@ -141,10 +142,14 @@ export const bootstrapForm: Form<boolean | string> = {
 /** The host part of an address: a DNS name, an IPv4 address, or an IPv6 address without brackets. */
 const hostPattern = /^([A-Za-z0-9]([A-Za-z0-9._-]{0,252})|[0-9A-Fa-f:]*:[0-9A-Fa-f:.]*)$/
 
+/** `0` is a common way to listen on all interfaces. */
+const isHost = (value: string) =>
+  hostPattern.test(value) && (value.includes(':') ? isIP(value) === 6 : value === '0' || !isBareNumber(value))
+
 export const host: Form<string> = {
   name: 'string',
   accepted: 'a host name or an IP address',
-  parse: value => (hostPattern.test(value) ? value : undefined),
+  parse: value => (isHost(value) ? value : undefined),
   format: value => value,
 }
 
@@ -211,7 +216,7 @@ export const hostNames: Form<readonly string[]> = {
 export function splitAddress(value: string): { host: string; port: number | undefined } | undefined {
   const match = /^(?:\[([0-9A-Fa-f.]*:[0-9A-Fa-f:.]*)\]|([^:[\]\s]+))(?::([0-9]{1,5}))?$/.exec(value)
   const name = match?.[1] ?? match?.[2]
-  if (match === null || name === undefined || !hostPattern.test(name)) return undefined
+  if (match === null || name === undefined || !isHost(name)) return undefined
   if (match[3] === undefined) return { host: name, port: undefined }
   const port = within(Number(match[3]), 1, 65_535)
   return port === undefined ? undefined : { host: name, port }

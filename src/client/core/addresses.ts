@@ -1,5 +1,5 @@
 /** Parses node addresses: `127.0.0.1:8081,8082`, a list of such strings, a bare host, or a host and a port. */
-import { isIPv4 } from 'node:net'
+import { isBareNumber } from '../../net/address.ts'
 
 /** The three nodes of `npm start`, followed by the default port of `serve`. */
 export const defaultNodes = '127.0.0.1:8081,8082,8083,8080'
@@ -27,7 +27,7 @@ export function parseAddresses(given: Address | readonly Address[]): string[] {
         /^[0-9]+$/.test(text) ? `${host}:${text}` : text,
       ) ?? []
     const number = Number(port ?? defaultPort)
-    const isHost = six?.includes(':') ?? (name !== undefined && (!/^[0-9.]+$/.test(name) || isIPv4(name)))
+    const isHost = six?.includes(':') ?? (name !== undefined && !isBareNumber(name))
     if (!isHost || number < 1 || number > portMax)
       throw new TypeError(
         `${JSON.stringify(text)} is not host:port, host or a port from 1 to ${portMax}, such as 127.0.0.1:8081 or [::1]:8081`,
