@@ -9,6 +9,7 @@ import { LogClient, type ProduceRequest } from '../gen/log/v1/log.ts'
 import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'
 import { Prng } from '../lib/prng.ts'
 import { headerInterceptor } from '../net/grpc/call-header.ts'
+import { proxyOptionFor } from '../net/no-proxy.ts'
 import { Batches, type BenchStream } from './bench-stream.ts'
 import type { Arrived } from './consume-decoder.ts'
 import type { Done } from './drive.ts'
@@ -201,7 +202,8 @@ function followers({ plan, cluster, map }: StreamContext): Router<LogClient> {
     plan,
     cluster,
     map,
-    address => new LogClient(address, credentials, { ...channelOptions, interceptors }),
+    address =>
+      new LogClient(address, credentials, { ...channelOptions, ...proxyOptionFor(address), interceptors }),
   )
 }
 

@@ -2,21 +2,19 @@
 import { readFileSync } from 'node:fs'
 import type http from 'node:http'
 import https from 'node:https'
-import { BlockList, isIP, isIPv6, type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import tls from 'node:tls'
 import { Agent, type AgentConnectOpts } from 'agent-base'
 import { HttpsProxyAgent } from 'https-proxy-agent'
+import { exemptionsIn, isExempt } from '../net/no-proxy.ts'
 
 const failure = (code: string, message: string) => Object.assign(new Error(message), { code })
-const withoutBrackets = (host: string) => host.replace(/^\[|\]$/g, '')
 
 /** Throws an error with the code ERR_SETTING. No message quotes the proxy's URL, which may have a password. */
 export function httpsAgentOf(options: https.AgentOptions, env: NodeJS.ProcessEnv): http.Agent {
   const trusting = { ...options, ...(env.AWS_CA_BUNDLE && { ca: readBundle(env.AWS_CA_BUNDLE) }) }
   const proxy = env.https_proxy || env.HTTPS_PROXY
-  return proxy
-    ? new TunnelAgent(trusting, proxy, env.no_proxy || env.NO_PROXY || '')
-    : new https.Agent(trusting)
+  return proxy ? new TunnelAgent(trusting, proxy, exemptionsIn(env)) : new https.Agent(trusting)
 }
 
 function readBundle(path: string): string {
@@ -27,25 +25,6 @@ function readBundle(path: string): string {
   } catch (error) {
     throw failure('ERR_SETTING', `AWS_CA_BUNDLE: ${(error as Error).message}`)
   }
-}
-
-/** An item of the list is `*`, a domain with its subdomains, an address or a CIDR range. A domain or address may have a port. */
-export function isExempt(list: string, host: string, port: number): boolean {
-  const familyOf = (address: string) => (isIPv6(address) ? 'ipv6' : 'ipv4')
-  return list
-    .toLowerCase()
-    .split(/[\s,]+/)
-    .some(item => {
-      const [, network = '', bits] = /^(.*)\/(\d+)$/.exec(item) ?? []
-      if (isIP(network) && Number(bits) <= (isIPv6(network) ? 128 : 32)) {
-        const range = new BlockList()
-        range.addSubnet(network, Number(bits), familyOf(network))
-        return range.check(host, familyOf(host))
-      }
-      const bare = isIPv6(item) ? item : item.replace(new RegExp(`:${port}$`), '')
-      const name = withoutBrackets(bare).replace(/^\*?\./, '')
-      return item === '*' || (name !== '' && (host === name || (!isIP(host) && host.endsWith(`.${name}`))))
-    })
 }
 
 /** Opens each connection with CONNECT, so the proxy sees only TLS. */

@@ -7,24 +7,9 @@ import { type AddressInfo, connect, type Server, type Socket } from 'node:net'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { BucketStore } from '../../src/objects/bucket.ts'
 import type { BucketOptions } from '../../src/objects/bucket-requests.ts'
-import { httpsAgentOf, isExempt } from '../../src/objects/https-agent.ts'
+import { httpsAgentOf } from '../../src/objects/https-agent.ts'
 import { s3Env, useEnv } from '../lib/s3-server.ts'
 import { CertificateDirectory } from '../tls/certificates.ts'
-
-it('NO_PROXY matches domains, addresses, ports and ranges', () => {
-  for (const list of ['*', 'example.com', '.example.com', '*.EXAMPLE.com', 'a, s3.example.com:443'])
-    assert.ok(isExempt(list, 's3.example.com', 443), list)
-  for (const list of ['', ',', '.', 'ample.com', 'example.com:44', '10.0.0.0/8', '10.0.0.0/99'])
-    assert.ok(!isExempt(list, 's3.example.com', 443), list)
-  for (const [list, host, expected] of [
-    ['10.0.0.0/8', '10.1.2.3', true],
-    ['10.0.0.0/8', '11.1.2.3', false],
-    ['2.3', '10.1.2.3', false],
-    ['::1', '::1', true],
-    ['[::1]:443', '::1', true],
-  ] as const)
-    assert.equal(isExempt(list, host, 443), expected, list)
-})
 
 describe('a bucket with a private CA', () => {
   const { cert, key, ca } = new CertificateDirectory('node1').of('node1')

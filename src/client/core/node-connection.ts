@@ -13,6 +13,7 @@ import {
 } from '@grpc/grpc-js'
 import { headerInterceptor } from '../../net/grpc/call-header.ts'
 import { HandshakeLimit } from '../../net/grpc/handshake-limit.ts'
+import { proxyOptionFor } from '../../net/no-proxy.ts'
 import { SocketRefs } from './socket-refs.ts'
 import type { Security } from './tls.ts'
 
@@ -58,6 +59,7 @@ export class NodeConnection {
     this.address = address
     this.credentials = new SocketRefs(new HandshakeLimit(credentials))
     this.channel = new Channel(address, this.credentials, {
+      ...proxyOptionFor(address),
       'grpc.primary_user_agent': userAgent,
       'grpc.max_receive_message_length': messageBytesMax,
       'grpc.max_send_message_length': messageBytesMax,
