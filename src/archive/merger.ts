@@ -201,9 +201,11 @@ export class Merger {
     return work().catch(error => this.noteDamage(file, error))
   }
 
-  /** Throws any other error. A file that has disappeared was pruned or merged by another process. */
+  /** Throws any other error. */
   private noteDamage({ name }: ListedFile, error: unknown): void {
-    if (error instanceof MissingObject || !isUnreadable(error)) throw error
+    // It was pruned or merged since the listing. If a backup still needs it, the next check reports that (coverage.ts).
+    if (error instanceof MissingObject) return
+    if (!isUnreadable(error)) throw error
     this.damaged.set(name, error.message)
   }
 }

@@ -1,7 +1,7 @@
 /** Runs beside the writer of an archive. It merges files, and keeps checking that the latest state can be restored. */
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
-import type { Storage } from '../objects/storage.ts'
+import { MissingObject, type Storage } from '../objects/storage.ts'
 import type { Archiver } from './archiver.ts'
 import { archiveIn } from './backup-list.ts'
 import { type ArchiveState, Coverage } from './coverage.ts'
@@ -66,7 +66,7 @@ export class Upkeep {
 
   /** Whether the run needs no new backup. Throws if that cannot be determined. */
   async isRestorable(run: string): Promise<boolean> {
-    return (await this.coverage.problem(await this.stateOf(run))) === null
+    return (await this.problemOf(await this.stateOf(run))) === null
   }
 
   /** Tells the cluster that the run has a complete backup. Returns false if that run is not being extended. */
@@ -82,6 +82,14 @@ export class Upkeep {
     return { run, sequence, listing: await this.archive.list(), damaged: this.merger.damaged }
   }
 
+  /** A file that was pruned or merged since the listing is not damage. */
+  private problemOf(state: ArchiveState): Promise<string | null> {
+    return this.coverage.problem(state).catch(async error => {
+      if (!(error instanceof MissingObject)) throw error
+      return await this.coverage.problem(await this.stateOf(state.run))
+    })
+  }
+
   private async pass(): Promise<void> {
     const { archiver, log, onUncovered } = this.options
     const { run } = this
@@ -90,7 +98,7 @@ export class Upkeep {
     try {
       const state = await this.stateOf(run)
       archiver.noteLastFile(filesIn(state.listing).at(-1)?.last ?? 0)
-      if (run === this.coveredRun) why = await this.coverage.problem(state)
+      if (run === this.coveredRun) why = await this.problemOf(state)
       this.merge(state)
     } catch (error) {
       const { message } = error as Error

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
 import type { ArchiveFile } from '../../src/archive/format.ts'
+import { Merger, mergeLimits } from '../../src/archive/merger.ts'
 import { fileName, imageName } from '../../src/archive/names.ts'
 import { prune } from '../../src/archive/pruning.ts'
 import { periodsOf, rangesOf } from '../../src/archive/ranges.ts'
@@ -147,6 +148,24 @@ describe('merging', () => {
     assert.deepEqual([names().length, await state()], [38, before])
     await merge()
     assert.deepEqual([names().slice(0, 4), await state()], [[...merged, fileName(31)], before])
+  })
+
+  it('skips files that were pruned after its listing', async () => {
+    for (const step of ['reads headers', 'creates', 'deletes']) {
+      const world = await rounds(false)
+      const { storage, second } = world
+      const limits = { ...mergeLimits, countMax: 4 }
+      const merger =
+        step === 'reads headers'
+          ? new Merger({ storage, clusterId, compresses: false, limits })
+          : world.merger
+      if (step === 'deletes') await world.merge()
+      const listing = await storage.list()
+      await prune(storage, clusterId, [second], second.run)
+      const before = await world.periods(true)
+      await merger.merge(listing, () => true)
+      assert.deepEqual([merger.damaged.size, await world.periods(true)], [0, before], step)
+    }
   })
 
   it('does not disturb a reader that has listed the single files', async () => {
