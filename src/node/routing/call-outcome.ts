@@ -69,6 +69,12 @@ export function mayResend(failure: Failure, isRepeatable: boolean): boolean {
   )
 }
 
+/**
+ * The least time that must be left to retry a write that certainly was not applied. An attempt with less would probably
+ * time out, which would replace a clear rejection with an unknown outcome.
+ */
+export const retryReserveMs = (timeoutMs: number) => Math.min(100, timeoutMs / 5)
+
 /** The error of a write that was sent to each of its shards separately. The other parts may have been applied. */
 export function partlyFailed(command: string, shards: number, error: Error): Error {
   return new RoundhouseError('OUTCOME_UNKNOWN', {

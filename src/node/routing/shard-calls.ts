@@ -27,6 +27,7 @@ import {
   isWithoutLeader,
   mayResend,
   notSent,
+  retryReserveMs,
 } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
 import { ForwardedCalls, forwardedGraceMs } from './forwarded-calls.ts'
@@ -295,7 +296,9 @@ export class ShardCalls {
       // A write that timed out in the leader's queue gets no new deadline, because its successors may still be there. A
       // change of leader rejects them too.
       const isExpired = !isWithoutLeader(last) && clock.now() + pauseMs >= located.deadline
-      if (isExpired || this.isOver(located, pauseMs)) return outOfTime(located, failure)
+      const reserveMs =
+        command.access === 'write' && failure.status !== 'unknown' ? retryReserveMs(located.timeoutMs) : 0
+      if (isExpired || this.isOver(located, pauseMs + reserveMs)) return outOfTime(located, failure)
       this.counters.retried++
       const before = ticket?.retry() ?? null
       if (!hasCode(last.error, 'NOT_READY', 'LEVEL_TOO_LOW')) this.noteNoLeader(located, pauseMs)
@@ -305,7 +308,7 @@ export class ShardCalls {
       if (before !== null) await before
       if (ticket !== null) ticket.waiting = null
       // Such a batch may have been applied, whatever happened to the call's own last attempt.
-      if (located.outcome === null && this.isOver(located))
+      if (located.outcome === null && this.isOver(located, reserveMs))
         return located.unknown ?? outOfTime(located, failure)
     }
   }

@@ -23,7 +23,7 @@ import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../lib/bytes.ts
 import { sleep } from '../../lib/clock.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult, Session } from '../ports.ts'
-import { applied, type CallOutcome, failureOf, notSent } from '../routing/call-outcome.ts'
+import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
 import { Admission } from './admission.ts'
 import { AppliedInPart, Attempt, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
 import { Contention, queueKeysOf } from './contention.ts'
@@ -377,6 +377,7 @@ export class Coordinator {
     attempt: (count: number) => Promise<Result | null>,
   ): Promise<CallOutcome<Result>> {
     const { clock, random } = this.steps.options
+    const reserveMs = retryReserveMs(state.deadline - clock.now())
     for (let count = 0; ; count++) {
       state.mayBeApplied = false
       const startedMs = clock.now()
@@ -391,7 +392,7 @@ export class Coordinator {
       const pauseMs = count < optimisticAttemptsMax ? 0 : Math.min(pauseMsMax, 2 ** count) * random.next()
       // The whole attempt was lost to another transaction.
       state.trace?.add(spanOf('lock', null, startedMs, clock.now() + pauseMs))
-      if (clock.now() + pauseMs >= state.deadline)
+      if (clock.now() + pauseMs + reserveMs >= state.deadline)
         return notSent(
           new RoundhouseError('NOT_READY', {
             why: 'the transaction timed out waiting for other transactions',

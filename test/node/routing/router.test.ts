@@ -564,6 +564,18 @@ describe('a rejection', () => {
     assert.ok(bench.here.length < 50, 'with pauses')
   })
 
+  it('is not retried so late that the attempt would time out with an unknown outcome', async () => {
+    for (let timeoutMs = 500; timeoutMs < 700; timeoutMs += 20) {
+      let lastMs = 0
+      const bench: Bench = new Bench().lead(0, () => {
+        lastMs = bench.clock.now()
+        return rejection(notLeader())
+      })
+      await assert.rejects(bench.run('SET', [keyOn(0), 'v'], { timeoutMs }), { code: 'NO_LEADER' })
+      assert.ok(lastMs > 0 && timeoutMs - lastMs >= 100, `an attempt at ${lastMs} of ${timeoutMs} ms`)
+    }
+  })
+
   it('is not retried after the caller has disconnected', async () => {
     const abort = new AbortController()
     const bench = new Bench().lead(0, () => {
