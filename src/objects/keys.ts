@@ -55,3 +55,19 @@ export function readKeys(path: string): Keys {
     })
   }
 }
+
+/** The IDs of the file's lines, starting with the first. That of `unencrypted` is empty. */
+export function keyIdsOf({ current, all, readsUnencrypted }: Keys): string[] {
+  return [...new Set([current?.id ?? '', ...all.map(({ id }) => id), ...(readsUnencrypted ? [''] : [])])]
+}
+
+/** Keys that encrypt each object with the line that `chosenId` names at that time, or with the first if there is no such line. */
+export function withChosenKey(keys: Keys, chosenId: () => string | null): Keys {
+  return {
+    ...keys,
+    get current() {
+      const id = chosenId()
+      return id === '' && keys.readsUnencrypted ? null : (keys.all.find(key => key.id === id) ?? keys.current)
+    },
+  }
+}

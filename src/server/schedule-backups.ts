@@ -19,7 +19,7 @@ import { reportedSettings } from '../node/backup/duty.ts'
 import type { Node } from '../node/node.ts'
 import { plainCall } from '../node/ports.ts'
 import { OwnThread } from '../objects/file-calls.ts'
-import type { Keys } from '../objects/keys.ts'
+import { type Keys, keyIdsOf, withChosenKey } from '../objects/keys.ts'
 import { bucketAt } from '../objects/location.ts'
 import { openStorage, type Storage } from '../objects/storage.ts'
 
@@ -31,15 +31,14 @@ const reservesMin = 3
 
 const dutyPollMs = 1_000
 
-export function backupSettingsOf(settings: Settings, { current, all }: Keys) {
+export function backupSettingsOf(settings: Settings, keys: Keys) {
   const address = bucketAt(settings.backupDir)
   const location = address
     ? `s3://${address.bucket}/${address.prefix}`.slice(0, -1)
     : resolve(settings.backupDir)
-  const keyIds = [current?.id ?? '', ...all.map(({ id }) => id)]
   return reportedSettings({
     location,
-    keyIds,
+    keyIds: keyIdsOf(keys),
     keep: settings.backupKeep,
     intervalMs: settings.backupIntervalMs,
   })
@@ -55,7 +54,7 @@ export function scheduleBackups(
   const stopped = new AbortController()
   const threads = [new OwnThread(), new OwnThread()] as const
   const start = async () => {
-    const shared = { keys, signal: stopped.signal }
+    const shared = { keys: withChosenKey(keys, () => node.backupDuty().keyId), signal: stopped.signal }
     const backups = await openStorage(settings.backupDir, { ...shared, files: threads[0] })
     const freeBytesMin = reservesMin * settings.diskReserveBytes
     const rounds = await openStorage(settings.backupDir, { ...shared, files: threads[1], freeBytesMin })
@@ -86,7 +85,7 @@ function watchDuty(nodeId: string, node: Node, log: Logger): () => void {
   const latest = () => node.controller.metadata!.backups?.[0]
   let [logged, mismatch, isRecording] = [latest(), undefined as string | undefined, false]
   const check = () => {
-    const { unrecorded, mismatches } = node.backupDuty()
+    const { unrecorded, mismatches, isStandIn } = node.backupDuty()
     if (mismatch !== mismatches.get(nodeId)) {
       mismatch = mismatches.get(nodeId)
       if (mismatch !== undefined) log.warn('this node takes no backups', { why: `it has ${mismatch}` })
@@ -95,7 +94,8 @@ function watchDuty(nodeId: string, node: Node, log: Logger): () => void {
     if (
       backup &&
       backup.startedMs !== logged?.startedMs &&
-      mismatch &&
+      isStandIn &&
+      backup.nodeId !== nodeId &&
       node.host.group(metaGroup)?.isLeader
     ) {
       const facts = { path: backup.directory, by: backup.nodeId }

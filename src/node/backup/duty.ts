@@ -1,5 +1,5 @@
 /**
- * Decides which node takes the scheduled backups. Their location and key belong to the cluster, so a node that has others takes
+ * Decides which node takes the scheduled backups. Their location and key belong to the cluster, so a node that lacks them takes
  * none. Every node computes this from the cluster metadata and from the settings that the members report by gossip.
  */
 import { featureLevels } from '../../feature-levels.ts'
@@ -11,6 +11,8 @@ export interface BackupDuty {
   readonly nodeId: string | null
   /** Whether the leader of the meta shard differs, which otherwise has the duty. */
   readonly isStandIn: boolean
+  /** The key that encrypts. During a rotation it is the old one, which is the only one that every member is known to have. */
+  readonly keyId: string | null
   /** A target that the cluster has yet to record, or null. */
   readonly unrecorded: BackupTarget | null
   /** The longest retention of any member, so that one with a shorter one deletes nothing early. */
@@ -31,6 +33,9 @@ type Target = Omit<BackupTarget, 'revision'>
 const targetOf = ({ location, keyIds }: BackupSettings): Target => ({ location, keyId: keyIds[0]! })
 const fitsTarget = (settings: BackupSettings | undefined, { location, keyId }: Target) =>
   settings?.location === location && settings.keyIds[0] === keyId
+const canWrite = (settings: BackupSettings | undefined, { location, keyId }: Target) =>
+  settings?.location === location && settings.keyIds.includes(keyId)
+const keyText = (id: string) => (id === '' ? 'no backup key' : `the backup key ${id}`)
 
 /** The settings within the limits of gossip. */
 export function reportedSettings({ location, keyIds, ...plan }: BackupSettings): BackupSettings {
@@ -45,7 +50,14 @@ export function backupDutyOf({ metadata, members, metaLeader }: DutyFacts): Back
   const known = members.filter(member => member !== undefined)
   const configured = known.flatMap(({ backups }) => backups ?? [])
   if (configured.length === 0)
-    return { nodeId: null, isStandIn: false, unrecorded: null, plan: null, mismatches: new Map() }
+    return {
+      nodeId: null,
+      isStandIn: false,
+      keyId: null,
+      unrecorded: null,
+      plan: null,
+      mismatches: new Map(),
+    }
   const recorded = metadata.backupTarget
   const isUnanimous = configured.length === members.length
   const target =
@@ -57,20 +69,31 @@ export function backupDutyOf({ metadata, members, metaLeader }: DutyFacts): Back
   // An earlier release reports no settings, and takes the backups whenever it leads.
   const isRecordable = metadata.level >= featureLevels.backupTargets
   const differing = known.filter(({ backups }) => (isRecordable || backups) && !fitsTarget(backups, target))
-  const standIn = known.find(
-    ({ backups, state, isStopping }) => state === 'alive' && !isStopping && fitsTarget(backups, target),
-  )
+  const running = known.filter(({ state, isStopping }) => state === 'alive' && !isStopping)
+  // Release 0.9 considers only the first key of each node. Preferring its choice keeps a mixed cluster from having two writers.
+  const standIn =
+    running.find(({ backups }) => fitsTarget(backups, target)) ??
+    running.find(({ backups }) => canWrite(backups, target))
+  const mismatches = new Map<string, string>()
+  for (const { nodeId, backups } of differing)
+    if (!canWrite(backups, target)) mismatches.set(nodeId, mismatchOf(backups, target))
+  if (standIn !== undefined && !fitsTarget(standIn.backups, target)) {
+    const text = `an unfinished key rotation: the others use ${keyText(target.keyId)} until it has the new one or is removed`
+    for (const { nodeId, state, backups } of known)
+      if (state === 'dead' && fitsTarget(backups, target)) mismatches.set(nodeId, text)
+  }
   const hasChanged = recorded?.location !== target.location || recorded.keyId !== target.keyId
   const isStandIn = differing.some(({ nodeId }) => nodeId === metaLeader)
   return {
     nodeId: isStandIn ? (standIn?.nodeId ?? null) : metaLeader,
     isStandIn,
+    keyId: target.keyId,
     unrecorded:
       isRecordable && hasChanged && known.length > members.length / 2
         ? { ...target, revision: (recorded?.revision ?? 0) + 1 }
         : null,
     plan: configured.reduce((a, b) => (b.keep * b.intervalMs > a.keep * a.intervalMs ? b : a)),
-    mismatches: new Map(differing.map(({ nodeId, backups }) => [nodeId, mismatchOf(backups, target)])),
+    mismatches,
   }
 }
 
@@ -97,9 +120,8 @@ function nextTarget(recorded: Target, all: readonly BackupSettings[]): Target {
 function mismatchOf(settings: BackupSettings | undefined, { location, keyId }: Target): string {
   if (settings === undefined) return `no backup_dir instead of ${location}`
   const own = targetOf(settings)
-  const keyText = (id: string) => (id === '' ? 'no backup key' : `the backup key ${id}`)
   return [
     ...(own.location === location ? [] : [`the backup_dir ${own.location} instead of ${location}`]),
-    ...(own.keyId === keyId ? [] : [`${keyText(own.keyId)} instead of ${keyText(keyId)}`]),
+    ...(settings.keyIds.includes(keyId) ? [] : [`${keyText(own.keyId)} instead of ${keyText(keyId)}`]),
   ].join(' and ')
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { BackupSettings } from '../../../src/gossip/member.ts'
 import { backupDutyOf } from '../../../src/node/backup/duty.ts'
+import { keyIdsOf, parseKeys, withChosenKey } from '../../../src/objects/keys.ts'
 
 const at = (location: string, ...keyIds: string[]): BackupSettings => ({
   location,
@@ -35,7 +36,7 @@ describe('the duty to take backups', () => {
   it('passes from nodes that differ to one that does not, even if they are the majority', () => {
     for (const [other, text] of [
       [at('/b', ''), 'no backup key instead of the backup key old'],
-      [at('/b', 'new', 'old'), 'the backup key new instead of the backup key old'],
+      [at('/b', 'new'), 'the backup key new instead of the backup key old'],
       [at('/c', 'old'), 'the backup_dir /c instead of /b'],
       [null, 'no backup_dir instead of /b'],
     ] as const) {
@@ -52,6 +53,44 @@ describe('the duty to take backups', () => {
       assert.deepEqual([nodeId, named, unrecorded], ['n1', [], target])
     }
     assert.equal(dutyOf([same], { backupTarget: { ...recorded, keyId: '' } }).unrecorded?.keyId, 'old')
+  })
+
+  it('continues under the recorded key while a rotation is unfinished', () => {
+    const rotated = at('/b', 'new', 'old')
+    for (const [third, expected] of [
+      [same, 'n3'],
+      [undefined, 'n1'],
+      [at('/b', 'other', 'old'), 'n1'],
+    ] as const) {
+      const { nodeId, keyId, named, unrecorded } = dutyOf([rotated, rotated, third])
+      assert.deepEqual([nodeId, keyId, named, unrecorded], [expected, 'old', [], null])
+    }
+    assert.equal(dutyOf([rotated, rotated]).keyId, 'new')
+  })
+
+  it('names the dead node that delays a rotation', () => {
+    const { nodeId, mismatches } = backupDutyOf({
+      metadata: { level: 9, backupTarget: recorded },
+      members: [
+        { nodeId: 'n1', state: 'dead', backups: same },
+        { nodeId: 'n2', state: 'alive', backups: at('/b', 'new', 'old') },
+      ],
+      metaLeader: 'n2',
+    })
+    assert.deepEqual([nodeId, [...mismatches.keys()]], ['n2', ['n1']])
+    assert.match(mismatches.get('n1')!, /rotation: the others use the backup key old/)
+  })
+
+  it('selects the key that encrypts, among the lines of the key file', () => {
+    for (const last of ['', 'unencrypted']) {
+      const file = parseKeys(Buffer.from(['a'.repeat(64), 'b'.repeat(64), last].join('\n')))
+      const ids = keyIdsOf(file)
+      assert.equal(ids.includes(''), last !== '')
+      let chosen = ''
+      const keys = withChosenKey(file, () => chosen)
+      for (chosen of [...ids, '', 'unlisted'])
+        assert.equal(keys.current?.id ?? '', ids.includes(chosen) ? chosen : ids[0])
+    }
   })
 
   it('is with no node if all have lost the key', () => {
