@@ -161,4 +161,7 @@ export const featureLevels = {
   redis74Forms: 9,
   /** Set operations look members up, draws go by rank, and long strings and HyperLogLogs are edited instead of rebuilt. */
   proportionalCosts: 9,
+
+  /** `changedBytesMax`, and checkpoints and snapshots within a batch (commands/machine/split-batch.ts). */
+  boundedWrites: 10,
 } as const

@@ -7,6 +7,7 @@
  */
 import { encodeEnvelope } from '../commands/machine/envelope.ts'
 import { clockEnvelope, StateMachine } from '../commands/machine/machine.ts'
+import { splitLimits } from '../commands/machine/split-batch.ts'
 import { commands } from '../commands/table.ts'
 import { finish } from '../commands/transactions/commands.ts'
 import { encodeFinish } from '../commands/transactions/messages.ts'
@@ -198,8 +199,10 @@ export class RollForward {
     for (const shard of this.shards) {
       if (shard.waiting.length === 0) continue
       const before = shard.applied
-      for (let load = this.advance(shard); load !== null; load = this.advance(shard))
-        await this.load(shard, load, run)
+      for (let need = this.advance(shard); need !== null; need = this.advance(shard)) {
+        await (need === 'memory' ? this.freeMemory() : this.load(shard, need, run))
+        this.options.signal?.throwIfAborted()
+      }
       hasApplied ||= shard.applied !== before
       hasWaiting ||= shard.waiting.length > 0
     }
@@ -207,9 +210,10 @@ export class RollForward {
     return hasApplied && hasWaiting
   }
 
-  /** Applies what it can. Returns the load that the next entry waits for, if any. */
-  private advance(shard: Shard): AwaitedLoad | null {
+  /** Applies what it can. Returns what it needs in order to continue: the load of an image, or a check of the memory. */
+  private advance(shard: Shard): AwaitedLoad | 'memory' | null {
     const { machine, waiting, log } = shard
+    const bytesMax = shard.unwrittenBytes + splitLimits.incrementBytesMax
     for (let first = waiting[0]; first !== undefined; first = waiting[0]) {
       for (; first.next < first.entries.length; first.next++) {
         const entry = first.entries[first.next]!
@@ -218,17 +222,19 @@ export class RollForward {
           waiting.length = 0
           return null
         }
-        if (first.mayDepend && !this.causality.allows(log, entry)) return null
+        if (shard.unwrittenBytes > bytesMax) return 'memory'
+        if (first.mayDepend && !machine.isSplit && !this.causality.allows(log, entry)) return null
         if (entry.kind === 'normal')
           do {
-            machine.applyEntry(entry.index, entry.data, entry.term)
+            machine.applyEntry(entry.index, entry.data, entry.term, true)
             if (machine.awaitedLoad !== null) return machine.awaitedLoad
           } while (machine.isPartial)
+        if (entry.kind === 'normal' && machine.isSplit) return 'memory'
         shard.applied = { index: entry.index, term: entry.term }
       }
       shard.waitingBytes -= waiting.shift()!.bytes
     }
-    return null
+    return shard.unwrittenBytes > bytesMax ? 'memory' : null
   }
 
   private async load(shard: Shard, load: AwaitedLoad, run: string): Promise<void> {

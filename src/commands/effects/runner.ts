@@ -2,6 +2,7 @@
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { growthOfLongRows } from '../../keyspace/rows/write-size.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
 import { Prng, type Random } from '../../lib/prng.ts'
 import type { Supervisor } from '../../lua/budget.ts'
@@ -40,7 +41,7 @@ export class JobRunner {
   constructor(view: RowStore, table: CommandTable) {
     this.table = table
     this.batch = new Overlay(view)
-    this.rows = new Overlay(this.batch)
+    this.rows = new Overlay(this.batch, growthOfLongRows)
     this.keyspace = new Keyspace(this.rows)
     this.keyspace.keys.onKey = (row, kind, events) => this.events.note(row, kind, events)
     this.participant = new Participant(this.keyspace, this.rows, table, this.events)
@@ -57,6 +58,11 @@ export class JobRunner {
   /** Lets the following jobs see the changes of the last one. */
   keep(): void {
     this.rows.commit()
+  }
+
+  /** The size of the rows that were kept. Their effects can be far smaller, because an edit has only the changed pages. */
+  get keptBytes(): number {
+    return this.batch.bytes
   }
 
   /** Discards the changes of the last job. */

@@ -44,7 +44,8 @@ import { decodeEntry, type Envelope, isEffectsEntry, isImageEntry } from './enve
 import { countImage, decodeImageEntry, hasLoaded, isVacant } from './image-entry.ts'
 import { Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
-import { type Applied, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
+import { type Applied, bytesOfReply, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
+import { readSplit, type Split, splitLimits, writeSplit } from './split-batch.ts'
 
 export type { Applied }
 
@@ -95,6 +96,7 @@ export class StateMachine {
   /** The next entry waits for `countAhead`. */
   private isCounting = false
   private countingIncrements = 0
+  private split: Split | null = null
   /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
   awaitedLoad: AwaitedLoad | null = null
   private readonly watched: WatchedChanges
@@ -162,6 +164,7 @@ export class StateMachine {
     this.clockMs = bytes === undefined ? 0 : readNumber(bytes, 0)
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
     this.raised = readCount(this.rows, systemRows.raised)
+    this.split = readSplit(this.base)
     this.knownExpiry = undefined
     this.keyspace.flushes.reload()
     this.keyspace.geoObjects.reload()
@@ -202,7 +205,7 @@ export class StateMachine {
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
     let results = this.applyEntry(index, bytes, term)
-    while (this.isPartial) results = this.applyEntry(index, bytes, term)
+    while (this.isPartial || this.isSplit) results = this.applyEntry(index, bytes, term)
     this.flush()
     return results.at(-1)!
   }
@@ -210,12 +213,15 @@ export class StateMachine {
   /**
    * Like `apply`, but returns the result of each write, and defers the clock row to `writeClock` and the rows of sessions to
    * `flush`. The rows must not be checkpointed until then. If `isPartial` is true afterward, it must be called again with
-   * the same entry.
+   * the same entry. So it must if `isSplit` is true, and each call then returns the results of the writes that it has applied.
+   * With `isPrivate`, no earlier release will read the rows, so that batches of any feature level can be split.
    */
-  applyEntry(index: number, bytes: Bytes, term: number): readonly Applied[] {
+  applyEntry(index: number, bytes: Bytes, term: number, isPrivate = false): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
     if (this.paused !== null) return this.resume(this.paused)
+    // The batch was committed, so only a forced recovery can have put another entry in its place.
+    if (this.split !== null && (this.split.index !== index || this.split.term !== term)) this.endSplit()
     if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
     if (isImageEntry(bytes)) return this.resume(this.applyImage(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
@@ -226,11 +232,51 @@ export class StateMachine {
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
     if (only != null && this.isIncremental(only))
       return this.resume(this.applyIncrementally(index, term, only))
+    const maySplit = only === null && (isPrivate || (envelopes[0]?.level ?? 1) >= featureLevels.boundedWrites)
+    // A roll-forward ends with an entry of its own, which may have the index and term of a batch that it has left out.
+    if (this.split !== null && envelopes.length <= this.split.writes) this.endSplit()
+    const rest = this.split === null ? envelopes : envelopes.slice(this.split.writes)
+    return this.applyWrites(index, term, rest, maySplit)
+  }
+
+  private applyWrites(
+    index: number,
+    term: number,
+    envelopes: readonly (Envelope | null)[],
+    maySplit: boolean,
+  ): Applied[] {
     const results = new Array<Applied>(envelopes.length)
-    for (let i = 0; i < envelopes.length; i++)
-      results[i] = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
+    this.rows.readBytes = 0
+    let bytesMax = maySplit ? this.usedBytes + splitLimits.incrementBytesMax : 0
+    for (let i = 0; i < envelopes.length; i++) {
+      const result = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
+      results[i] = result
+      if (!maySplit || i + 1 === envelopes.length) continue
+      if (result.kind === 'replies') for (const reply of result.replies) bytesMax -= bytesOfReply(reply)
+      if (this.usedBytes < bytesMax) continue
+      this.split = { index, term, writes: (this.split?.writes ?? 0) + i + 1 }
+      writeSplit(this.base, this.split)
+      // This gives the shard the revision of the last write, and the remaining writes those that they would have had.
+      this.endEntry(index - 1, i + 1)
+      return results.slice(0, i + 1)
+    }
+    if (this.split !== null) this.endSplit()
     this.endEntry(index, envelopes.length - 1)
     return results
+  }
+
+  private get usedBytes(): number {
+    return (this.base.memtableBytes ?? 0) + this.rows.readBytes
+  }
+
+  /** The rows have only the first writes of the next entry (split-batch.ts). */
+  get isSplit(): boolean {
+    return this.split !== null
+  }
+
+  private endSplit(): void {
+    this.split = null
+    this.base.delete(systemRows.split)
   }
 
   private countForEntry(envelopes: readonly (Envelope | null)[]): boolean {

@@ -4,6 +4,7 @@ import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
+import { changedBytesMaxOf } from '../../keyspace/rows/write-size.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { nestedBytes } from '../redis/nested.ts'
@@ -77,6 +78,9 @@ export class OperationRunner {
             what: `${command.name} in an entry`,
             accepted: 'it alone, as a call',
           })
+        // Steps of transactions and background work have limits of their own, and some of them must not fail.
+        const isOfClient = command.isInternal !== true || command.isRouted === true
+        this.rows.bytesMax = isOfClient ? changedBytesMaxOf(keyspace.level) : null
         const reply = isIndependent
           ? this.runAlone(keyspace, command, operations[i]!.args)
           : command.run(keyspace, operations[i]!.args, this.inner)
@@ -109,7 +113,7 @@ export class OperationRunner {
         isDuplicate: false,
       }
     } finally {
-      this.inner.budget = null
+      this.inner.budget = this.rows.bytesMax = null
     }
     return { kind: 'replies', replies, revision, isDuplicate: false }
   }

@@ -176,6 +176,7 @@ export class Participant {
     if (verdict === 'commit' && held.revision === revision && held.writeBytes > 0) {
       const piece = this.storedPiece(id)
       const runner = this.runner()
+      runner.isCommitted = true
       for (const operation of piece.operations) {
         runner.run(piece, operation)
         if (runner.endsIncrement(operation)) yield

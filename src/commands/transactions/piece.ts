@@ -4,6 +4,7 @@ import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits, limitsOf } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { changedBytesMaxOf, WriteTooLarge } from '../../keyspace/rows/write-size.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
@@ -163,6 +164,8 @@ export class PieceRunner {
   /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
   onLock: ((key: string, isExclusive: boolean, isFirst: boolean) => void) | null = null
   expiryObserver: ExpiryObserver | null = null
+  /** The piece has passed the limit on its size when it was prepared, and must not fail now. */
+  isCommitted = false
   private incrementArguments = 0
   private readonly accessed = new Map<string, boolean>()
   private readonly keyspace: Keyspace
@@ -242,6 +245,7 @@ export class PieceRunner {
     keys.onAccess = key => this.access(key, isExclusive)
     const savepoint = this.rows.savepoint()
     this.rows.meter = meter
+    this.rows.bytesMax = this.isCommitted ? null : changedBytesMaxOf(piece.level)
     try {
       const args =
         command.prepare?.(operation.args, { wallMs: piece.timeMs, random, level: piece.level }) ??
@@ -252,13 +256,15 @@ export class PieceRunner {
       return reply
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error
+      // As the reply of one operation, it would let FINISH apply what PREPARE has rejected.
+      if (error instanceof WriteTooLarge) throw error
       this.rows.rollBack(savepoint)
       this.events?.discard()
       return piece.level >= featureLevels.limitsRejectAll ? errorReply(error) : rejectedReply(error)
     } finally {
       // Otherwise the buffer would hold every version of a row that the piece rewrites, such as a packed collection.
       this.rows.release(savepoint)
-      this.rows.meter = null
+      this.rows.meter = this.rows.bytesMax = null
       keys.logNowMs = logNowMs
       keys.level = level
       keys.limits = entryLimits

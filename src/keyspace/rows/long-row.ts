@@ -66,6 +66,13 @@ export class LongRow {
     }
   }
 
+  /** Copies the row as it is stored into `out`, which must be zero there. */
+  copyTo(out: Uint8Array, at: number): void {
+    const { head, value } = this
+    out.set(head, at)
+    value.bytes.copyTo(0, value.bytes.length, out, at + head.length)
+  }
+
   /** The row as a store keeps it, which holds on to no earlier version. */
   settled(): LongRow {
     return new LongRow(this.head, { bytes: this.value.bytes.compacted(), origin: null })
@@ -75,10 +82,8 @@ export class LongRow {
 /** Returns the row as it is stored, or with `isHeaderOnly` its start. */
 export function bytesOf(row: RowValue, isHeaderOnly = false): Bytes {
   if (!(row instanceof LongRow)) return row
-  const { head, value } = row
-  if (isHeaderOnly) return head
+  if (isHeaderOnly) return row.head
   const bytes = new Uint8Array(row.length)
-  bytes.set(head)
-  value.bytes.copyTo(0, value.bytes.length, bytes, head.length)
+  row.copyTo(bytes, 0)
   return bytes
 }

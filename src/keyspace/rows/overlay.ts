@@ -17,6 +17,7 @@ import {
   type RowStore,
 } from './row-store.ts'
 import { endOf, isPackedAt, prefixes } from './rows.ts'
+import { type Growth, growthOfRows, WriteTooLarge } from './write-size.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
@@ -30,6 +31,7 @@ const headerCode = prefixes.header.charCodeAt(0)
 
 export interface Savepoint {
   readonly count: number
+  readonly bytes: number
   readonly overwrites: number
   readonly recordWrites: number
   /** The savepoint that was open when this one was created. */
@@ -81,9 +83,16 @@ export class Overlay implements RowStore {
   /** The landmarks of ranges that have buffered writes. */
   private ranked: RankedRanges | null = null
   private bufferedRecords: RecordStore | null = null
+  private readonly growthOf: Growth
+  /** The size of the buffered rows. A write that would take it beyond `bytesMax` throws WriteTooLarge. */
+  bytes = 0
+  bytesMax: number | null = null
+  /** About how much the base has copied for lookups. It differs between replicas, and its user resets it. */
+  readBytes = 0
 
-  constructor(base: RowStore) {
+  constructor(base: RowStore, growthOf = growthOfRows) {
     this.base = base
+    this.growthOf = growthOf
   }
 
   /** Reads bypass the buffer, because an entry that writes records never reads any. */
@@ -110,6 +119,7 @@ export class Overlay implements RowStore {
   get(key: string, isHeaderOnly = false): Bytes | undefined {
     const at = this.indexOf(key)
     const value = at === -1 ? this.base.get(key, isHeaderOnly) : this.bytesAt(at, isHeaderOnly)
+    if (at === -1 && value !== undefined) this.readBytes += value.length
     // The length of a header-only read depends on where this replica has the row, so it must not count.
     this.meter?.read(isHeaderOnly ? 0 : (value?.length ?? 0))
     return value
@@ -132,6 +142,7 @@ export class Overlay implements RowStore {
     const long = value && LongRow.of(value)
     this.meter?.read((long?.head ?? value)?.length ?? 0)
     if (long == null || at !== -1) return value
+    if (long !== value) this.readBytes += long.length
     const { bytes } = long.value
     return new LongRow(long.head, { bytes, origin: { row: key, bytes } })
   }
@@ -158,6 +169,9 @@ export class Overlay implements RowStore {
     const value =
       given === null || this.count < transientValuesMax || given instanceof LongRow ? given : detached(given)
     const at = this.indexOf(key)
+    const bytes = Math.max(0, this.bytes + this.growthOf(key, value, at === -1 ? undefined : this.values[at]))
+    if (this.bytesMax !== null && bytes > this.bytesMax) throw new WriteTooLarge(bytes, this.bytesMax)
+    this.bytes = bytes
     this.meter?.write(key.length + writtenBytesOf(key, value, at === -1 ? null : this.values[at]!))
     this.ranked?.note(this, key, value !== null)
     if (at === -1) {
@@ -185,8 +199,15 @@ export class Overlay implements RowStore {
   /** Savepoints may be nested. They are valid until the writes are committed or discarded. */
   savepoint(): Savepoint {
     this.undo ??= []
-    const { count, undo, recordWrites, open: outer } = this
-    this.open = { count, overwrites: undo.length, recordWrites: recordWrites.length, outer, retained: null }
+    const { count, bytes, undo, recordWrites, open: outer } = this
+    this.open = {
+      count,
+      bytes,
+      overwrites: undo.length,
+      recordWrites: recordWrites.length,
+      outer,
+      retained: null,
+    }
     return this.open
   }
 
@@ -213,6 +234,7 @@ export class Overlay implements RowStore {
     savepoint.retained = null
     if (count < this.count || overwrites < this.undo!.length) this.ranked = null
     this.open = savepoint
+    this.bytes = savepoint.bytes
     for (const { at, value } of this.undo!.splice(overwrites).reverse()) this.values[at] = value
     this.truncate(count)
     this.recordWrites.length = recordWrites
@@ -330,6 +352,7 @@ export class Overlay implements RowStore {
 
   discard(): void {
     this.undo = this.open = this.ranked = null
+    this.bytes = 0
     this.truncate(0)
     if (this.recordWrites.length > 0) this.recordWrites.length = 0
   }

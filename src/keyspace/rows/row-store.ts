@@ -17,6 +17,8 @@ export interface RowStore {
   readonly records: RecordStore
   /** If this store buffers the writes of an entry, the store that they are committed to. */
   readonly committed?: RowStore
+  /** The memory that a checkpoint would free. It differs between replicas. */
+  readonly memtableBytes?: number
   /**
    * With `isHeaderOnly`, the caller promises to be done with the bytes before its next call and to need only the first
    * `headerPrefixBytes` of a large row, so the store can avoid a copy.

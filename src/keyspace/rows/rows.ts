@@ -141,6 +141,7 @@ export const systemRows = {
   image: prefixes.clock + 'image',
   openImage: prefixes.clock + 'open',
   chunks: prefixes.clock + 'pieces',
+  split: prefixes.clock + 'split',
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',
   flushed: prefixes.clock + 'flushed',

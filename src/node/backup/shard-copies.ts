@@ -281,7 +281,7 @@ export class ShardCopies implements CopyService {
       if (!replica.marks.isAt(index) || replica.state.checkpointed?.index !== index)
         throw lostBarrier(replica.group, index)
       const snapshot = await replica.state.takeSnapshot()
-      if (snapshot.manifest.index === index) return snapshot
+      if (snapshot.manifest.index === index && replica.marks.overtakenIndex < index) return snapshot
       snapshot.release()
       throw lostBarrier(replica.group, index)
     } finally {

@@ -19,6 +19,8 @@ import { runShort } from './short-runs.ts'
 
 const batchLimits = {
   writesMax: 256,
+  /** The rows that a batch changes. It exceeds the largest value, so that the edits of one key can share a batch. */
+  changedBytesMax: 9 * 1024 * 1024,
   /** The size of a batch's entry, in multiples of Raft's message size. A larger write is sent in chunks of that size. */
   messagesMax: 4,
 } as const
@@ -106,7 +108,10 @@ export class BatchRunner {
         runner.keep()
         batch.add(write, effects, table)
       }
-      const isFull = batch.bytes >= bytesMax || batch.writes.length === batchLimits.writesMax
+      const isFull =
+        batch.bytes >= bytesMax ||
+        runner.keptBytes >= batchLimits.changedBytesMax ||
+        batch.writes.length === batchLimits.writesMax
       if (isFull || !isShared || clock.now() >= untilMs) break
     }
     return null

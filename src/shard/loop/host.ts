@@ -122,12 +122,12 @@ export class Host implements Loop {
     this.replicas = replicas
     this.background = new BackgroundBudget(options.clock, () => this.wake())
     this.sweeps = new SweepScheduler(options.clock, this)
-    this.applier = new Applier(options, this, this.background, onProgress)
     this.elections = new Elections(options, this, replicas, journal)
     this.rounds = new ReadRounds(options, this.limits, this, replicas)
     this.catchUp = new CatchUp(options, this.limits, replicas, snapshotter, this.uncommitted)
     this.compactor = new Compactor(options, this.limits, replicas, this.catchUp)
     this.checkpointer = new Checkpointer(options, this.limits, this, replicas, snapshotter, this.compactor)
+    this.applier = new Applier(options, this, this.background, this.checkpointer, onProgress)
     this.images = new Images(options, this, replicas, this.compactor)
     this.ready = new ReadyHandler({
       host: options,
@@ -391,7 +391,7 @@ export class Host implements Loop {
     const isHeartbeat = isTick && this.ticks % this.options.raft.heartbeatTicks === 0
     this.ready.sendFrames(isHeartbeat || isAfterStall)
     this.journal.write()
-    this.applier.run(dirty, replica => isTick && this.isTickOf(replica), this.checkpointer.holdsUpApply)
+    this.applier.run(dirty, replica => isTick && this.isTickOf(replica))
     this.sweeps.collect()
     for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
     if (isHeartbeat && this.catchUp.review()) this.reviewed()

@@ -13,8 +13,16 @@ const backlogMsMin = 4
 const heldMsMax = 60_000
 /** The share of the memtables' limit that each replica may use even if the limit is reached. */
 const smallShare = 1 / 1024
+/** The share that they may add together, because a small entry can rewrite a large value. */
+const excessShare = 1 / 4
 /** A follower applies without delay for this long after a read. Watches and blocked consumers read every second. */
 const readMs = 5_000
+
+/** The memtables of all replicas (upkeep/checkpointer.ts). */
+interface Memtables {
+  readonly holdsUpApply: boolean
+  noteApplied(replica: Replica): void
+}
 
 const mayApply = ({ rules }: Replica) => rules.apply === 'go' || rules.apply === 'finish'
 
@@ -35,6 +43,9 @@ export class Applier {
   private readonly loop: Loop
   private readonly onProgress: (replica: Replica) => void
   private readonly budget: BackgroundBudget
+  private readonly memtables: Memtables
+  /** What small replicas have added since memory became short. */
+  private excessBytes = 0
   /** Replicas whose next entry is background work, in the order in which they reached it. */
   private readonly deferred = new Set<Replica>()
   /** Replicas whose committed entries wait until a checkpoint has freed memory, each with the end of its span. */
@@ -57,16 +68,20 @@ export class Applier {
     options: HostOptions,
     loop: Loop,
     budget: BackgroundBudget,
+    memtables: Memtables,
     onProgress: (replica: Replica) => void,
   ) {
     this.options = options
     this.loop = loop
     this.budget = budget
+    this.memtables = memtables
     this.onProgress = onProgress
   }
 
   /** Runs at the end of a turn. `isDue` returns true if a replica's batch may not wait any longer. */
-  run(dirty: readonly Replica[], isDue: (replica: Replica) => boolean, isShortOfMemory = false): void {
+  run(dirty: readonly Replica[], isDue: (replica: Replica) => boolean): void {
+    const isShortOfMemory = this.memtables.holdsUpApply
+    if (!isShortOfMemory) this.excessBytes = 0
     const nowMs = this.options.clock.now()
     this.seenMs = nowMs
     if (this.backlog.size === 0) this.backlogEndedMs = nowMs
@@ -80,18 +95,31 @@ export class Applier {
       if (this.backlog.size > 0 && this.backlog.has(replica)) continue
       if (this.mayGather(replica, nowMs) && !isDue(replica) && !isShortOfMemory) this.finish(replica, true)
       else if (this.seenMs - nowMs > turnMsMax) this.backlog.add(replica)
-      else this.advance(replica, nowMs + applyBudgetMs, isShortOfMemory)
+      else this.advance(replica, nowMs + applyBudgetMs, null)
     }
-    if (this.backlog.size > 0) this.runBacklog(isShortOfMemory)
+    if (this.backlog.size > 0) this.runBacklog()
     if (this.isBehind) this.applyDeferred()
   }
 
-  private advance(replica: Replica, untilMs: number, isShortOfMemory: boolean): void {
-    const isHeld = isShortOfMemory && replica.hasCommitted && this.mustWaitForMemory(replica)
+  private advance(replica: Replica, untilMs: number, budget: BackgroundBudget | null): void {
+    this.finish(replica, this.applyOrHold(replica, untilMs, budget))
+  }
+
+  /** Returns true if nothing more can be applied now. */
+  private applyOrHold(replica: Replica, untilMs: number, budget: BackgroundBudget | null): boolean {
+    if (!replica.hasCommitted) return true
+    const isExempt =
+      replica.rules.apply === 'finish' || this.options.freeSpace?.isOfUsers(replica.group) === false
+    if (isExempt || !this.memtables.holdsUpApply) return this.apply(replica, untilMs, budget)
+    if (this.isSmall(replica)) {
+      const { unwrittenBytes } = replica
+      const isThrough = this.apply(replica, untilMs, budget)
+      this.excessBytes += replica.unwrittenBytes - unwrittenBytes
+      return isThrough
+    }
     // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
-    if (isHeld && !this.held.has(replica))
-      this.held.set(replica, this.loop.delays.start('checkpoint', replica.group))
-    this.finish(replica, isHeld || this.apply(replica, untilMs, null))
+    if (!this.held.has(replica)) this.held.set(replica, this.loop.delays.start('checkpoint', replica.group))
+    return true
   }
 
   private unhold(replica: Replica): void {
@@ -100,21 +128,20 @@ export class Applier {
   }
 
   /** A shard that holds and adds next to nothing does not wait, because the checkpoint of a large write takes seconds. */
-  private mustWaitForMemory(replica: Replica): boolean {
-    if (replica.rules.apply === 'finish') return false
-    const { freeSpace, memtablesBytesMax = 0 } = this.options
-    const isSmall = replica.unwrittenBytes + replica.applyQueue.gatheredBytes < smallShare * memtablesBytesMax
-    return !isSmall && freeSpace?.isOfUsers(replica.group) !== false
+  private isSmall(replica: Replica): boolean {
+    const { memtablesBytesMax = 0 } = this.options
+    if (this.excessBytes >= excessShare * memtablesBytesMax) return false
+    return replica.unwrittenBytes + replica.applyQueue.gatheredBytes < smallShare * memtablesBytesMax
   }
 
-  private runBacklog(isShortOfMemory: boolean): void {
+  private runBacklog(): void {
     const { clock } = this.options
     const startMs = clock.now()
     const untilMs = startMs + Math.min(turnMsMax, Math.max(backlogMsMin, startMs - this.backlogEndedMs))
     const waiting = [...this.backlog]
     for (const replica of waiting) {
       this.backlog.delete(replica)
-      if (mayApply(replica)) this.advance(replica, untilMs, isShortOfMemory)
+      if (mayApply(replica)) this.advance(replica, untilMs, null)
       this.backlogEndedMs = this.seenMs = clock.now()
       if (this.seenMs > untilMs) break
     }
@@ -147,7 +174,7 @@ export class Applier {
       if (this.budget.isSpent || scriptSteps() - stepsBefore >= scriptStepsMax) break
       this.deferred.delete(replica)
       if (!mayApply(replica)) continue
-      this.finish(replica, this.apply(replica, this.options.clock.now() + applyBudgetMs, this.budget))
+      this.advance(replica, this.options.clock.now() + applyBudgetMs, this.budget)
       // Writes can wait behind seconds of sweeps that an earlier, large write has paid for (sweep-debt.ts).
       if (replica.hasCommitted) replica.noteBusy()
       // The checkpointer must see what was applied, also if the replica was not dirty in this turn.
@@ -175,7 +202,7 @@ export class Applier {
     replica.readAtMs = nowMs
     if (!hasGathered || !mayApply(replica) || this.loop.isStopped) return
     try {
-      this.apply(replica, Number.POSITIVE_INFINITY, this.budget)
+      this.applyOrHold(replica, Number.POSITIVE_INFINITY, this.budget)
       this.loop.touch(replica)
     } catch (error) {
       // In a turn, this error would stop the process, but a reader would treat it as a failed request. An entry may be
@@ -196,13 +223,13 @@ export class Applier {
 
   /** Returns true if no entries remain. */
   private apply(replica: Replica, untilMs: number, budget: BackgroundBudget | null): boolean {
-    if (!replica.hasCommitted) return true
     const { clock } = this.options
-    const before = replica.appliedIndex
+    const { appliedIndex: before, sharingWrites } = replica
     const expiredBefore = replica.changes.expiredKeys
     const startedMs = clock.now()
     const isThrough = replica.applyCommitted(untilMs, budget)
-    if (replica.appliedIndex > before) {
+    this.memtables.noteApplied(replica)
+    if (replica.appliedIndex > before || replica.sharingWrites > sharingWrites) {
       this.seenMs = clock.now()
       this.durations.observe('', this.seenMs - startedMs)
       this.count += replica.appliedIndex - before

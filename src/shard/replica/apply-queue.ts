@@ -1,5 +1,6 @@
 import { followsChunks } from '../../commands/effects/entry.ts'
 import type { StateMachine } from '../../commands/machine/machine.ts'
+import { splitLimits } from '../../commands/machine/split-batch.ts'
 import type { Entry, Message } from '../../raft/types.ts'
 import type { Journal } from '../ports.ts'
 import { type BackgroundBudget, isBackgroundEntry } from '../upkeep/background.ts'
@@ -23,6 +24,7 @@ interface Committed {
 
 interface QueueOwner extends ReplicaView {
   readonly isPartial: boolean
+  readonly unwrittenBytes: number
   readonly waitsForDeadlines: boolean
   readonly marks: Marks
   readonly sweeps: Sweeps
@@ -103,11 +105,12 @@ export class ApplyQueue {
     const firstIndex = replica.appliedIndex
     // A backlog of large writes would otherwise end every turn within one, and so hold up all reads and checkpoints.
     const wasPartial = replica.isPartial
+    const bytesMax = replica.unwrittenBytes + splitLimits.incrementBytesMax
     let increments = 0
     if (replica.marks.pausedAt !== null || machine.awaitedLoad !== null) return true
     for (let committed = this.queue[0]; committed !== undefined; committed = this.queue[0]) {
       while (committed.next < committed.entries.length) {
-        if (replica.appliedIndex > firstIndex && (wasPartial || clock.now() > untilMs)) return false
+        if (replica.appliedIndex > firstIndex && (wasPartial || this.isSpent(untilMs, bytesMax))) return false
         const entry = committed.entries[committed.next]!
         // To Raft this is a slow state machine.
         if (!replica.isPartial && this.loadingEntries.holds(entry)) return true
@@ -122,6 +125,10 @@ export class ApplyQueue {
           if (clock.now() >= untilMs || ++increments === incrementsMax) return false
           continue
         }
+        if (replica.halted === null && replica.appliedIndex < entry.index) {
+          if (this.isSpent(untilMs, bytesMax)) return false
+          continue
+        }
         committed.next++
         if (replica.halted !== null || replica.marks.pausedAt !== null) return true
       }
@@ -131,6 +138,11 @@ export class ApplyQueue {
       journal.release(replica.id, replica.raft.doneIndex)
     }
     return true
+  }
+
+  /** The applier checks the node's memory between two calls of `apply`. */
+  private isSpent(untilMs: number, bytesMax: number): boolean {
+    return this.options.clock.now() > untilMs || this.replica.unwrittenBytes > bytesMax
   }
 
   private applyBackground(entry: Entry, budget: BackgroundBudget): void {

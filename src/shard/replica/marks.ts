@@ -11,6 +11,8 @@ export class Marks {
   verified: { readonly index: number; readonly digest: RowsDigest } | null = null
   /** The index whose checkpoint is being written. */
   private writing: number | null = null
+  /** The last VERIFY whose checkpoint was replaced by another with the same index. */
+  overtakenIndex = 0
 
   /** Whether the digest at `index` is still to come. */
   isPending(index: number): boolean {
@@ -19,7 +21,12 @@ export class Marks {
 
   /** Whether the latest VERIFY checkpoint is at `index`, or one is about to be. */
   isAt(index: number): boolean {
-    return this.isPending(index) || this.verified?.index === index
+    return this.overtakenIndex < index && (this.isPending(index) || this.verified?.index === index)
+  }
+
+  /** The next checkpoint has this index, but also the first writes of the entry after it. */
+  overtake(index: number): void {
+    if (this.isAt(index)) this.overtakenIndex = index
   }
 
   /** A checkpoint has frozen the rows, so applying resumes. */

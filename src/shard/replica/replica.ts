@@ -73,7 +73,7 @@ export class Replica {
   checkpointedAtMs: number
   /** The size of the entries applied since then. */
   appliedBytes = 0
-  /** The writes applied since then that were not the first of their entry. */
+  /** The writes applied since then that were not the last of their entry. */
   sharingWrites = 0
   /** Only `advance` changes these two. */
   phase: Phase = open
@@ -480,6 +480,11 @@ export class Replica {
       return
     }
     if (this.isPartial) this.advance({ kind: 'applyCompleted' })
+    if (entry.kind === 'normal' && this.machine.isSplit) {
+      this.sharingWrites += results.length
+      this.writes.appliedFirst(entry, results)
+      return
+    }
     const isNewTerm = entry.term !== this.appliedTerm
     this.appliedIndex = entry.index
     this.appliedTerm = entry.term
@@ -566,8 +571,14 @@ export class Replica {
     this.appliedIndex = meta.index
     this.appliedTerm = meta.term
     this.staleReads.applied(this.appliedIndex)
-    // The snapshot covers these entries but does not reveal the outcome of their writes.
-    this.writes.abandonUpTo(meta.index, 'a snapshot replaced the entry')
+    // The snapshot covers these entries but does not reveal the outcome of their writes. It may have the first writes
+    // of one more, whose callers would otherwise get the results of the others.
+    this.writes.abandonUpTo(meta.index + Number(this.machine.isSplit), 'a snapshot replaced the entry')
+  }
+
+  /** Whether it has applied anything that its last checkpoint lacks. That may be only the start of a batch. */
+  get isAheadOfCheckpoint(): boolean {
+    return this.appliedIndex > (this.state.checkpointed?.index ?? 0) || this.sharingWrites > 0
   }
 
   /** The memory that a checkpoint frees. */
@@ -580,6 +591,7 @@ export class Replica {
     assert(!this.machine.isPartial, 'a checkpoint of a partly applied entry')
     // Without its sessions, a checkpoint would let a retried write apply again after a restart or in a snapshot.
     this.machine.flush()
+    if (this.machine.isSplit) this.marks.overtake(this.appliedIndex)
     return this.checkpointMetaAt({ index: this.appliedIndex, term: this.appliedTerm })
   }
 

@@ -68,7 +68,6 @@ export class Checkpointer {
    * checkpoint, or when a replica processed in this turn is due.
    */
   startNext(isHeartbeat: boolean, dirty: readonly Replica[]): void {
-    if (this.memtablesBytesMax !== Number.POSITIVE_INFINITY) this.countBytes(isHeartbeat, dirty)
     const nowMs = this.options.clock.now()
     if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
     const isWanted = (replica: Replica) => replica.marks.pausedAt !== null || this.isDue(replica, nowMs)
@@ -86,11 +85,22 @@ export class Checkpointer {
   }
 
   /**
-   * Whether applying must wait because the memtables are at their limit. It waits only for a checkpoint that is running,
-   * whose end schedules the next turn. If checkpoints fail, as on a full disk, entries that free space are still applied.
+   * Whether applying must wait because the memtables are at their limit. It waits only for a checkpoint that is running or
+   * starts in this turn, whose end schedules the next turn. If checkpoints fail, as on a full disk, entries that free space are still
+   * applied.
    */
   get holdsUpApply(): boolean {
-    return this.isRunning && this.exceeds(1)
+    if (!this.exceeds(1)) return false
+    if (this.isRunning || this.isOutOfSpace) return this.isRunning
+    // A checkpoint frees one replica, so memory would keep growing if all could apply between two of them.
+    let bytes = 0
+    for (const each of this.replicas.all()) if (this.mayFree(each)) bytes += each.unwrittenBytes
+    return bytes > this.memtablesBytesMax
+  }
+
+  /** Must be called when the replica has applied something, because only that adds unwritten bytes. */
+  noteApplied(replica: Replica): void {
+    this.countedBytes += this.growthOf(replica)
   }
 
   /** Whether the last checkpoint has failed for lack of disk space. */
@@ -101,12 +111,6 @@ export class Checkpointer {
   private exceeds(fractionOfLimit: number): boolean {
     const bytesMax = fractionOfLimit * this.memtablesBytesMax
     return this.countedBytes > bytesMax && this.recount() > bytesMax
-  }
-
-  /** Only applying adds unwritten bytes, and a replica that applies is nearly always dirty in that turn or the next. */
-  private countBytes(isHeartbeat: boolean, dirty: readonly Replica[]): void {
-    if (isHeartbeat) this.recount()
-    else for (const replica of dirty) this.countedBytes += this.growthOf(replica)
   }
 
   private recount(): number {
@@ -124,16 +128,16 @@ export class Checkpointer {
     return replica.countedBytes - before
   }
 
-  /** The replica whose checkpoint frees the most memory. One whose checkpoint a backup is about to copy is left alone. */
+  /** A replica whose checkpoint a backup is about to copy is left alone. */
+  private mayFree(replica: Replica): boolean {
+    return this.isBehind(replica) && replica.copiedAt === null
+  }
+
+  /** The replica whose checkpoint frees the most memory. */
   private largest(): Replica | null {
     let found: Replica | null = null
     for (const replica of this.replicas.all())
-      if (
-        this.isBehind(replica) &&
-        replica.copiedAt === null &&
-        replica.unwrittenBytes > (found?.unwrittenBytes ?? -1)
-      )
-        found = replica
+      if (this.mayFree(replica) && replica.unwrittenBytes > (found?.unwrittenBytes ?? -1)) found = replica
     return found
   }
 
@@ -248,7 +252,7 @@ export class Checkpointer {
 
   private isBehind(replica: Replica): boolean {
     if (replica.rules.checkpoint !== 'go') return false
-    return replica.appliedIndex > (replica.state.checkpointed?.index ?? 0)
+    return replica.isAheadOfCheckpoint
   }
 
   /** Checkpoints as many replicas as time allows. The next start replays the rest from the journal. */

@@ -358,6 +358,15 @@ export class Writes {
     else for (let i = 0; i < writes.length; i++) writes[i]?.settle(settledOf(results[i]!))
   }
 
+  /** Settles the next writes of a batch that was split, so that their replies need not stay in memory until its end. */
+  appliedFirst(entry: Entry, results: readonly Applied[]): void {
+    const waiting = this.proposed.get(entry.index)
+    if (waiting?.term !== entry.term) return
+    const writes = waiting.writes.splice(0, results.length)
+    this.explain({ ...waiting, writes })
+    for (const [i, result] of results.entries()) writes[i]?.settle(settledOf(result))
+  }
+
   private settleComputed(
     writes: readonly (Write | null)[],
     computed: readonly EntryResult[],

@@ -232,7 +232,8 @@ export class RowMemory {
       if (long === undefined) continue
       filled = copyBytes(bytes, from, to, block, filled)
       new DataView(block.buffer).setUint32(filled - (to - at) + 4, long.length, true)
-      block.set(bytesOf(long), filled)
+      if (long instanceof LongRow) long.copyTo(block.fill(0, filled, filled + long.length), filled)
+      else block.set(long, filled)
       filled += long.length
       from = to
     }
