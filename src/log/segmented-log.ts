@@ -40,6 +40,16 @@ export const segmentBytesMaxDefault = 64 * 1024 * 1024
 /** Leaves headroom in the 32-bit positions, since one batch may exceed the segment size. */
 export const segmentBytesMaxLimit = 1024 * 1024 * 1024
 
+/**
+ * Space is freed one segment at a time, so segments are sized in proportion to their log. Those of a log that has never been
+ * trimmed double, which takes few files.
+ */
+export const segmentLimits = {
+  firstBytes: 1024 * 1024,
+  /** The segments of a trimmed log have this share of that size. */
+  trimmedShare: 1 / 4,
+}
+
 /** The half-open range of records [start, end). */
 export interface NotedRange {
   readonly start: number
@@ -59,7 +69,7 @@ export interface SegmentedLogOptions {
    * complete record, which is valid only after a clean close.
    */
   readonly noted: NotedRange | null
-  /** A non-empty segment is sealed if the next batch would take it past this size. */
+  /** A non-empty segment is sealed if the next batch would take it past this size, or earlier in a small log. */
   readonly segmentBytesMax?: number
   /** Shared by all logs of a node. Defaults to a private instance. */
   readonly warm?: WarmSegments
@@ -216,7 +226,7 @@ export class SegmentedLog {
     this.orFail(() => this.active.truncateTail())
     const { active } = this
     const isFull =
-      active.bytes + bytes > this.segmentBytesMax ||
+      active.bytes + bytes > this.activeBytesMax ||
       active.nextOffset - active.baseOffset + block.span > positionMax
     if (block.count > 0 && this.hasRecords && isFull) this.roll()
     return this.active.append(block)
@@ -422,6 +432,15 @@ export class SegmentedLog {
 
   private get active(): Segment {
     return this.segments.at(-1)!
+  }
+
+  private get activeBytesMax(): number {
+    const { segments, segmentBytesMax } = this
+    const share = this.start > 0 ? segmentLimits.trimmedShare : 1
+    let sealedBytes = 0
+    for (let at = segments.length - 2; at >= 0 && share * sealedBytes < segmentBytesMax; at--)
+      sealedBytes += segments[at]!.bytes
+    return Math.min(segmentBytesMax, share * Math.max(segmentLimits.firstBytes, sealedBytes))
   }
 
   private get hasRecords(): boolean {

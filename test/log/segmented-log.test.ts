@@ -672,3 +672,34 @@ describe('a mapped index', () => {
     assert.deepEqual(readFileSync(path), intact)
   })
 })
+
+describe('the files of a log', () => {
+  const record = new Uint8Array(32 * 1024)
+  const create = () => {
+    const opened = opening(simulated(), { segmentBytesMax: 64 * 2 ** 20 })
+    assert.ok(opened.kind === 'open')
+    return opened.log
+  }
+
+  it('double in size until it is trimmed', () => {
+    const log = create()
+    while (log.nextOffset < 240) log.append(record)
+    assert.deepEqual(
+      log.allFiles().map(({ bytes }) => Math.round(bytes / 2 ** 20)),
+      [1, 1, 2, 4],
+    )
+  })
+
+  it('exceed the retained records by a third or 256 KiB under steady retention', () => {
+    for (const retained of [2, 100]) {
+      const log = create()
+      while (log.nextOffset < 400) {
+        log.append(record)
+        log.truncateBefore(Math.max(0, log.nextOffset - retained))
+        const countMax = retained + Math.max(8, retained / 3)
+        if (log.nextOffset > 2 * retained)
+          assert.ok(log.bytes <= countMax * record.length, `${log.bytes} bytes`)
+      }
+    }
+  })
+})
