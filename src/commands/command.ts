@@ -51,8 +51,11 @@ export interface Command {
   readonly since?: number
   /** The feature level that these arguments require, if they use an option that was added later. */
   readonly sinceOf?: (args: readonly Bytes[]) => number
-  /** True for writes that only remove rows. They are still accepted when disks are nearly full. */
-  readonly frees?: boolean
+  /**
+   * True for writes that only remove rows, and `later` for those that lead to a removal but may take some space first. Both are
+   * still accepted when disks are nearly full (shard/loop/full-disk.ts).
+   */
+  readonly frees?: true | 'later'
   /** True for a write that deletes data in bulk. Its result has `stampMs`, for the event log (auth/attributed-service.ts). */
   readonly destroys?: true
   /**
@@ -128,9 +131,9 @@ export interface Command {
   readonly run: (keyspace: Keyspace, args: readonly Bytes[], inner?: InnerRunner) => Reply
 }
 
-/** Whether the operation only removes rows. */
+/** Whether the operation leads to free space. */
 export function isFreeing(command: Command | undefined, args: readonly Bytes[]): boolean {
-  return command?.frees === true || command?.freesOf?.(args) === true
+  return command?.frees !== undefined || command?.freesOf?.(args) === true
 }
 
 /** Whether one of the operations `destroys`. */

@@ -23,6 +23,7 @@ export const groupJoin = write({
   usage,
   rights: args => groupStreams(args, 4, 2),
   arity: { min: 6, max: 4 + 2 * limits.groupStreamsMax },
+  frees: 'later',
   check: args => void parse(args),
   run: (keyspace, args) => membershipReply(keyspace.groups.join(args[0]!, parse(args))),
 })

@@ -70,6 +70,7 @@ const groupExtend = write({
   usage: 'group stream partitions',
   since: 6,
   rights: args => groupStreams(args, 1, 2),
+  frees: 'later',
   check([group, ...args]) {
     checkGroup(groupExtend, group!)
     parseSubscription(args)
@@ -94,6 +95,7 @@ const groupCommit = write({
   summary: 'Commits offsets for partitions that a member owns; each offset is the next one to read',
   usage: 'group member generation stream partition offset [stream partition offset …]',
   rights: args => groupStreams(args, 3, 3),
+  frees: 'later',
   check([group, member, generation, ...offsets]) {
     checkGroup(groupCommit, group!)
     checkMember(groupCommit, member!)
@@ -113,6 +115,7 @@ const groupStart = write({
   usage: 'group stream partition offset [stream partition offset …]',
   since: 5,
   rights: args => groupStreams(args, 1, 3),
+  frees: 'later',
   check([group, ...offsets]) {
     checkGroup(groupStart, group!)
     parseOffsets(groupStart, offsets, parseOffset)
@@ -151,6 +154,7 @@ const groupReset = write({
   usage: 'group [FORCE] stream partition offset|NONE [stream partition offset|NONE …]',
   rights: args => groupStreams(args, isWord(args[1], 'FORCE') ? 2 : 1, 3),
   destroys: true,
+  frees: 'later',
   check: args => void parseGroupReset(args),
   run(keyspace, args) {
     const { offsets, isForced } = parseGroupReset(args)

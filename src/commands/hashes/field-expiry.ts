@@ -86,6 +86,7 @@ function expireCommand(name: string, unit: TimeUnit): Command {
     redis: { since: '7.4.0', group: 'hash', flags: 'fast', reply: 'integers' },
     since: 4,
     isReplyLong: true,
+    frees: 'later',
     check(args, _database, level) {
       fieldExpiry(name, args[1]!, unit, 0)
       if (level >= featureLevels.redis74Forms) checkConditionalFields(args, expireForm)

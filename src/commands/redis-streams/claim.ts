@@ -21,6 +21,7 @@ export const xclaim = write({
   redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'array' },
   since: 4,
   takes: true,
+  frees: 'later',
   run({ keys }, args) {
     const { nowMs } = keys
     const [stream, group] = requireGroup(keys, args)
@@ -95,6 +96,7 @@ export const xautoclaim = write({
   redis: { since: '6.2.0', group: 'stream', flags: 'fast', reply: 'array' },
   since: 4,
   takes: true,
+  frees: 'later',
   check: args => void parseAutoclaim(args),
   run({ keys }, args) {
     const { nowMs } = keys

@@ -46,6 +46,7 @@ export const xgroup = write({
   },
   since: 4,
   mayBeLarge: true,
+  frees: 'later',
   check: args => void parseGroupCall(args),
   run({ keys }, args) {
     const call = parseGroupCall(args)

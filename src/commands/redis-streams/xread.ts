@@ -54,6 +54,7 @@ export const xreadgroup = write({
   since: 4,
   // The group has moved past these entries, so a retry must get the same reply.
   takes: true,
+  frees: 'later',
   check: (args, _database, level) => void parseRead(args, true, level),
   gather,
   preconditions(args) {

@@ -32,6 +32,7 @@ export const watch = write({
   usage: 'key',
   rights: readOnly,
   since: 4,
+  frees: 'later',
   run(keyspace, [key]) {
     const current = keyspace.revisionOf(key!)
     if (current !== null) return count(current)

@@ -67,6 +67,7 @@ export function expireCommand(name: string, unit: TimeUnit, unitName: string): C
     events: 'expire',
     rights: writeOnly,
     arity: { min: 2, max: 4 },
+    frees: 'later',
     redis: {
       // Redis added PEXPIRE and PEXPIREAT together.
       since: unit.ms === 1n ? '2.6.0' : unit.isRelative ? '1.0.0' : '1.2.0',

@@ -26,6 +26,7 @@ export const streamCompact = write({
       ? featureLevels.recordExtensions
       : 1,
   mayBeAtomic: false,
+  frees: 'later',
   check: args => checkStep('STREAM.COMPACT', usage, args),
   run: (keyspace, args) => runStep(keyspace, args, Number.MAX_SAFE_INTEGER),
 })

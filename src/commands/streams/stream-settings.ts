@@ -55,6 +55,7 @@ export const streamCompactChecked = write({
     'Like STREAM.COMPACT, unless the settings have changed since a revision. It keeps records that were superseded at or after the first time',
   usage: compactUsage,
   ...internal,
+  frees: 'later',
   check: args => checkStep('STREAM.COMPACT.CHECKED', compactUsage, args.toSpliced(3, 2)),
   run(keyspace, args) {
     rejectOutdated(keyspace, args)

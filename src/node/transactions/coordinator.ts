@@ -415,7 +415,9 @@ export class Coordinator {
 
   private frees(pieces: readonly ShardPiece[]): boolean {
     return pieces.every(({ piece }) =>
-      this.writesOf(piece).every(({ command }) => this.steps.options.commands.get(command)!.frees === true),
+      this.writesOf(piece).every(
+        ({ command }) => this.steps.options.commands.get(command)!.frees !== undefined,
+      ),
     )
   }
 

@@ -84,6 +84,7 @@ const join = define({
   access: 'write',
   shape: joinShape,
   rights: ({ reads, allowed }) => consumes([...reads.map(({ stream }) => stream), ...allowed]),
+  frees: 'later',
   run: (groups, group, request) => groups.join(group, request),
 })
 
@@ -100,6 +101,7 @@ const sync = define({
   summary: 'Confirms the generation of a Kafka client, and stores the assignments of the leader',
   access: 'write',
   shape: syncShape,
+  frees: 'later',
   run: (groups, group, request) => groups.sync(group, request),
 })
 
@@ -139,6 +141,7 @@ const commit = define({
   access: 'write',
   shape: commitShape,
   rights: ({ offsets }) => consumes(offsets.map(({ stream }) => stream)),
+  frees: 'later',
   run: (groups, group, request) => groups.commit(group, request),
 })
 
