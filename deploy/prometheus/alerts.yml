@@ -30,6 +30,15 @@ groups:
             Bring back the nodes that are down or partitioned; a shard needs a majority of its replicas. roundhouse status
             lists the shards and their nodes. If a majority is lost permanently, see docs/operations/troubleshooting.md.
 
+      - alert: RoundhouseReplicaStuck
+        expr: roundhouse_replica_stuck > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} is not applying the committed writes of shard {{ $labels.shard }}'
+          action: >-
+            If it leads the shard, calls time out. Check its disk and its log. If neither explains it, restart the node.
+
       - alert: RoundhouseLeadersChangeOften
         expr: sum by (job) (increase(roundhouse_leader_changes_total[15m])) > 5 * sum by (job) (roundhouse_leaders)
         for: 5m

@@ -120,6 +120,8 @@ export interface MemberDetails {
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */
   readonly divergedReplicas?: number
+  /** The groups in which its replica has committed entries and applies none. Releases before 0.10 neither send nor relay them. */
+  readonly stuckGroups?: readonly number[]
   /** One item for each shard that it leads and that has such locks. */
   readonly overdueLocks?: readonly OverdueLocks[]
   /** The lagging replicas of the shards that it leads. Releases before 0.6 neither send nor relay them. */
@@ -179,7 +181,7 @@ export function isGone(state: MemberState): boolean {
 }
 
 export function isWellFormed(record: MemberRecord): boolean {
-  const { load, leads, overdueLocks = [], lags = [] } = record
+  const { load, leads, overdueLocks = [], lags = [], stuckGroups = [] } = record
   return (
     [record.nodeId, record.storeId].every(text => text.length > 0) &&
     [record.nodeId, record.storeId, record.peerAddress, record.clientAddress, record.zone].every(
@@ -202,6 +204,8 @@ export function isWellFormed(record: MemberRecord): boolean {
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.version ?? '').length <= versionCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
+    stuckGroups.length <= leadsMax &&
+    stuckGroups.every(isUint32) &&
     overdueLocks.length <= leadsMax &&
     overdueLocks.every(({ shard, keys, primary }) => [shard, keys, primary].every(isUint32)) &&
     movesCells(record).every(isCount) &&
@@ -265,6 +269,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.certificateExpiresMs ?? 0) - (b.certificateExpiresMs ?? 0) ||
     (a.releaseLevel ?? 0) - (b.releaseLevel ?? 0) ||
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
+    compareTexts(a.stuckGroups?.join() ?? '', b.stuckGroups?.join() ?? '') ||
     compareTexts(locksText(a), locksText(b)) ||
     compareTexts(lagsText(a), lagsText(b)) ||
     compareTexts(movesCells(a).join(), movesCells(b).join()) ||

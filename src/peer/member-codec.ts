@@ -7,6 +7,7 @@
  *    "expires":earliest expiry of its TLS certificates, in ms since 1970,
  *    "unloaded":the kinds of credential files that it could not reload,
  *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
+ *    "stuck":[group whose committed entries it does not apply, …],
  *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing),
  *    "pace":[share in percent, 1 if the disk lowers it or else 0, stage + 1 or 0],
  *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
@@ -82,6 +83,7 @@ function nodeOf(record: MemberRecord): Node {
       unloaded: record.failedReloads || undefined,
       duplicate: record.duplicateAddress || undefined,
       diverged: record.divergedReplicas || undefined,
+      stuck: record.stuckGroups?.length ? record.stuckGroups : undefined,
       locks: record.overdueLocks?.length
         ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
         : undefined,
@@ -199,6 +201,7 @@ function readHints(text: string): Hints {
     ...(isText(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
     ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
     ...readBackups(hints?.backups),
+    ...readStuck(hints?.stuck),
     ...readLocks(hints?.locks),
     ...readLags(hints?.lags),
     ...readMoves(hints?.moves),
@@ -222,6 +225,11 @@ function readPace(value: unknown): Pick<MemberDetails, 'pace'> {
   const [sharePercent = 0, disk, stage = 0] = numbers(value, 3, 3) ?? []
   if (!isPercent(sharePercent)) return {}
   return { pace: { sharePercent, waitsForDisk: disk === 1, stage: pullStages[stage - 1] ?? null } }
+}
+
+function readStuck(value: unknown): Pick<MemberDetails, 'stuckGroups'> {
+  const stuckGroups = numbers(value, 1, leadsMax)
+  return stuckGroups?.every(isUint32) ? { stuckGroups } : {}
 }
 
 function readLocks(value: unknown): Pick<MemberDetails, 'overdueLocks'> {

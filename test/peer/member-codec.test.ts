@@ -39,6 +39,7 @@ describe('an encoded member', () => {
         ...plain,
         duplicateAddress: 'copy:1',
         divergedReplicas: 3,
+        stuckGroups: [0, 4096],
         failedReloads: 'peer secrets',
         backups: { location: 's3://a/b', keyIds: ['', '12'], keep: 7, intervalMs: 60_000 },
         version: '0.5.0-rc.1',

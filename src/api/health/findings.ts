@@ -40,6 +40,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   restore,
   minority,
   nodesDown,
+  stuckReplicas,
   laggingVoters,
   slowedWrites,
   lockedKeys,
@@ -180,6 +181,26 @@ export function actionsForDownNode(nodeId: string): Action[] {
     { text: `Restart ${nodeId} with its data directory; it catches up automatically.` },
     { text: 'Only if its data is lost, run:', command: ['replace', nodeId, nodeId] },
   ]
+}
+
+function stuckReplicas(status: StatusResponse): Finding[] {
+  return liveNodes(status).flatMap(({ nodeId, stuck }): Finding[] => {
+    if (stuck === undefined) return []
+    const isLeader = status.shards.some(
+      ({ shardId, leader }) => leader === nodeId && stuck.shardIds.includes(shardId),
+    )
+    const names = stuck.shardIds.map(id => (id < status.shards.length ? `shard ${id}` : 'the meta shard'))
+    return [
+      {
+        code: 'replicas_stuck',
+        severity: isLeader ? 'unavailable' : 'degraded',
+        message: `${nodeId} is not applying the committed writes of ${listText(names, 5)}`,
+        actions: [
+          { text: `Check the disk and the log of ${nodeId}. If neither explains it, restart ${nodeId}.` },
+        ],
+      },
+    ]
+  })
 }
 
 /** A learner that is still receiving its shard is a normal part of rebalancing. */

@@ -4,6 +4,7 @@ import {
   type Leadership,
   type Load,
   lagsMax,
+  leadsMax,
   type MemberDetails,
   type OverdueLocks,
 } from '../../gossip/member.ts'
@@ -19,6 +20,7 @@ import type { MovePace } from './move-pace.ts'
 import type { NodeTable } from './node-table.ts'
 import type { ProcessGuard } from './process-guard.ts'
 import type { ClusterView } from './status.ts'
+import { StuckReplicas } from './stuck-replicas.ts'
 
 /** The maximum number of addresses to try per gossip round while a member is missing. */
 const searchAddressesMax = 4
@@ -48,6 +50,7 @@ interface HeartbeatsOptions {
 export class Heartbeats {
   private readonly options: HeartbeatsOptions
   private readonly moveMeter: MoveMeter
+  private readonly stuck = new StuckReplicas()
   private isSearching = false
   /** As of the last round. */
   private operations = 0
@@ -72,6 +75,7 @@ export class Heartbeats {
         disk,
         rules,
         overdueLocks: this.options.overdueLocks(),
+        stuckGroups: this.stuck.find(this.options.host.all(), node.clock.now()).slice(0, leadsMax),
         lags: this.options.host.catchUp.lags.slice(0, lagsMax),
         moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
         pace: this.options.pace.report(),

@@ -99,6 +99,8 @@ export interface NodeStatus {
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */
   readonly divergedReplicas?: number
+  /** Its replicas that have committed entries and apply none. */
+  readonly stuck?: { readonly shardIds: number[] }
   /** The node refuses connections. This is known before gossip suspects the node. */
   readonly isUnreachable?: boolean
   /** How far the node's wall clock is ahead of the cluster time. */

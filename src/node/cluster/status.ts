@@ -271,6 +271,7 @@ export class ClusterView {
         ...(member?.failedReloads ? { failedReloads: member.failedReloads } : {}),
         ...(mismatches?.has(nodeId) && { backupMismatch: mismatches.get(nodeId)! }),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
+        ...(member?.stuckGroups?.length ? { stuck: { shardIds: [...member.stuckGroups] } } : {}),
         ...(member?.divergedReplicas ? { divergedReplicas: member.divergedReplicas } : {}),
         ...((member?.releaseLevel ?? 0) > levelOfNode(node) ? { releaseLevel: member!.releaseLevel! } : {}),
       }

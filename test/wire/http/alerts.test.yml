@@ -23,3 +23,13 @@ tests:
           - { labels: '{alertname="RoundhouseArchiveFailing"}', value: 1 }
           - { labels: '{alertname="RoundhouseArchiveGap"}', value: 1 }
       - { expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 240s, exp_samples: [] }
+  - name: a replica is stuck and continues
+    interval: 30s
+    input_series:
+      - { series: 'roundhouse_replica_stuck{instance="a",shard="2"}', values: 1 1 1 1 stale }
+    promql_expr_test:
+      - expr: 'count by (alertname, instance, shard) (ALERTS{alertstate="firing"})'
+        eval_time: 90s
+        exp_samples:
+          - { labels: '{alertname="RoundhouseReplicaStuck",instance="a",shard="2"}', value: 1 }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 150s, exp_samples: [] }

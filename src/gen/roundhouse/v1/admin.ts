@@ -168,7 +168,17 @@ export interface NodeStatus {
     | string
     | undefined;
   /** How the node's backup location or key differs from the cluster's. Such a node takes no backups. */
-  backupMismatch?: string | undefined;
+  backupMismatch?:
+    | string
+    | undefined;
+  /** Absent if none of the node's replicas is stuck, and before release 0.10. */
+  stuck?: StuckReplicas | undefined;
+}
+
+/** Replicas that have committed entries and have applied none for 10 seconds. */
+export interface StuckReplicas {
+  /** The meta shard is 4096. */
+  shardIds: number[];
 }
 
 export interface ShardStatus {
@@ -1606,6 +1616,7 @@ function createBaseNodeStatus(): NodeStatus {
     leaving: undefined,
     failedReloads: undefined,
     backupMismatch: undefined,
+    stuck: undefined,
   };
 }
 
@@ -1685,6 +1696,9 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.backupMismatch !== undefined) {
       writer.uint32(482).string(message.backupMismatch);
+    }
+    if (message.stuck !== undefined) {
+      StuckReplicas.encode(message.stuck, writer.uint32(602).fork()).join();
     }
     return writer;
   },
@@ -1878,6 +1892,14 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.backupMismatch = reader.string();
             continue;
           }
+          case 75: {
+            if (tag !== 602) {
+              break;
+            }
+
+            message.stuck = StuckReplicas.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1923,6 +1945,78 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.leaving = object.leaving ?? undefined;
     message.failedReloads = object.failedReloads ?? undefined;
     message.backupMismatch = object.backupMismatch ?? undefined;
+    message.stuck = (object.stuck !== undefined && object.stuck !== null)
+      ? StuckReplicas.fromPartial(object.stuck)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseStuckReplicas(): StuckReplicas {
+  return { shardIds: [] };
+}
+
+export const StuckReplicas: MessageFns<StuckReplicas> = {
+  encode(message: StuckReplicas, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardIds.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.shardIds) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StuckReplicas {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStuckReplicas();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.shardIds.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.shardIds.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StuckReplicas>): StuckReplicas {
+    return StuckReplicas.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StuckReplicas>): StuckReplicas {
+    const message = createBaseStuckReplicas();
+    message.shardIds = object.shardIds?.map((e) => e) || [];
     return message;
   },
 };

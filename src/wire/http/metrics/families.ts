@@ -134,6 +134,15 @@ export const families: readonly Family[] = [
   gauge('replicas', 'Shard replicas on this node.', ({ own }) => own?.replicas ?? null),
   gauge('leaders', 'Shards that this node leads.', ({ own }) => own?.leaders ?? null),
   gauge(
+    'replica_stuck',
+    '1 for each shard whose replica on this node has committed entries and applies none.',
+    ({ status, nodeId }) =>
+      (status.nodes.find(node => node.nodeId === nodeId)?.stuck?.shardIds ?? []).map(id => ({
+        value: 1,
+        labels: { shard: id < status.shards.length ? String(id) : 'meta' },
+      })),
+  ),
+  gauge(
     'replicas_without_leader',
     'Replicas on this node that know of no leader for their shard.',
     ({ status, nodeId }) =>
