@@ -12,6 +12,15 @@ const mebibyte = 1024 * 1024
 /** The smallest limit that leaves space for the runtime and for the largest request. */
 export const memoryBytesMin = 256 * mebibyte
 
+/** The caches do not grow beyond these sizes, however much memory there is. */
+const cacheLimits = {
+  journalBytesMax: 64 * mebibyte,
+  keyIndexBytesMax: 64 * mebibyte,
+  compiledScriptsBytesMax: 16 * mebibyte,
+  scriptBodiesBytesMax: 4 * mebibyte,
+  recentWritesBytesMax: 32 * mebibyte,
+} as const
+
 export interface MemoryPlan {
   /** Infinity if there is no limit. */
   readonly limitBytes: number
@@ -57,14 +66,14 @@ export function planMemory(limitBytes: number): MemoryPlan {
     limitBytes,
     youngGenerationBytes: share(8),
     memtablesBytes: share(16),
-    journalCacheBytes: share(32, 64),
-    keyIndexBytes: share(32, 64),
+    journalCacheBytes: Math.min(share(32), cacheLimits.journalBytesMax),
+    keyIndexBytes: Math.min(share(32), cacheLimits.keyIndexBytesMax),
     changesBytes: share(32, 64),
     scanCursorsBytes: share(128, 8),
     trackingBytes: share(32, 64),
-    compiledScriptsBytes: share(32, 16),
-    scriptBodiesBytes: share(128, 4),
-    recentWritesBytes: share(32, 32),
+    compiledScriptsBytes: Math.min(share(32), cacheLimits.compiledScriptsBytesMax),
+    scriptBodiesBytes: Math.min(share(128), cacheLimits.scriptBodiesBytesMax),
+    recentWritesBytes: Math.min(share(32), cacheLimits.recentWritesBytesMax),
     heavyCallsBytes: share(64),
     requestsBytes: share(8, 128),
     repliesBytes: share(16, 128),

@@ -194,13 +194,16 @@ function isOurs(line: BackupLine): boolean {
 
 /** The values of keys by name, without their hash tag, and of records by offset. */
 function contentOf(lines: readonly string[]): Map<string | number, unknown> {
-  return new Map(
-    lines.flatMap((text): [string | number, unknown][] => {
-      const line = JSON.parse(text) as { key?: string; offset?: number; value: unknown }
-      if (line.key !== undefined) return [[line.key.slice(tag.length), line.value]]
-      return line.offset === undefined ? [] : [[line.offset, line.value]]
-    }),
-  )
+  const content = new Map<string | number, unknown>()
+  for (const text of lines) {
+    const { key, offset, value } = JSON.parse(text) as { key?: string; offset?: number; value: unknown }
+    const name = key?.slice(tag.length) ?? offset
+    if (name === undefined) continue
+    // A list can take several lines.
+    const start = content.get(name)
+    content.set(name, Array.isArray(start) ? start.concat(value) : value)
+  }
+  return content
 }
 
 /** The data that a client restores, under its own hash tag. */

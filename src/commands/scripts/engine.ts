@@ -114,7 +114,7 @@ export function compile(source: ScriptSource, budget: Budget): Program {
   if (paid !== undefined) return paid
   if (budget.steps === 0) throw limitError(new LimitExceeded('steps'))
   programs ??= new LRUCache({
-    maxSize: memory.programCacheBytes,
+    maxSize: Math.max(1, memory.programCacheBytes),
     sizeCalculation: ({ saved }) => saved.data.length + saved.heap.length,
   })
   let program = programs.get(source.digest)

@@ -113,7 +113,9 @@ export class Archives {
     }
     let bytes = 0
     const fitting = [...byLog.values()].map((slice): ReadSlice => {
-      const isOver = bytes > responseBytesMax && slice.entries.length > 0
+      // Empty slices do not count, so the first one with entries always fits.
+      if (slice.entries.length === 0) return slice
+      const isOver = bytes > responseBytesMax
       bytes += bytesOfSlices([slice])
       const last = request.positions[slice.log]!
       return isOver ? { ...slice, last, entries: emptyBytes, state: 'more', throughMs: 0 } : slice

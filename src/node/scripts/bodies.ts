@@ -55,7 +55,7 @@ export class ScriptBodies {
   }
 
   noteAt(shard: number, sha: string): void {
-    this.known ??= new LRUCache({ max: Math.floor(this.cacheBytes / knownEntryBytes) })
+    this.known ??= new LRUCache({ max: Math.max(1, Math.floor(this.cacheBytes / knownEntryBytes)) })
     this.known.set(shard + sha, true)
   }
 
@@ -116,7 +116,7 @@ export class ScriptBodies {
 
   private cached(sha: string, body: Bytes): ScriptSource {
     this.sources ??= new LRUCache({
-      maxSize: this.cacheBytes,
+      maxSize: Math.max(1, this.cacheBytes),
       sizeCalculation: each => each.body().length + 512,
     })
     const known = this.sources.get(sha)
