@@ -13,6 +13,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync
 import { createRequire } from 'node:module'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { exposeLimits } from './lib/limits/expose.mjs'
 
 const root = resolve(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
@@ -86,6 +87,19 @@ const sourcePaths = {
   },
 }
 
+/** Lets tests shrink limits. The program and its threads are compiled without it. */
+const changeableLimits = {
+  name: 'changeable limits',
+  setup(build) {
+    build.onLoad({ filter: /[\\/]src[\\/].*\.ts$/ }, ({ path }) => {
+      const file = relative(join(root, 'src'), path)
+      return file.startsWith('..')
+        ? null
+        : { contents: exposeLimits(file, readFileSync(path, 'utf8')), loader: 'ts' }
+    })
+  },
+}
+
 /** Gives tests the seeded fast-check of runner/fast-check.mjs, which itself imports the installed package. */
 const seededProperties = {
   name: 'seeded properties',
@@ -103,6 +117,8 @@ export async function bundle(files) {
   const require = createRequire(import.meta.url)
   // Uses the esbuild of tsx, so that there is no second version to keep in sync.
   const esbuild = createRequire(require.resolve('tsx'))('esbuild')
+  // esbuild otherwise spends much of its short life collecting garbage.
+  process.env.GOGC ??= '400'
   removeOld()
   mkdirSync(cache, { recursive: true })
   const directory = mkdtempSync(join(cache, 'run-'))
@@ -115,7 +131,7 @@ export async function bundle(files) {
       absWorkingDir: root,
       bundle: true,
       splitting: true,
-      plugins: [sourcePaths, seededProperties],
+      plugins: [sourcePaths],
       ...more,
       format: 'esm',
       platform: 'node',
@@ -130,17 +146,25 @@ export async function bundle(files) {
   })
   const named = files.map(flat)
   const beside = threads.map(file => ({ in: file, out: file.replace(/^.*\/|\.ts$/g, '') }))
-  await Promise.all([
-    compile('program', [{ in: 'src/main.ts', out: 'main' }], { external: installed, banner: { js: banner } }),
-    compile('program', beside, { external: installed, banner: { js: banner }, splitting: false }),
-    compile('tests', [...named, ...programs.map(flat)], {
-      external: [...installed, ...ofTests],
-      banner: { js: banner },
-    }),
-  ])
-  // Nodes in a test process start their threads from the tests' directory.
-  for (const name of beside.flatMap(({ out }) => [`${out}.js`, `${out}.js.map`]))
-    copyFileSync(join(directory, 'dist', 'program', name), join(directory, 'dist', 'tests', name))
+  const ofProgram = { external: installed, banner: { js: banner } }
+  const ofTest = {
+    plugins: [sourcePaths, seededProperties, changeableLimits],
+    external: [...installed, ...ofTests],
+    banner: { js: banner },
+  }
+  const { metafile } = await compile('tests', named, { ...ofTest, metafile: true })
+  // The rest takes longer than most test files do, so it is compiled only for tests that can start it.
+  const startsPrograms = 'test/lib/program.ts' in metafile.inputs
+  if (startsPrograms || 'src/lib/thread.ts' in metafile.inputs) {
+    await Promise.all([
+      compile('program', beside, { ...ofProgram, splitting: false }),
+      startsPrograms && compile('program', [{ in: 'src/main.ts', out: 'main' }], ofProgram),
+      startsPrograms && compile('tests', programs.map(flat), ofTest),
+    ])
+    // Nodes in a test process start their threads from the tests' directory.
+    for (const name of beside.flatMap(({ out }) => [`${out}.js`, `${out}.js.map`]))
+      copyFileSync(join(directory, 'dist', 'program', name), join(directory, 'dist', 'tests', name))
+  }
   await esbuild.stop()
   return {
     directory: join(directory, 'dist'),

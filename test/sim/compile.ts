@@ -1,8 +1,9 @@
 /** Bundles the simulator into one file, with or without a mutation. The bundle runs faster than the sources under tsx. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import type * as Esbuild from 'esbuild'
+import { exposeLimits } from '../lib/limits/expose.mjs'
 
 export const root = join(import.meta.dirname, '../..')
 
@@ -28,7 +29,9 @@ export async function compile(
   const load = ({ path }: Esbuild.OnLoadArgs): Esbuild.OnLoadResult => {
     const source = sources.get(path) ?? readFileSync(path, 'utf8')
     sources.set(path, source)
-    return { contents: edit(path, source), loader: 'ts' }
+    const file = relative(join(root, 'src'), path)
+    const edited = edit(path, source)
+    return { contents: file.startsWith('..') ? edited : exposeLimits(file, edited), loader: 'ts' }
   }
   await esbuild.build({
     entryPoints: [entry],

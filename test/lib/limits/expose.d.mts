@@ -1,0 +1,1 @@
+export function exposeLimits(file: string, source: string): string
