@@ -7,6 +7,9 @@
  * index of the leader of T then covers every write that was acknowledged before the read. A leader knows that index. A
  * follower gets it as a *confirmation* in the leader's response, so with three voters it needs only that one response.
  *
+ * A leader queries only a quorum: the fastest voters, and preferably nodes that the round goes to anyway. If that takes longer
+ * than expected, a second round queries all voters.
+ *
  * Rounds are not retransmitted. Reads that a round fails to confirm fall back to Raft or to forwarding (reads.ts).
  *
  * Rounds are not paced, because pipelines and area queries need several in flight. A follower does not commit up to the
@@ -16,6 +19,7 @@
 import { featureLevels } from '../../feature-levels.ts'
 import { appended } from '../../lib/short-list.ts'
 import { isJointQuorum } from '../../raft/quorum.ts'
+import type { ConfState } from '../../raft/types.ts'
 import type { HostLimits, HostOptions, Loop } from '../loop/host-options.ts'
 import type { Replicas } from '../loop/replicas.ts'
 import {
@@ -26,12 +30,17 @@ import {
   type RoundResponse,
 } from '../ports.ts'
 import type { Replica } from '../replica/replica.ts'
+import { PeerLatencies } from './peer-latencies.ts'
 import { RoundTable } from './round-table.ts'
 
 /** A round is forgotten after this many ticks. Its reads have fallen back by then. */
 const roundTicksMax = 4
 /** A follower that lacks more committed entries than this gets no confirmation, because forwarding is faster. */
 const lagEntriesMax = 1_000
+/** A node that the round goes to anyway is preferred unless it is this much slower than another. */
+const tolerance = { factor: 1.25, ms: 1 }
+/** A quorum is overdue after this multiple of its expected time, plus the interval of the check. */
+const overdue = { factor: 3, checkMs: 5 }
 
 /** One group's part of a round. */
 interface ReadQuery {
@@ -61,6 +70,9 @@ interface Round {
   requests: NodeRequest[]
   /** The number of queries that wait for responses. */
   undecided: number
+  /** The latency of the slowest node that a leader relies on, or 0 if all voters are queried. */
+  expectedMs: number
+  readonly startedMs: number
 }
 
 export class ReadRounds {
@@ -73,6 +85,11 @@ export class ReadRounds {
   private readonly rounds: RoundTable<Round>
   /** The round that this turn fills. */
   private next: Round | null = null
+  /** The leaders that join it. They choose last, when the nodes that the followers need are known. */
+  private leaders: Replica[] = []
+  private readonly latencies = new PeerLatencies()
+  /** The rounds in which a leader has left voters out, until they are decided or overdue. A check is scheduled if there is one. */
+  private narrow: number[] = []
   private inbox: { readonly from: string; readonly frame: RoundFrame }[] = []
   private inboxCells = 0
 
@@ -91,27 +108,35 @@ export class ReadRounds {
   /** Takes the replica's queued reads. They join the round of this turn, never one that has already been sent. */
   add(replica: Replica): void {
     if (!replica.reads.closeBatch()) return
-    if (this.isAvailable && !replica.raft.isSoleVoter) {
-      this.next ??= { requests: [], undecided: 0 }
-      this.enqueue(this.next, replica)
-    } else replica.reads.fallBack()
+    if (!this.isAvailable || replica.raft.isSoleVoter) replica.reads.fallBack()
+    else if (replica.isLeader) this.leaders = appended(this.leaders, replica)
+    else this.enqueue(replica, false)
   }
 
   /** Sends the round of this turn. */
   start(): void {
+    const { leaders } = this
+    if (leaders.length > 0) {
+      this.leaders = []
+      for (const replica of leaders) this.enqueue(replica, true)
+    }
     const round = this.next
     this.next = null
     if (round === null || round.undecided === 0) return
     this.epoch ??= this.options.random.bytes(7).reduce((sum, byte) => (sum % 2 ** 44) * 256 + byte, 0)
     const number = this.rounds.add(round)
-    for (const { node, cells } of round.requests)
+    for (const { node, cells } of round.requests) {
+      this.latencies.queried(node, number, round.startedMs)
       this.options.outbox.sendRound(node, { kind: 'request', epoch: this.epoch, number, cells })
+    }
+    if (round.expectedMs > 0 && this.narrow.push(number) === 1) this.scheduleCheck()
   }
 
-  private enqueue(round: Round, replica: Replica): void {
+  private enqueue(replica: Replica, isNarrow: boolean): void {
+    this.next ??= { requests: [], undecided: 0, expectedMs: 0, startedMs: this.options.clock.now() }
+    const round = this.next
     const { id, raft, reads, configuration } = replica
     const { confState } = configuration
-    const { voters, votersOutgoing } = confState
     const index = raft.completeCommit
     const query: ReadQuery = {
       replica,
@@ -124,10 +149,12 @@ export class ReadRounds {
     }
     if (replica.isLeader ? index > 0 : reads.mayFollow) {
       const isLeaderEnough = !replica.isLeader && isJointQuorum(confState, [id, raft.lead])
+      const quorum = isNarrow ? this.chooseQuorum(round, replica) : null
       for (const { replica: to, node } of configuration.members) {
-        const isAsked = isLeaderEnough ? to === raft.lead : voters.includes(to) || votersOutgoing.includes(to)
+        const isAsked = isLeaderEnough ? to === raft.lead : isVoter(confState, to)
         if (to === id || !isAsked) continue
-        const request = round.requests.find(each => each.node === node)
+        if (quorum?.includes(to) === false && !this.latencies.isOutdated(node, round.startedMs)) continue
+        const request = requestTo(round, node)
         if (request === undefined)
           round.requests = appended(round.requests, {
             node,
@@ -144,6 +171,54 @@ export class ReadRounds {
     }
     if (query.awaited > 0) round.undecided++
     else reads.fallBack()
+  }
+
+  /** Returns the leader and the voters that complete its quorum, or null if too few are known to respond. */
+  private chooseQuorum(round: Round, { id, configuration }: Replica): number[] | null {
+    const { confState, members } = configuration
+    let quorum = [id]
+    while (!isJointQuorum(confState, quorum)) {
+      let best = 0
+      let bestMs = Number.POSITIVE_INFINITY
+      for (const { replica, node } of members) {
+        if (quorum.includes(replica) || !isVoter(confState, replica)) continue
+        const latencyMs = this.latencies.latencyMs(node, round.startedMs)
+        const ms =
+          requestTo(round, node) === undefined ? tolerance.factor * latencyMs + tolerance.ms : latencyMs
+        if (ms >= bestMs) continue
+        best = replica
+        bestMs = ms
+      }
+      if (best === 0) return null
+      quorum = quorum.length === 1 ? [id, best] : [...quorum, best]
+      round.expectedMs = Math.max(round.expectedMs, bestMs)
+    }
+    return quorum
+  }
+
+  /** The check runs in a turn, after the responses that have arrived. A busy node would otherwise blame its peers. */
+  private scheduleCheck(): void {
+    this.options.clock.after(overdue.checkMs, () => {
+      this.narrow = this.narrow.filter(number => this.rounds.get(number) !== undefined)
+      if (this.narrow.length > 0) this.loop.complete(() => this.repeatOverdue())
+    })
+  }
+
+  private repeatOverdue(): void {
+    if (this.loop.isStopped) return
+    const nowMs = this.options.clock.now()
+    const waiting = new Set<Replica>()
+    this.narrow = this.narrow.filter(number => {
+      const round = this.rounds.get(number)
+      if (round === undefined) return false
+      if (nowMs < round.startedMs + overdue.factor * round.expectedMs + overdue.checkMs) return true
+      for (const { replica, batch } of round.requests.flatMap(({ queries }) => queries))
+        if (replica.isLeader && replica.reads.isUnconfirmed(batch)) waiting.add(replica)
+      return false
+    })
+    // The new round starts after all closed batches have arrived, so it may confirm them like any other.
+    if (this.isAvailable) for (const replica of waiting) this.enqueue(replica, false)
+    if (this.narrow.length > 0) this.scheduleCheck()
   }
 
   /** Queues a frame for the next turn. Returns false if it ends within a query or the queue is full. */
@@ -195,8 +270,10 @@ export class ReadRounds {
   }
 
   private count(from: string, { epoch, number, agreed, confirmations }: RoundResponse): void {
+    const nowMs = this.loop.delays.turnMs
+    if (epoch === this.epoch) this.latencies.responded(from, number, nowMs)
     const round = epoch === this.epoch ? this.rounds.get(number) : undefined
-    const request = round?.requests.find(each => each.node === from)
+    const request = round && requestTo(round, from)
     if (round === undefined || request === undefined || request.hasResponse) return
     request.hasResponse = true
     const { queries, cells } = request
@@ -215,6 +292,7 @@ export class ReadRounds {
       query.awaited--
       const isAgreed = ((agreed[position >> 3] ?? 0) & (1 << (position & 7))) !== 0
       if (isAgreed) query.agreed.push(cells[position * queryCells]!)
+      else this.latencies.doubt(from, nowMs)
       if (isConfirmed(query)) {
         const { replica, batch, index, confirmation } = query
         query.awaited = 0
@@ -236,6 +314,14 @@ export class ReadRounds {
     this.rounds.tick()
   }
 }
+
+function requestTo({ requests }: Round, node: string): NodeRequest | undefined {
+  for (const request of requests) if (request.node === node) return request
+  return undefined
+}
+
+const isVoter = ({ voters, votersOutgoing }: ConfState, id: number) =>
+  voters.includes(id) || votersOutgoing.includes(id)
 
 /** The size of a frame in numbers. */
 function cellsOf(frame: RoundFrame): number {

@@ -80,6 +80,46 @@ describe('a read round', () => {
   })
 })
 
+describe('a leader', () => {
+  /** Reads one key after another, and returns the longest time and the node of each request. */
+  async function readMany({ run, world, network, leader }: Awaited<ReturnType<typeof start>>, count: number) {
+    const queried: string[] = []
+    network.onSendRound = (_from, to, frame) => frame.kind === 'request' && queried.push(to)
+    let longestMs = 0
+    for (let i = 0; i < count; i++) {
+      const startedMs = world.nowMs
+      assert.deepEqual(await run(leader, ['GET k']), ['nil'])
+      longestMs = Math.max(longestMs, world.nowMs - startedMs)
+    }
+    return { queried, longestMs }
+  }
+
+  for (const voters of [3, 5])
+    it(`queries only a quorum of ${voters} voters, but all of them after a pause`, async () => {
+      const scene = await start(voters, 1)
+      const { queried } = await readMany(scene, 100)
+      assert.ok(queried.length <= (110 * (voters - 1)) / 2, `${queried.length} requests`)
+      await scene.world.run(scene.world.nowMs + 200)
+      assert.equal((await readMany(scene, 1)).queried.length, voters - 1)
+    })
+
+  it('delays one read by milliseconds when the follower that it relies on falls silent', async () => {
+    const scene = await start(3, 1)
+    const { cluster, network, world, leader, follower } = scene
+    const other = cluster.machines.find(machine => machine !== leader && machine !== follower)!
+    const usualMs = (await readMany(scene, 50)).longestMs
+    for (const silent of [follower, other, follower]) {
+      network.isolate(silent.address)
+      const { longestMs } = await readMany(scene, 20)
+      assert.ok(longestMs < 15 + 5 * usualMs, `${longestMs} ms`)
+      const sinceMs = world.nowMs
+      await readMany(scene, 50)
+      assert.ok(world.nowMs - sinceMs < 50 * usualMs)
+      network.heal()
+    }
+  })
+})
+
 describe('a follower', () => {
   it('needs a quorum of five voters, not only its leader', async () => {
     const { cluster, run, network, leader, follower, forwarded } = await start(5, 1)
