@@ -1,4 +1,4 @@
-/** Three nodes of a built checkout in this process, on the simulated clock, network and disk latency. */
+/** The nodes of a built checkout in this process, on the simulated clock, network and disk latency. */
 import { existsSync, readFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
@@ -18,10 +18,11 @@ import { simulateMachine } from './machine.ts'
 import { networkCounters, simulateNetwork } from './network.ts'
 import { after, elapse, hold, nowMs, simulateTime } from './world.ts'
 
-export const ports = [8081, 8082, 8083] as const
+/** `startCluster` adds the ports of the other nodes. */
+export const ports: [number, ...number[]] = [8081]
 /** Spreads clients evenly over the nodes. */
 export const portOf = (client: number): number => ports[client % ports.length]!
-const ids = ports.map((_, i) => `node${i + 1}`)
+const idOf = (port: number) => `node${port - ports[0] + 1}`
 const pollMs = 250
 const settleMsMax = 120_000
 
@@ -32,7 +33,8 @@ export interface Cluster {
   checkpoint(): Promise<void>
 }
 
-export async function startCluster(checkout: string, directory: string): Promise<Cluster> {
+export async function startCluster(checkout: string, directory: string, nodes: number): Promise<Cluster> {
+  while (ports.length < nodes) ports.push(ports[0] + ports.length)
   simulateTime()
   simulateMachine()
   simulateNetwork()
@@ -72,10 +74,10 @@ export async function startCluster(checkout: string, directory: string): Promise
 
   for (const [i, port] of ports.entries()) {
     const flags = {
-      'node-id': ids[i]!,
+      'node-id': idOf(port),
       host: '127.0.0.1',
       port: String(port),
-      'data-dir': join(directory, ids[i]!),
+      'data-dir': join(directory, idOf(port)),
       'disk-reserve': '0',
       'journal-budget': '256MiB',
       'scrub-interval': '0',
@@ -149,7 +151,7 @@ async function settle(): Promise<void> {
     await elapse(pollMs)
     const response = await responseTo(connection, grpcRequest('/roundhouse.v1.Admin/Status', Buffer.alloc(0)))
     const status = StatusResponse.decode(response.subarray(framePrefixBytes))
-    const reason = unsettledReason(status, ids) ?? unevenLeadersReason(status)
+    const reason = unsettledReason(status, ports.map(idOf)) ?? unevenLeadersReason(status)
     if (reason === null) return untilNoWorkerIsBusy()
     if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${reason}`)
   }
@@ -170,6 +172,6 @@ async function untilNoWorkerIsBusy(): Promise<void> {
 }
 
 function unevenLeadersReason({ shards }: StatusResponse): string | null {
-  const counts = ids.map(id => shards.filter(({ leader }) => leader === id).length)
+  const counts = ports.map(idOf).map(id => shards.filter(({ leader }) => leader === id).length)
   return Math.max(...counts) - Math.min(...counts) > 4 ? `the nodes lead ${counts.join(', ')} shards` : null
 }

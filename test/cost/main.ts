@@ -12,7 +12,7 @@ const runsMax = 4
 
 const help = `Usage: npm run cost -- [options]
 
-Runs workloads on three nodes in one process and prints their cost per operation beside the figures in
+Runs workloads on three or nine nodes in one process and prints their cost per operation beside the figures in
 test/cost/figures.json. Counting instructions needs valgrind and gcc, and takes about three minutes per workload.
 
   --only NAME[,NAME]     run only these workloads

@@ -49,7 +49,7 @@ const collectGarbage = globalThis.gc as unknown as (options?: { readonly type: '
 // The simulation replaces these.
 const [realMeasureMemory, realInterval, realClearInterval] = [vm.measureMemory, setInterval, clearInterval]
 
-const cluster = await startCluster(job.checkout, job.directory)
+const cluster = await startCluster(job.checkout, job.directory, workload.nodes ?? 3)
 const clients = await workload.setUp(cluster)
 
 let resumeTimers = () => {}

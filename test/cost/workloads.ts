@@ -21,6 +21,8 @@ export interface Workload {
   /** What one operation is. */
   readonly operation: string
   readonly operationsPerRequest: number
+  /** The default is 3. */
+  readonly nodes?: number
   /** The measured requests of all clients together. Three times as many warm up the compiler. */
   readonly requests: number
   /** Whether the nodes' ticks, heartbeats and polls continue during a round. */
@@ -39,7 +41,7 @@ const anyKey = () => `key:${random.below(keyCount)}`
 type Words = readonly string[]
 
 const respClients = (next: () => readonly Words[]) =>
-  times(48, i => ({ connection: respConnection(portOf(i)), next: () => respRequest(next()) }))
+  times(16 * ports.length, i => ({ connection: respConnection(portOf(i)), next: () => respRequest(next()) }))
 
 /** One connection per node, which the clients share. */
 function grpcClients(count: number, next: () => Request): Client[] {
@@ -132,6 +134,13 @@ const perBatch = (operation: string, setUp: Workload['setUp']): Workload => ({
   setUp,
 })
 
+/** A node has a third of the shards, and so forwards most calls. */
+const onNineNodes = (workload: Workload): Workload => ({
+  ...workload,
+  operation: `${workload.operation}, on nine nodes`,
+  nodes: 9,
+})
+
 const idle: Workload = {
   operation: 'an idle second of all three nodes',
   operationsPerRequest: 1,
@@ -149,6 +158,8 @@ export const workloads: Readonly<Record<string, Workload>> = {
   'set-pipelined': pipelined('SET', 16, 480),
   get: pipelined('GET', 1, 9_600),
   'get-pipelined': pipelined('GET', 16, 1_440),
+  'set-nine': onNineNodes(pipelined('SET', 1, 2_880)),
+  'get-nine': onNineNodes(pipelined('GET', 1, 7_200)),
   'grpc-set': unary('SET', 3_840),
   'grpc-get': unary('GET', 7_680),
   hset: overResp('HSET over RESP', 2_880, () => [['HSET', anyKey(), `field:${random.below(10)}`, value]]),
