@@ -164,4 +164,6 @@ export const featureLevels = {
 
   /** `changedBytesMax`, and checkpoints and snapshots within a batch (commands/machine/split-batch.ts). */
   boundedWrites: 10,
+  /** A scan cursor in a script has 14 digits. */
+  scriptCursors: 10,
 } as const
