@@ -112,7 +112,10 @@ async function buildIn(
       storage: directoryStorage(directory),
       signal,
       pace: fullSpeed,
-      read: async (_copy, part, position, length) => snapshot.read(part, position, length),
+      read: async (_copy, part, position, length) => {
+        await snapshot.load?.(part, position, length)
+        return snapshot.read(part, position, length)
+      },
       earlier: null,
       onReused: () => {},
       checkFacts: () => {},

@@ -15,6 +15,7 @@ import type { PartitionRows } from '../../images/image-partitions.ts'
 import { directoryOf, type RecordContext, type RecordFile } from '../../records/record-logs.ts'
 import type { Memtable } from '../memtable.ts'
 import { partBytesDefault } from '../snapshots/snapshot-format.ts'
+import { SnapshotMaker } from '../snapshots/snapshot-maker.ts'
 import { SnapshotStore } from '../snapshots/snapshot-store.ts'
 import { type BaseLoad, type BaseStaged, firstEdition, LayeredStateStore, type StateBase } from '../state.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
@@ -44,6 +45,8 @@ export interface LmdbStateOptions extends ReaderOptions {
    */
   readonly replicasMax?: number
   readonly snapshotPartBytes?: number
+  /** What can be written before the disk is nearly full. If absent, a snapshot always tries to copy its rows. */
+  readonly spareBytes?: () => number
   /** Disables syncing, for state that is never read after this process exits. */
   readonly isTemporary?: boolean
   /** The size at which a stream partition's segment is sealed. */
@@ -66,6 +69,7 @@ class LmdbBase extends LmdbReader implements StateBase {
   private repacking: RepackJob | null = null
   private readonly work: StateWork
   private readonly snapshots: SnapshotStore
+  private readonly maker: SnapshotMaker
   /** Work that reads through a view. Even a replaced edition must outlive it. */
   private readonly viewers = new Map<number, Promise<unknown>>()
   /** The snapshots that another thread has not opened yet (`holdCommits`). */
@@ -93,7 +97,9 @@ class LmdbBase extends LmdbReader implements StateBase {
     this.work = new StateWork(environment)
     if (this.hasLeftovers) this.work.swept = this.sweep(null)
     const partBytes = options.snapshotPartBytes ?? partBytesDefault
-    this.snapshots = new SnapshotStore(this, this.work, { directory, partBytes, isTemporary, loader })
+    this.snapshots = new SnapshotStore(this, this.work, { directory, isTemporary })
+    const { spareBytes = () => Number.POSITIVE_INFINITY } = options
+    this.maker = new SnapshotMaker(this, this.work, { directory, partBytes, loader, spareBytes })
   }
 
   get failure(): Error | null {
@@ -209,7 +215,7 @@ class LmdbBase extends LmdbReader implements StateBase {
   }
 
   snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot> {
-    return this.snapshots.take(replica, recordFiles)
+    return this.maker.take(replica, recordFiles)
   }
 
   stage(replica: number, manifest: SnapshotManifest): BaseStaged {
@@ -222,6 +228,7 @@ class LmdbBase extends LmdbReader implements StateBase {
 
   setBulkShare(share: number): void {
     this.work.bulk.setShare(share)
+    this.maker.share = share
   }
 
   async load(replica: number, { rows: own, ...load }: BaseLoad, flipped: () => void): Promise<void> {
@@ -261,12 +268,16 @@ class LmdbBase extends LmdbReader implements StateBase {
     }
     await this.openLater(replica)
     flipped()
-    // Drop the old edition in the background. The same worker first finishes any snapshots of it.
-    void sweep()
+    // Drop the old edition in the background. The same worker first finishes any copies of it, and the other stops reading it.
+    const abandoned = this.work.writer.request({ kind: 'abandon', replica })
+    void this.work.during(
+      replica,
+      abandoned.then(sweep, () => {}),
+    )
   }
 
   /** Retries while the disk is full. Even a drop needs a free page, and its caller has no alternative. */
-  private async retryWhileFull<T>(work: () => Promise<T>): Promise<T> {
+  async retryWhileFull<T>(work: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
         return await work()
@@ -279,6 +290,7 @@ class LmdbBase extends LmdbReader implements StateBase {
 
   override async close(): Promise<void> {
     this.isClosing = true
+    this.maker.close()
     this.work.bulk.stopThrottling()
     await this.loader.close()
     await this.work.drain()

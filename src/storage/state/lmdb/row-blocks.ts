@@ -35,11 +35,11 @@ export class BlockBuilder {
   private readonly target: BlockTarget
   private readonly ahead: ReadAhead
 
-  constructor(root: Root, name: string, target: BlockTarget) {
+  constructor(root: Root, name: string, target: BlockTarget, from = '') {
     this.target = target
     this.fail = target.fail
     this.ahead = new ReadAhead(root, name)
-    this.ahead.scan('')
+    this.ahead.scan(from)
   }
 
   /** Returns `bytes`, grown to at least `end`. */

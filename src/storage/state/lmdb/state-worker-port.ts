@@ -7,6 +7,7 @@ import type { CheckpointMeta } from '../../../shard/ports.ts'
 import type { Part } from '../../../transfer/parts.ts'
 import type { PartitionRows } from '../../images/image-partitions.ts'
 import type { SourceFiles } from '../../records/record-reuse.ts'
+import type { SpanRequest } from '../snapshots/retained-rows.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
 import { newShareCell, storeShare } from './throttle.ts'
 
@@ -18,6 +19,11 @@ export type WorkerRequest =
   /** A null replica sweeps all replicas. */
   | { kind: 'sweep'; replica: number | null }
   | { kind: 'snapshot'; replica: number; directory: string; partBytes: number }
+  /** The methods of `RetainedRows`. `retain` returns the checkpoint's record. */
+  | { kind: 'retain'; replica: number; id: number }
+  | { kind: 'span'; replica: number; id: number; request: SpanRequest }
+  | { kind: 'abandon'; replica: number }
+  | { kind: 'release'; id: number }
   /** Hard-links record files into a snapshot's directory. */
   | { kind: 'link'; directory: string; files: readonly StagedFile[] }
   /** Returns the CRC of a file's first `bytes` bytes. */

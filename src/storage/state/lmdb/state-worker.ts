@@ -35,7 +35,7 @@ import { editionDirectory, logsOutside, openLogs, parseRecordPartName } from '..
 import { filesOfLog, reuseRecords } from '../../records/record-reuse.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import { RowDigest } from '../row-codec.ts'
-import { copyFreeBytesMin } from '../snapshots/copy-space.ts'
+import { RetainedRows } from '../snapshots/retained-rows.ts'
 import {
   isRowsPart,
   type PartReader,
@@ -80,6 +80,7 @@ const installBytes = 4 * 1024 * 1024
 class Writer {
   readonly space: StateSpace
   readonly repacker: StateRepacker
+  readonly retained: RetainedRows
   private readonly root: Root
   private readonly directory: Rows
   private readonly rests: Throttle
@@ -90,6 +91,7 @@ class Writer {
     this.directory = openRows(this.root, directoryName)
     this.space = new StateSpace(this.root, this.directory, path)
     this.repacker = new StateRepacker(this.root, this.directory, this.space)
+    this.retained = new RetainedRows(this.root, () => freeBytes(path))
   }
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
@@ -98,11 +100,20 @@ class Writer {
       const before = this.record(replica)
       const edition = before?.edition ?? 1
       const digest = new RowDigest(before)
+      this.retained.save(replica, edition, packed)
       update.write(this.root, rowsName(replica, edition), rowSalt(replica, edition), digest)
       this.flip(replica, meta, edition, digest)
     })
     // This thread creates too little garbage to collect them soon.
     for (const block of packed) dispose(disposable(block))
+  }
+
+  retain(replica: number, id: number): CheckpointRecord {
+    this.root.resetReadTxn()
+    const record = this.record(replica)
+    if (record === null) throw new Error(`replica ${replica} has no checkpoint`)
+    this.retained.retain(id, replica, record.edition)
+    return record
   }
 
   private flip(replica: number, meta: CheckpointMeta, edition: number, digest: RowDigest): void {
@@ -122,6 +133,7 @@ class Writer {
    * that it references. A corrupt database might reference other replicas' pages, so it is abandoned instead.
    */
   drop(replica: number, broken: boolean): void {
+    this.retained.abandon(replica)
     if (broken) {
       this.root.transactionSync(() => void this.directory.put(directoryKey(replica), abandoned))
       return
@@ -336,6 +348,7 @@ class ImageLogsDisk extends FileDisk {
 
 /** Hard-links the files into the snapshot's directory, so that they outlive their original names. */
 function link(directory: string, files: readonly StagedFile[]): void {
+  mkdirSync(directory, { recursive: true })
   for (const { name, path } of files) linkSync(path, join(directory, name))
 }
 
@@ -407,6 +420,8 @@ function installRecords(
 
 /** The total pause allowed per copy. While its transaction is open, pages freed by checkpoints cannot be reused. */
 const copyRestsMsMax = 5_000
+/** A copy leaves this much to the journal, even if other files fill the disk meanwhile. */
+const copyFreeBytesMin = 4 * 1024 * 1024
 
 /**
  * Writes a snapshot's files. They need not survive a restart, but each chunk is synced anyway. Otherwise the kernel
@@ -527,7 +542,20 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
   rests.start()
   switch (request.kind) {
     case 'commit':
-      return writer.commit(request.replica, request.meta, request.rows)
+      try {
+        return writer.commit(request.replica, request.meta, request.rows)
+      } catch (error) {
+        writer.retained.abandon(request.replica)
+        throw error
+      }
+    case 'retain':
+      return writer.retain(request.replica, request.id)
+    case 'span':
+      return writer.retained.read(request.id, request.request)
+    case 'abandon':
+      return writer.retained.abandon(request.replica)
+    case 'release':
+      return writer.retained.release(request.id)
     case 'drop':
       return writer.drop(request.replica, request.broken)
     case 'sweep':
@@ -572,9 +600,9 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
 
 /** The read mark for a request (read-marks.ts). */
 function markOf(request: WorkerRequest): number {
-  if (request.kind === 'sweep') return reading.leftovers
+  if (request.kind === 'sweep' || request.kind === 'release') return reading.leftovers
   if (request.kind === 'advance') return reading.shared
-  return ['commit', 'drop', 'snapshot', 'install', 'load', 'repack'].includes(request.kind) &&
+  return ['commit', 'drop', 'snapshot', 'span', 'install', 'load', 'repack'].includes(request.kind) &&
     'replica' in request
     ? request.replica!
     : reading.nothing
@@ -586,7 +614,7 @@ function isFatal(request: WorkerRequest, error: unknown): boolean {
   if (['measure', 'findSparse', 'punch', 'checkRecords'].includes(request.kind)) return false
   // The part is downloaded instead.
   if (request.kind === 'reuse') return false
-  const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)
+  const isRead = ['snapshot', 'retain', 'span', 'link', 'sum'].includes(request.kind)
   return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
 }
 

@@ -39,6 +39,24 @@ export function isRowsPart(name: string): boolean {
   return /^rows\.\d+$/.test(name)
 }
 
+export function partHeader(part: number, totals: RowsDigest): Bytes {
+  const header = Buffer.alloc(headerBytes)
+  magic.copy(header)
+  header.writeUInt32LE(part, 8)
+  header.writeBigUInt64LE(BigInt(totals.count), 12)
+  header.writeUInt32LE(totals.sum, 20)
+  header.writeUInt32LE(totals.mixed, 24)
+  header.writeUInt32LE(crc32(header.subarray(0, 28)), 28)
+  return header
+}
+
+export function blockHead(payload: Bytes): Bytes {
+  const head = Buffer.alloc(blockHeadBytes)
+  head.writeUInt32LE(payload.length, 0)
+  head.writeUInt32LE(crc32(payload), 4)
+  return head
+}
+
 /** Splits rows into blocks and parts. The boundaries depend only on the rows. */
 export class SnapshotWriter {
   private readonly sink: PartSink
@@ -83,24 +101,14 @@ export class SnapshotWriter {
       this.part++
       this.startPart()
     }
-    const head = Buffer.alloc(blockHeadBytes)
-    head.writeUInt32LE(payload.length, 0)
-    head.writeUInt32LE(crc32(payload), 4)
-    this.sink.write(head)
+    this.sink.write(blockHead(payload))
     this.sink.write(payload)
     this.partLength += blockHeadBytes + payload.length
   }
 
   private startPart(): void {
-    const header = Buffer.alloc(headerBytes)
-    magic.copy(header)
-    header.writeUInt32LE(this.part, 8)
-    header.writeBigUInt64LE(BigInt(this.totals.count), 12)
-    header.writeUInt32LE(this.totals.sum, 20)
-    header.writeUInt32LE(this.totals.mixed, 24)
-    header.writeUInt32LE(crc32(header.subarray(0, 28)), 28)
     this.sink.start(rowsPartName(this.part))
-    this.sink.write(header)
+    this.sink.write(partHeader(this.part, this.totals))
     this.partLength = headerBytes
   }
 }

@@ -2,48 +2,36 @@ import { randomBytes } from 'node:crypto'
 import { mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { isError, RoundhouseError } from '../../../errors.ts'
+import { RoundhouseError } from '../../../errors.ts'
 import { assert } from '../../../lib/assert.ts'
 import { FileDisk } from '../../../log/file-disk.ts'
-import type { Snapshot, SnapshotManifest } from '../../../shard/ports.ts'
-import type { FileLoader } from '../../../system/file-loader.ts'
-import { freeBytes } from '../../../system/free-bytes.ts'
-import type { Part } from '../../../transfer/parts.ts'
-import { editionDirectory, type RecordFile, recordPartName } from '../../records/record-logs.ts'
+import type { SnapshotManifest } from '../../../shard/ports.ts'
+import { editionDirectory } from '../../records/record-logs.ts'
 import { filesOfLog } from '../../records/record-reuse.ts'
-import type { CheckpointRecord } from '../lmdb/checkpoint-record.ts'
 import type { StateWork } from '../lmdb/state-work.ts'
 import type { WorkerRequest } from '../lmdb/state-worker-port.ts'
 import type { BaseStaged } from '../state.ts'
-import { CopySpace } from './copy-space.ts'
-import { FileSnapshot } from './snapshot-files.ts'
 import { type LocalRecords, StagedFiles } from './staged-files.ts'
 
 /** Starts the name of a directory in `staging` that is being deleted. */
 const gonePrefix = 'gone-'
 
-/** The checkpoints that snapshots are taken from and installed in. */
+/** The checkpoints that snapshots are installed in. */
 interface SnapshotBase {
-  allocatedBytesOf(replica: number): number
   editionOf(replica: number): number
-  declareLost(replica: number): void
   replace(replica: number, flipped: () => void, requestFor: (edition: number) => WorkerRequest): Promise<void>
 }
 
 interface SnapshotStoreOptions {
   readonly directory: string
-  readonly partBytes: number
   readonly isTemporary: boolean
-  readonly loader: FileLoader
 }
 
-/** The files of a node's snapshots: those being sent in `snapshots`, and those being received in `staging`. */
+/** The files of the snapshots that a node receives, in `staging`. */
 export class SnapshotStore {
   private readonly base: SnapshotBase
   private readonly work: StateWork
   private readonly options: SnapshotStoreOptions
-  private readonly snapshots: string
-  private readonly copySpace = new CopySpace(() => freeBytes(this.snapshots))
   private readonly staging: string
   private readonly stages = new Set<StagedFiles>()
   /** The replicas that may have files in `staging`. */
@@ -53,66 +41,11 @@ export class SnapshotStore {
     this.base = base
     this.work = work
     this.options = options
-    this.snapshots = join(options.directory, 'snapshots')
     this.staging = resolve(options.directory, 'staging')
-    mkdirSync(this.snapshots, { recursive: true })
     mkdirSync(this.staging, { recursive: true })
     this.staged = new Set(readdirSync(this.staging).map(Number))
     for (const name of readdirSync(this.staging))
       if (name.startsWith(gonePrefix)) this.work.removeLater(join(this.staging, name))
-    for (const name of readdirSync(this.snapshots)) this.work.removeLater(join(this.snapshots, name))
-  }
-
-  async take(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot> {
-    await this.work.ready()
-    const id = randomBytes(16).toString('hex')
-    const directory = join(this.snapshots, id)
-    const copying = this.copySpace.attempt(replica, this.base.allocatedBytesOf(replica), () =>
-      this.work.bulk.request<{ record: CheckpointRecord; parts: Part[] }>({
-        kind: 'snapshot',
-        replica,
-        directory,
-        partBytes: this.options.partBytes,
-      }),
-    )
-    const copied = await this.work.during(replica, copying).catch(error => {
-      if (isError(error, 'CORRUPT')) this.base.declareLost(replica)
-      throw error
-    })
-    const linked = await this.linked(replica, directory, recordFiles()).catch(error => {
-      this.work.removeLater(directory)
-      throw error
-    })
-    const { index, term, configuration } = copied.record
-    const manifest = { id, index, term, configuration, parts: [...copied.parts, ...linked] }
-    return new FileSnapshot(
-      manifest,
-      directory,
-      () => this.work.removeLater(directory),
-      this.options.loader.filesIn(directory),
-    )
-  }
-
-  /** Hard-links all files first, so that they stay readable if they are unlinked, and then checksums each. */
-  private async linked(replica: number, directory: string, files: readonly RecordFile[]): Promise<Part[]> {
-    const named = files.map(file => ({
-      name: recordPartName(file),
-      path: join(this.options.directory, file.path),
-      bytes: file.bytes,
-    }))
-    if (named.length > 0)
-      await this.work.during(replica, this.work.bulk.request({ kind: 'link', directory, files: named }))
-    const parts: Part[] = []
-    // One request per file lets other replicas' installs and copies run in between.
-    for (const { name, bytes } of named) {
-      const path = join(directory, name)
-      const crc = await this.work.during(
-        replica,
-        this.work.bulk.request<number>({ kind: 'sum', path, bytes }),
-      )
-      parts.push({ name, bytes, crc })
-    }
-    return parts
   }
 
   stage(replica: number, manifest: SnapshotManifest): BaseStaged {
