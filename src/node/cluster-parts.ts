@@ -198,9 +198,13 @@ export abstract class ClusterParts {
       freeSpace: {
         isFull: () => options.disk?.state === 'full',
         freeBytes: () => options.disk?.freeBytes ?? Number.POSITIVE_INFINITY,
-        // This comes from gossip, so a leader learns it a few rounds late. That is safe: what it sends in the meantime
-        // fits between "nearly full" and "full", and a full node drops it.
         isNearlyFull: node => nodes.isDiskFull(node),
+        isExhausted: node => nodes.isDiskExhausted(node),
+        freeBytesOf: node => nodes.freeBytesOf(node),
+        isAbsent: (group, replica, node) =>
+          nodes.isDown(node) ||
+          nodes.diskOf(node) === 'hung' ||
+          this.controller.metadata?.shards.get(group)?.unfit.includes(replica) === true,
         isOfUsers: group => group !== metaGroup,
       },
       archivedIndex: group => this.archives.archivedIndex(group),

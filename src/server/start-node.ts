@@ -186,6 +186,7 @@ async function bind(
   const diskBytes = totalBytes(path)
   let journalBytes = () => 0
   let reusableBytes = () => 0
+  let pendingBytes = () => 0
   // Must precede the journal and the state, so that the reserve is released first on a full disk.
   const space = new DiskSpace({
     disk,
@@ -194,6 +195,7 @@ async function bind(
     reserveBytes: settings.diskReserveBytes,
     dataBytes: () => storedBytes() + journalBytes(),
     reusableBytes: () => reusableBytes(),
+    pendingBytes: () => pendingBytes(),
   })
   opened.push(() => space.close())
   const loader = new FileLoader()
@@ -232,6 +234,7 @@ async function bind(
     directory: path,
     lost: lost.map(({ replica }) => replica),
     keyIndexBytesMax: plan.keyIndexBytes,
+    spareBytes: () => space.spareBytes,
     loader,
     log,
   })
@@ -369,6 +372,7 @@ async function bind(
     checkpointSoon: () => host.checkpointer.checkpointSoon(),
   })
   reusableBytes = () => reclaimer.reusableBytes
+  pendingBytes = () => [...host.all()].reduce((sum, each) => sum + each.unwrittenBytes, 0)
   opened.push(() => reclaimer.close())
   const scrubber = new Scrubber({
     directory: path,

@@ -135,7 +135,7 @@ export interface ReplicaState extends RowStore {
    * Any other rejection is fatal for the node.
    */
   checkpoint(meta: CheckpointMeta): Promise<void>
-  /** Copies the last checkpoint into named parts, off the main thread. The copy exists until `release`. */
+  /** Offers the last checkpoint as named parts until `release`, or until a read throws NO_SUCH_TRANSFER. */
   takeSnapshot(): Promise<Snapshot>
   /**
    * Starts receiving a snapshot, or resumes from the synced data of an earlier attempt with the same id. An attempt at another
@@ -169,7 +169,7 @@ export interface SnapshotManifest extends CheckpointMeta {
 
 export interface Snapshot {
   readonly manifest: SnapshotManifest
-  /** Resolves when `read` would not wait for the disk. Returns null if that is already so. */
+  /** Must precede each `read`, and resolves when that would not wait for the disk. Returns null if that is already so. */
   load?(part: string, position: number, length: number): Promise<void> | null
   read(part: string, position: number, length: number): Bytes
   release(): void
@@ -215,12 +215,17 @@ export interface ImageUpload {
 
 /** The free space of the local disk, as measured, and of other nodes' disks, as they report it. */
 export interface FreeSpace {
-  /** True if the local disk accepts no more user entries. The reserve is for votes, elections and compaction. */
+  /** True if the local disk is down to its reserve (loop/full-disk.ts). */
   isFull(): boolean
   /** The free space of the local disk. */
   freeBytes(): number
   /** True if the node reports its disk as nearly full or full. */
   isNearlyFull(node: string): boolean
+  /** True if the node's disk is full, and half of its reserve is used up too. */
+  isExhausted(node: string): boolean
+  freeBytesOf(node: string): number
+  /** True if the replica cannot store entries whatever its space, as on a node that is down. */
+  isAbsent(group: number, replica: number, node: string): boolean
   /** False for system groups. They keep running on a full disk: they write little, and may be needed to recover. */
   isOfUsers(group: number): boolean
 }

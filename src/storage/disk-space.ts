@@ -15,8 +15,8 @@ import type { Disk, File } from '../log/ports.ts'
  *
  * The thresholds differ by direction to prevent flapping. A nearly full disk is reported to the other nodes, and
  * leaders reject user writes while no quorum has space. The reserve is sized so that writes accepted before the report
- * fit between "nearly full" and "full". A full node accepts no new data, which protects it regardless of what the other
- * nodes know. A write that fails for lack of space also sets "full", since a quota or file size limit does not show in
+ * fit between "nearly full" and "full". A full node accepts new data only where a shard cannot do without it
+ * (shard/loop/full-disk.ts). A write that fails for lack of space also sets "full", since a quota or file size limit does not show in
  * the free space.
  *
  * Reusable pages of the state file count as headroom too, so that deleting keys brings writes back. Only checkpoints can use
@@ -33,6 +33,8 @@ export interface DiskSpaceOptions {
   readonly dataBytes?: () => number
   /** Free space inside the state file. */
   readonly reusableBytes?: () => number
+  /** What has been applied but is still in memory. It counts toward "nearly full", because its checkpoints must fit. */
+  readonly pendingBytes?: () => number
 }
 
 export type SpaceState = 'ok' | 'nearly_full' | 'full'
@@ -94,6 +96,11 @@ export class DiskSpace {
     return this.free
   }
 
+  /** Below this much free space, only deletions may use the rest. */
+  get lastBytes(): number {
+    return this.options.reserveBytes / 2
+  }
+
   /** What can be written before the disk is nearly full. */
   get spareBytes(): number {
     return Math.max(0, this.free + this.heldBytes - 2 * this.options.reserveBytes)
@@ -138,8 +145,9 @@ export class DiskSpace {
   private updateState(): void {
     const headroom = this.free + this.heldBytes
     const reusable = Math.min(this.options.reusableBytes?.() ?? 0, reusableFactorMax * headroom)
-    const next = this.stateAt(headroom + reusable, this.current)
-    this.real = this.stateAt(headroom, this.real)
+    const pendingBytes = this.options.pendingBytes?.() ?? 0
+    const next = this.stateAt(headroom + reusable, pendingBytes, this.current)
+    this.real = this.stateAt(headroom, pendingBytes, this.real)
     const { log } = this.options
     if (next !== this.current) {
       const facts = { free: this.free, reserve: this.heldBytes }
@@ -149,7 +157,7 @@ export class DiskSpace {
           'the disk is nearly full: writes are rejected for shards without a quorum that has space',
           facts,
         )
-      else log.error('the disk is full: this node accepts no more entries until space is freed', facts)
+      else log.error('the disk is full: this node falls behind in shards that continue without it', facts)
       this.current = next
     }
     if (this.real === 'full') this.release()
@@ -168,11 +176,12 @@ export class DiskSpace {
     return this.heldBytes < this.wantedBytes
   }
 
-  private stateAt(headroom: number, current: SpaceState): SpaceState {
+  private stateAt(headroom: number, pendingBytes: number, current: SpaceState): SpaceState {
     const { clock, reserveBytes } = this.options
     if (clock.now() < this.fullUntilMs) return 'full'
     if (headroom < reserveBytes * (current === 'full' ? 1.5 : 1.25)) return 'full'
-    if (headroom < reserveBytes * (current === 'ok' ? 2 : 2.25)) return 'nearly_full'
+    if (Math.max(0, headroom - pendingBytes) < reserveBytes * (current === 'ok' ? 2 : 2.25))
+      return 'nearly_full'
     return 'ok'
   }
 

@@ -141,18 +141,21 @@ export class SpaceReclaimer {
     while (!this.isClosed && clock.now() < untilMs && (await state.repack())) await this.pause(stepPauseMs)
   }
 
-  /** Once half of the data is gone, the journal is cut to the size of the rest: a snapshot is then the cheaper way to catch up. */
+  /**
+   * Once half of the data is gone, the journal is cut to the size of the rest: a snapshot is then the cheaper way to catch up.
+   * While space is short, it is cut as far as possible, or the entries of deletions would let it grow into the reserve.
+   */
   private shrinkJournal(worthBytes: number): void {
-    const { clock, journal } = this.options
+    const { clock, journal, isShort } = this.options
     const { usedBytes } = this.usage
     this.peakBytes = Math.max(this.peakBytes, usedBytes)
-    if (this.peakBytes - usedBytes >= Math.max(usedBytes, worthBytes)) {
+    if (isShort() || this.peakBytes - usedBytes >= Math.max(usedBytes, worthBytes)) {
       this.peakBytes = usedBytes
       this.shrinkJournalUntilMs = clock.now() + journalShrinkMsMax
     }
     if (this.shrinkJournalUntilMs === null) return
     const budgetBytes = clock.now() < this.shrinkJournalUntilMs ? usedBytes : Number.POSITIVE_INFINITY
-    if (journal.shrink(budgetBytes)) this.shrinkJournalUntilMs = null
+    if (journal.shrink(isShort() ? 0 : budgetBytes)) this.shrinkJournalUntilMs = null
   }
 
   private pause(ms: number): Promise<void> {

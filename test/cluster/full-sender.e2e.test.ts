@@ -23,7 +23,9 @@ describe('a node without space for the copy of a shard', () => {
   after(() => disk?.remove())
   const skip = disk === null ? 'this process may not mount a small file system' : false
 
-  it('says so, keeps serving, and completes a backup and a move once there is space', { skip }, async () => {
+  it('completes a backup and a move under writes, and says so if not even a checkpoint fits', {
+    skip,
+  }, async () => {
     const flags = [...fastFlags, '--disk-reserve', '0B']
     await Cluster.with({ nodes: 0, shardCount: 1, flags }, async cluster => {
       const sender = await cluster.add()
@@ -41,10 +43,7 @@ describe('a node without space for the copy of a shard', () => {
       const assertRejected = async () => {
         const { isOk, stderr } = await backUp('second')
         assert.equal(isOk, false)
-        assert.match(
-          stderr,
-          /node node1: it has no disk space for a temporary copy of shard 0 \(.*\); free some/,
-        )
+        assert.match(stderr, /node node1: it has no disk space for a checkpoint of shard 0 \(.*\); free some/)
       }
       // This also checkpoints the shard.
       assert.equal((await backUp('first')).isOk, true)
@@ -52,17 +51,14 @@ describe('a node without space for the copy of a shard', () => {
       await eventually('the copy is deleted', 10_000, hasNoCopy)
 
       disk!.fill(10 * mebibyte)
-      await assertRejected()
+      small.start()
+      assert.equal((await backUp('in-place')).isOk, true)
       const receiver = await cluster.add()
       receiver.start()
-      const warnings = () => sender.output.split('\n').filter(line => line.includes('snapshot failed'))
-      await eventually('the sender warns', 20_000, () => warnings().length > 0)
-      assert.match(warnings()[0]!, /no space for a copy of replica \d+: .* free, and the copy needs up to/)
-      small.start()
-      await small.writesMore(300)
+      await cluster.settled()
+      await small.writesMore(100)
       await small.stop()
-      assert.equal(warnings().length, 1)
-      assert.doesNotMatch(sender.output, /"level":"error"/)
+      assert.doesNotMatch(sender.output, /"level":"error"|snapshot failed/)
       assert.equal(hasNoCopy(), true)
 
       // Now not even the checkpoint fits.

@@ -51,6 +51,9 @@ export async function leader(prepare: (host: SingleHost) => void = () => {}) {
   host.freeSpace = {
     freeBytes: () => Number.POSITIVE_INFINITY,
     isFull: () => false,
+    isExhausted: () => false,
+    isAbsent: () => false,
+    freeBytesOf: () => 0,
     isNearlyFull: () => disk.isNearlyFull,
     isOfUsers: () => true,
   }

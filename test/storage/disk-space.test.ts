@@ -11,12 +11,17 @@ const mebibyte = 2 ** 20
 const reserveBytes = 8 * mebibyte
 
 /** A disk that has `freeBytes` free before the reserve is filled. */
-function create(freeBytes: number, dataBytes?: () => number, reusableBytes = () => 0) {
+function create(
+  freeBytes: number,
+  dataBytes?: () => number,
+  reusableBytes = () => 0,
+  pendingBytes = () => 0,
+) {
   const world = new World(1)
   const clock = new ProcessClock(world)
   const disk = new SimDisk({ schedule: run => clock.soon(0.2, run), capacityBytes: freeBytes })
   const size = dataBytes === undefined ? { reserveBytes } : { reserveBytes: 4 * reserveBytes, dataBytes }
-  const open = () => new DiskSpace({ disk, clock, log: silentLogger, reusableBytes, ...size })
+  const open = () => new DiskSpace({ disk, clock, log: silentLogger, reusableBytes, pendingBytes, ...size })
   const run = (ms: number, isDone?: () => boolean) => world.run(world.nowMs + ms, isDone)
   return { clock, disk, open, run }
 }
@@ -34,6 +39,12 @@ describe('disk space', () => {
     assert.equal(space.freeBytes, 22 * mebibyte)
     space.close()
     assert.equal(open().reservedBytes, reserveBytes, 'the next start has it already')
+  })
+
+  it('is nearly full, but not full, if the rows in memory will take the rest', () => {
+    const stateWith = (pending: number) =>
+      create(30 * mebibyte, undefined, undefined, () => pending * mebibyte).open().state
+    assert.deepEqual([13, 15, 100].map(stateWith), ['ok', 'nearly_full', 'nearly_full'])
   })
 
   it('is still checked after it has moved to a shared timer', async () => {

@@ -62,7 +62,7 @@ describe('the space reclaimer', () => {
     await run({ isShort: true })
     assert.equal(fake.reusable, 0)
     assert.ok(fake.checkpoints > 0)
-    assert.deepEqual(fake.journalBudgets, [])
+    assert.deepEqual(new Set(fake.journalBudgets), new Set([0]), 'the journal gives way')
   })
 
   it('returns the pages of deleted data and shrinks the journal to the size of the rest', async () => {

@@ -24,7 +24,7 @@ import { BarrierCopies } from './barrier-copies.ts'
 import { confirmedIndex } from './confirmed-index.ts'
 import type { ClusterBarrier, CopyService, ShardBarrier, ShardCopy } from './ports.ts'
 
-/** The most copies held or in progress at one node. Each takes as much disk space as its shard. */
+/** The most copies held or in progress at one node. Each can take as much disk space as its shard. */
 const copiesMax = 16
 /** A write pause ends by itself even if its coordinator dies. A barrier that takes longer is retried. */
 const holdMsMax = 2_000
@@ -249,7 +249,7 @@ export class ShardCopies implements CopyService {
       return { node: nodeId, id, index: snapshot.manifest.index, term, parts }
     } catch (error) {
       if (!isError(error, 'NO_SPACE')) throw error
-      const why = `it has no disk space for a temporary copy of shard ${shard} (${error.facts.why}); free some and run the command again`
+      const why = `it has no disk space for a checkpoint of shard ${shard} (${error.facts.why}); free some and run the command again`
       throw new RoundhouseError('BACKUP', { directory: `node ${nodeId}`, why })
     } finally {
       this.making--

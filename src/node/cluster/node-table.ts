@@ -107,6 +107,16 @@ export class NodeTable {
     return this.isDiskHung() ? 'hung' : (this.options.disk?.state ?? 'ok')
   }
 
+  freeBytesOf(node: string): number {
+    const { nodeId, disk } = this.options
+    return (node === nodeId ? disk : this.detector.view.member(node)?.load)?.freeBytes ?? 0
+  }
+
+  /** Assumes that the node has the same reserve as this one. */
+  isDiskExhausted(node: string): boolean {
+    return this.diskOf(node) === 'full' && this.freeBytesOf(node) < (this.options.disk?.lastBytes ?? 0)
+  }
+
   isDiskFull(node: string): boolean {
     const disk = this.diskOf(node)
     return disk === 'nearly_full' || disk === 'full'

@@ -119,6 +119,8 @@ export interface ClockMemory {
 /** The state of a node's disk. */
 export interface NodeDisk {
   readonly state: Exclude<DiskState, 'hung'>
+  /** Below this much free space, only deletions may use the rest. */
+  readonly lastBytes?: number
   readonly freeBytes: number
 }
 

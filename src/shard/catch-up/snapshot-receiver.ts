@@ -4,6 +4,7 @@ import type { Durations } from '../../lib/durations.ts'
 import type { Message, Snapshot as RaftSnapshot } from '../../raft/types.ts'
 import { downloadStaged } from '../../transfer/download.ts'
 import { type Chunk, isTransfer } from '../../transfer/parts.ts'
+import { acceptsSnapshot } from '../loop/full-disk.ts'
 import type { HostOptions } from '../loop/host-options.ts'
 import type { SnapshotManifest, StagedSnapshot } from '../ports.ts'
 import { initialIndex } from '../replica/configuration.ts'
@@ -21,7 +22,16 @@ import { PullPace } from './pull-pace.ts'
 interface SnapshotReceiverOptions
   extends Pick<
     HostOptions,
-    'clock' | 'log' | 'fetch' | 'fetchBytesPerSecond' | 'isHurried' | 'pace' | 'reportFailure' | 'onNotice'
+    | 'nodeId'
+    | 'freeSpace'
+    | 'clock'
+    | 'log'
+    | 'fetch'
+    | 'fetchBytesPerSecond'
+    | 'isHurried'
+    | 'pace'
+    | 'reportFailure'
+    | 'onNotice'
   > {
   readonly durations: Durations
   readonly touch: (replica: Replica) => void
@@ -114,6 +124,7 @@ export class SnapshotReceiver {
       return
     }
     const manifest = { ...offer.manifest, configuration: fromUtf8(offer.manifest.configuration) }
+    if (!this.hasSpaceFor(replica, manifest)) return
     const staged = this.stage(replica, manifest)
     if (staged === null) return
     const incoming: Incoming = { group: replica.group, staged, message, isCanceled: false, isTaken: false }
@@ -124,6 +135,14 @@ export class SnapshotReceiver {
       index: manifest.index,
     })
     void this.pull(replica, offer.node, incoming)
+  }
+
+  /** A full disk takes one snapshot at a time. After deletions that this node has missed, that is how it gets their space. */
+  private hasSpaceFor({ group }: Replica, { parts }: SnapshotManifest): boolean {
+    const { freeSpace, nodeId } = this.options
+    if (freeSpace?.isFull() !== true || !freeSpace.isOfUsers(group)) return true
+    const bytes = parts.reduce((sum, part) => sum + part.bytes, 0)
+    return this.incoming.size === 0 && acceptsSnapshot(freeSpace, group, nodeId, bytes)
   }
 
   /** Returns null if the disk is full or the manifest is invalid. The sender then offers again. */

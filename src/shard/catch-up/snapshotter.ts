@@ -3,6 +3,7 @@ import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
 import type { Durations } from '../../lib/durations.ts'
 import type { Snapshot as RaftSnapshot } from '../../raft/types.ts'
+import { acceptsSnapshot } from '../loop/full-disk.ts'
 import type { HostOptions } from '../loop/host-options.ts'
 import type { Snapshot } from '../ports.ts'
 import { decodeConfiguration } from '../replica/configuration.ts'
@@ -13,7 +14,7 @@ import type { Offer } from './snapshot-receiver.ts'
  * Sends snapshots. Raft carries only the metadata (MsgSnap), and the receiver pulls the rows (snapshot-receiver.ts).
  *
  * Raft requests a snapshot for a follower whose next entries are compacted. The snapshotter waits for a checkpoint
- * whose configuration includes that follower, copies it to files, and offers the manifest in MsgSnap. The copy is retained
+ * whose configuration includes that follower, takes a copy of it, and offers the manifest in MsgSnap. The copy is retained
  * until its receivers no longer need it, or until the log no longer continues from its end. catch-up.ts retains that log.
  */
 interface SnapshotterOptions extends Pick<HostOptions, 'nodeId' | 'clock' | 'log' | 'freeSpace'> {
@@ -70,8 +71,10 @@ export class Snapshotter {
   /** Hands work back to the loop. */
   private readonly complete: (work: () => void) => void
   private readonly senders = new Map<Replica, Sender>()
-  /** Copies that no longer match their manifest. Their receivers get new ones. */
+  /** Copies that no longer match their manifest, or that the store has abandoned. Their receivers get new ones. */
   private readonly damaged = new WeakSet<Snapshot>()
+  /** Why the replica's last snapshot could not be made. */
+  readonly failures = new WeakMap<Replica, string>()
   private readonly quietUntilMs = new WeakMap<Replica, number>()
   /** The total size of the copies so far, and what their replicas occupied on disk. */
   private readonly sizes = { copiedBytes: 1, storedBytes: 1 }
@@ -92,6 +95,7 @@ export class Snapshotter {
     this.senders.set(replica, sender)
     const transfer = this.transferFor(replica, sender, to)
     if (transfer === null) {
+      if (!this.fits(replica, to, this.expectedBytesOf(replica))) return null
       sender.waiting.add(to)
       this.copyIfCheckpointed(replica, sender)
       return null
@@ -182,6 +186,7 @@ export class Snapshotter {
     sender.copyingIndex = meta.index
     const copied = (snapshot: Snapshot) => {
       sender.copyingIndex = null
+      this.failures.delete(replica)
       const isKnown = this.senders.get(replica) === sender
       const receivers = isKnown ? [...sender.waiting].filter(to => this.suits(replica, snapshot, to)) : []
       if (receivers.length === 0) {
@@ -200,6 +205,7 @@ export class Snapshotter {
     const failed = ({ message }: Error) => {
       sender.copyingIndex = null
       sender.waiting.clear()
+      this.failures.set(replica, message)
       if (clock.now() < (this.quietUntilMs.get(replica) ?? 0)) return
       this.quietUntilMs.set(replica, clock.now() + warningIntervalMs)
       log.warn('snapshot failed', { group: replica.group, replica: replica.id, error: message })
@@ -235,6 +241,7 @@ export class Snapshotter {
       checkReread(transfer, part, position, bytes)
       return bytes
     } catch (error) {
+      if (hasCode(error, 'NO_SUCH_TRANSFER')) this.damaged.add(transfer.snapshot)
       if (hasCode(error, 'CORRUPT') && !this.damaged.has(transfer.snapshot)) {
         this.damaged.add(transfer.snapshot)
         this.options.log.warn('a snapshot is damaged on this disk and will be made again', {
@@ -252,6 +259,10 @@ export class Snapshotter {
   /** A copy must include the receiver in its configuration, or Raft ignores it. */
   private suits(replica: Replica, snapshot: Snapshot, to: number): boolean {
     return this.isUsable(replica, snapshot) && namesReplica(snapshot.manifest.configuration, to)
+  }
+
+  private fits(replica: Replica, to: number, bytes: number): boolean {
+    return acceptsSnapshot(this.options.freeSpace, replica.group, replica.nodeOf(to) ?? '', bytes)
   }
 
   private find(id: string): Transfer {
@@ -287,6 +298,8 @@ export class Snapshotter {
     const nowMs = clock.now()
     if (!replica.isLeader) return nowMs - usedAtMs >= idleMsMax
     if (!needsSnapshot(replica, to) || !this.isUsable(replica, snapshot)) return true
+    // Offers alone must not retain a snapshot, which keeps the space of deleted data in use.
+    if (nowMs >= activeUntilMs && !this.fits(replica, to, bytesFrom(snapshot, 0))) return true
     const keptMs = freeSpace?.isNearlyFull(nodeId) === true ? 2 * idleMsMax : unusedMsMax
     return nowMs >= activeUntilMs && nowMs - usedAtMs >= keptMs
   }

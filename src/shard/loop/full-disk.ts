@@ -1,30 +1,95 @@
-import type { CommandTable } from '../../commands/command.ts'
-import { isFreeing } from '../../commands/command.ts'
+/**
+ * The rules for shards whose nodes are short of disk space (storage/disk-space.ts).
+ *
+ * The leader decides before it proposes an entry, so a rejection is definite. Once an entry is in the log, deletions can commit
+ * only after it. A full follower therefore drops appends only while the shard can do without it. Both sides go by gossip, so
+ * they may disagree for a moment: the reserves hold what the leader accepts meanwhile, and it resends what a follower drops.
+ */
+import { type Command, type CommandTable, isFreeing } from '../../commands/command.ts'
 import { headOf } from '../../commands/effects/entry.ts'
 import { decodeEntry } from '../../commands/machine/envelope.ts'
+import { clock } from '../../commands/server/clock.ts'
+import { sweep } from '../../commands/server/sweep.ts'
+import { verify } from '../../commands/server/verify.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import type { Entry, Message } from '../../raft/types.ts'
+import type { FreeSpace } from '../ports.ts'
+import type { Configuration } from '../replica/configuration.ts'
 
-/**
- * Whether a message for a user group would store more data. A node with a full disk drops such messages without
- * acknowledging them, and the leader resends them until there is space. Heartbeats and votes pass, so the replica still
- * follows, votes and confirms reads. Entries that only free space pass too and use the reserve, because they are the
- * only way out if a majority is full.
- */
-export function storesData({ kind, entries }: Message, table: CommandTable): boolean {
-  return kind === 'MsgSnap' || (kind === 'MsgApp' && entries.some(entry => !freesSpace(entry, table)))
+/** A `short` shard accepts only writes that lead to free space, and an `exhausted` one only those that take none first. */
+export type ShardSpace = 'enough' | 'short' | 'exhausted'
+
+/** A snapshot is staged, and then installed in pages that are not full. */
+const snapshotSpaceFactor = 2.5
+
+export function spaceOf(configuration: Configuration, space: FreeSpace, ownNode: string): ShardSpace {
+  if (hasQuorumWithout(configuration, space, node => space.isNearlyFull(node))) return 'enough'
+  // The report of this node is the most recent one, and its disk fills at the same rate as the others.
+  if (space.isExhausted(ownNode)) return 'exhausted'
+  return hasQuorumWithout(configuration, space, node => space.isExhausted(node)) ? 'short' : 'exhausted'
 }
 
-function freesSpace({ kind, data }: Entry, table: CommandTable): boolean {
-  // A new leader's empty entry passes, because reads wait until it is committed.
-  if (data.length === 0) return true
-  if (kind !== 'normal') return false
+/** A quorum that is missing only because of absent voters is no matter of space. */
+function hasQuorumWithout(
+  { group, members, confState }: Configuration,
+  space: FreeSpace,
+  lacksSpace: (node: string) => boolean,
+): boolean {
+  if (!members.some(({ node }) => lacksSpace(node))) return true
+  return [confState.voters, confState.votersOutgoing].every(half => {
+    const voters = members.filter(({ replica }) => half.includes(replica))
+    const withSpace = voters.filter(({ node }) => !lacksSpace(node))
+    const present = withSpace.filter(({ node, replica }) => !space.isAbsent(group, replica, node))
+    return withSpace.length === voters.length || present.length > half.length / 2
+  })
+}
+
+export function acceptsWrite(
+  space: ShardSpace,
+  command: Command | undefined,
+  args: readonly Bytes[],
+): boolean {
+  return space === 'enough' || (isFreeing(command, args) && (space === 'short' || command?.frees !== 'later'))
+}
+
+/** Whether a follower with a full disk steps this append. */
+export function acceptsAppend(
+  { entries, commit }: Message,
+  configuration: Configuration,
+  { freeSpace, nodeId }: { readonly freeSpace: FreeSpace; readonly nodeId: string },
+  table: CommandTable,
+): boolean {
+  const isNeeded = spaceOf(configuration, freeSpace, nodeId) !== 'enough'
+  if (isNeeded && !freeSpace.isExhausted(nodeId)) return true
+  // Uncommitted entries are few, but a long backlog would leave no space for the node's other shards.
+  return entries.every(entry => (isNeeded && entry.index > commit) || !storesData(entry, table))
+}
+
+/** A snapshot that does not fit would take the space that deletions need. */
+export function acceptsSnapshot(
+  space: FreeSpace | undefined,
+  group: number,
+  node: string,
+  bytes: number,
+): boolean {
+  if (space === undefined || !space.isOfUsers(group) || !space.isNearlyFull(node)) return true
+  return snapshotSpaceFactor * bytes < space.freeBytesOf(node)
+}
+
+const ownCommands = [sweep, clock, verify].map(({ name }) => name)
+
+function storesData({ kind, data }: Entry, table: CommandTable): boolean {
+  if (data.length === 0 || kind !== 'normal') return false
   const effects = headOf(data)
-  if (effects !== null) return effects.isFreeing
+  if (effects !== null) return !effects.isFreeing
   try {
-    return decodeEntry(data).every(({ operations }) =>
-      operations.every(({ command, args }) => isFreeing(table.get(command), args)),
+    return !decodeEntry(data).every(({ operations }) =>
+      operations.every(
+        ({ command, args }) =>
+          ownCommands.includes(command) || acceptsWrite('exhausted', table.get(command), args),
+      ),
     )
   } catch {
-    return false
+    return true
   }
 }

@@ -19,7 +19,7 @@ import { nodeUncommittedBytesMax, type UncommittedBudget } from '../writes/propo
 import { Delays } from './delays.ts'
 import { DirtyReplicas } from './dirty-replicas.ts'
 import { Elections, electionKinds } from './elections.ts'
-import { storesData } from './full-disk.ts'
+import { acceptsAppend } from './full-disk.ts'
 import { type HostLimits, type HostOptions, hostLimits, type Loop } from './host-options.ts'
 import { JournalWriter } from './journal-writer.ts'
 import { Prefetcher } from './prefetcher.ts'
@@ -462,7 +462,7 @@ export class Host implements Loop {
 
   private stepInbox(): void {
     if (this.inbox.length === 0) return
-    const { freeSpace, tableOf } = this.options
+    const { freeSpace, nodeId, tableOf } = this.options
     const inbox = this.inbox
     this.inbox = shortList()
     this.counters.messagesIn += inbox.length
@@ -473,7 +473,12 @@ export class Host implements Loop {
       // Drop messages for unknown or halted replicas. A message never creates a replica.
       if (replica === undefined || replica.halted !== null) continue
       if (this.elections.isStandingDown && message.kind === 'MsgTimeoutNow') continue
-      if (isFull && freeSpace.isOfUsers(replica.group) && storesData(message, tableOf(replica.group))) {
+      if (
+        isFull &&
+        message.kind === 'MsgApp' &&
+        freeSpace.isOfUsers(replica.group) &&
+        !acceptsAppend(message, replica.configuration, { freeSpace, nodeId }, tableOf(replica.group))
+      ) {
         this.counters.messagesWithoutSpace++
         continue
       }

@@ -12,6 +12,7 @@ import {
 import { busyMs, Replica } from '../replica/replica.ts'
 import type { ReplicaOptions } from '../replica/replica-options.ts'
 import { Backlog } from './backlog.ts'
+import { spaceOf } from './full-disk.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
 
@@ -142,7 +143,7 @@ export class Replicas {
       clusterMs,
       level: host.level,
       ...(freeSpace?.isOfUsers(configuration.group)
-        ? { isNearlyFull: node => freeSpace.isNearlyFull(node) }
+        ? { spaceOf: current => spaceOf(current, freeSpace, host.nodeId) }
         : {}),
     })
     this.byId.set(id, replica)

@@ -9,6 +9,7 @@ import type { Entry, HardState, Snapshot } from '../../raft/types.ts'
 import type { LongRunner } from '../jobs/long-runner.ts'
 import type { Backlog } from '../loop/backlog.ts'
 import type { Delays } from '../loop/delays.ts'
+import type { ShardSpace } from '../loop/full-disk.ts'
 import type { Prefetcher } from '../loop/prefetcher.ts'
 import type { Journal, ReplicaState } from '../ports.ts'
 import type { Configuration } from './configuration.ts'
@@ -53,8 +54,8 @@ export interface ReplicaOptions<Replica> extends SharedOptions {
   readonly loadImage: (replica: Replica, load: AwaitedLoad, entry: Entry) => void
   /** Called when the replica halts. A lasting halt must survive restarts. */
   readonly onHalt: (replica: Replica, reason: string, isPermanent: boolean) => void
-  /** Whether the node reports its disk as nearly full. If absent, no disk is. */
-  readonly isNearlyFull?: (node: string) => boolean
+  /** If absent, there is always enough. */
+  readonly spaceOf?: (configuration: Configuration) => ShardSpace
 }
 
 export interface RaftSettings {

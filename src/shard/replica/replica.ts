@@ -122,14 +122,14 @@ export class Replica {
     this.appliedTerm = options.applied.term
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
-    const { table, random, isNearlyFull, subscribers, clock, log, longRunner, prefetcher, delays } = options
+    const { table, random, spaceOf, subscribers, clock, log, longRunner, prefetcher, delays } = options
     const touch = () => options.touch(this)
     const common = { machine: this.machine, clock, log, longRunner, prefetcher, delays, touch }
     // No spread is in first place, so that all replicas share their hidden classes (lib/extended.ts).
     this.writes = new Writes(this, {
       table,
       random,
-      isNearlyFull,
+      spaceOf,
       subscribers,
       backlog: options.backlog,
       stampMs: () => this.stampMs(),

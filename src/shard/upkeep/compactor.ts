@@ -14,7 +14,7 @@ const firstEntryIndex = initialIndex + 1
  *     below half of its budget    the latest `entriesRetained` entries, and all that a member (catch-up.ts) or an archive needs
  *     within its budget           the entries that a member or an archive needs
  *     at its budget               the protected entries, those that a follower not yet behind lacks, and as many other needed ones as fit
- *     on a nearly full disk       nothing for other members, which a snapshot can still bring back, or for an archive
+ *     on a nearly full disk       the first two kinds, while they take less than is free: a move needs them to finish
  *
  * Every replica retains entries for an archive, because any of them may lead next. They are never protected: a slow archive gets a gap.
  */
@@ -96,7 +96,7 @@ export class Compactor {
   }
 
   private neededAfter(replica: Replica): number {
-    if (this.isDiskShort) return Number.POSITIVE_INFINITY
+    if (this.isDiskShort) return this.keptAfter(replica)
     const { neededAfter, protectedAfter } = this.catchUp.retentionOf(replica)
     const oldest = checkpointOf(replica) - this.limits.neededEntriesMax
     const archived = this.options.archivedIndex?.(replica.group) ?? Number.POSITIVE_INFINITY
@@ -107,7 +107,10 @@ export class Compactor {
   }
 
   private keptAfter(replica: Replica): number {
-    return this.isDiskShort ? Number.POSITIVE_INFINITY : this.catchUp.keptAfter(replica)
+    const { journal, freeSpace } = this.options
+    const index = this.catchUp.keptAfter(replica)
+    if (!this.isDiskShort || index >= checkpointOf(replica)) return index
+    return journal.bytesAfter(replica.id, index) < freeSpace!.freeBytes() ? index : Number.POSITIVE_INFINITY
   }
 
   private get isDiskShort(): boolean {

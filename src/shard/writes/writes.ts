@@ -1,5 +1,4 @@
 import type { Command, PrepareContext } from '../../commands/command.ts'
-import { isFreeing } from '../../commands/command.ts'
 import { mayPass } from '../../commands/effects/passing.ts'
 import {
   type Envelope,
@@ -22,6 +21,8 @@ import { LeaderRuns, type LeaderRunsOptions } from '../jobs/leader-runs.ts'
 import { holdsLocks, stalledError } from '../jobs/stalls.ts'
 import { type Backlog, backlogMsMin } from '../loop/backlog.ts'
 import { spanOf } from '../loop/delays.ts'
+import { acceptsWrite, type ShardSpace } from '../loop/full-disk.ts'
+import type { Configuration } from '../replica/configuration.ts'
 import { batchPhaseOf, hasBatch } from '../replica/phases.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
@@ -35,8 +36,8 @@ export interface WritesOptions extends LeaderRunsOptions, ColdWritesOptions {
   readonly backlog: Backlog
   /** The timestamp that a new entry would get, or null while the cluster time is unknown. */
   readonly stampMs: () => number | null
-  /** Whether the node reports its disk as nearly full. If absent, no disk is. */
-  readonly isNearlyFull: ((node: string) => boolean) | undefined
+  /** If absent, there is always enough. */
+  readonly spaceOf: ((configuration: Configuration) => ShardSpace) | undefined
 }
 
 /** The writes of an entry that this replica proposed, in order. A write is null once it has timed out. */
@@ -86,7 +87,7 @@ export class Writes {
     this.runs = new LeaderRuns(replica, options, {
       queued: () => this.queued,
       envelopeOf: (write, wallMs) => this.envelopeOf(write, { wallMs, random: options.random }),
-      isOutOfSpace: () => !this.hasSpaceAtQuorum(),
+      isOutOfSpace: () => this.space !== 'enough',
       onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
       rejectQueued: error => this.rejectQueued(error),
       waitForSpace: () => this.waitForSpace(),
@@ -215,7 +216,7 @@ export class Writes {
     const { uncommittedBytes } = replica.raft
     const { maxUncommittedEntriesSize: max, maxSizePerMsg } = replica.raft.raft.config
     const entries = new EntryWriter<Write>(this.arena, maxSizePerMsg)
-    const isOutOfSpace = replica.isLeader && !this.hasSpaceAtQuorum()
+    const space = replica.isLeader ? this.space : 'enough'
     // The turn is short and nothing is applied meanwhile, so all writes share one timestamp.
     const wallMs = this.options.stampMs()
     const context = wallMs === null ? null : { wallMs, random: this.options.random }
@@ -224,7 +225,7 @@ export class Writes {
       const write = writes[i]!
       if (withdraw(write)) continue
       try {
-        if (isOutOfSpace && !this.frees(write))
+        if (space !== 'enough' && !this.fits(write, space))
           throw new RoundhouseError('DISK_FULL', { shard: replica.group })
         if (context === null) throw replica.clockUnknown()
         const envelope = this.envelopeOf(write, context)
@@ -277,24 +278,12 @@ export class Writes {
     return command
   }
 
-  /**
-   * Whether the voters with free disk space form a quorum. This is checked before an entry is created, so a rejection
-   * is definite. Entries that were already accepted fit in the nodes' reserves.
-   */
-  private hasSpaceAtQuorum(): boolean {
-    const { replica } = this
-    const { isNearlyFull } = this.options
-    const { members, confState } = replica.configuration
-    if (isNearlyFull === undefined || !members.some(({ node }) => isNearlyFull(node))) return true
-    return [confState.voters, confState.votersOutgoing].every(half => {
-      const withSpace = half.filter(id => !isNearlyFull(replica.nodeOf(id) ?? ''))
-      return half.length === 0 || withSpace.length > half.length / 2
-    })
+  private get space(): ShardSpace {
+    return this.options.spaceOf?.(this.replica.configuration) ?? 'enough'
   }
 
-  /** Whether the write only deletes rows, which is allowed on a full disk. */
-  private frees(write: Write): boolean {
-    return write.operations.every(({ command, args }) => isFreeing(this.options.table.get(command), args))
+  private fits({ operations }: Write, space: ShardSpace): boolean {
+    return operations.every(({ command, args }) => acceptsWrite(space, this.options.table.get(command), args))
   }
 
   private returnsData({ operations }: Write): boolean {

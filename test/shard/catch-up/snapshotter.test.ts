@@ -20,6 +20,7 @@ const soon = () => new Promise(resolve => setImmediate(resolve))
 class Bench {
   nowMs = 0
   isNearlyFull = false
+  receiverFreeBytes = Number.POSITIVE_INFINITY
   /** Every byte of the copies. Their checksums are those of zeros. */
   byte = 0
   retried: number[] = []
@@ -40,6 +41,7 @@ class Bench {
     id: 7,
     group: 0,
     isLeader: true,
+    nodeOf: () => 'n2',
     raft: this.raft,
     state: this.state,
   } as unknown as Replica
@@ -50,7 +52,11 @@ class Bench {
       log: silentLogger,
       touch: () => {},
       durations: new Durations(),
-      freeSpace: { isNearlyFull: () => this.isNearlyFull } as unknown as FreeSpace,
+      freeSpace: {
+        isNearlyFull: () => this.isNearlyFull,
+        isOfUsers: () => true,
+        freeBytesOf: () => this.receiverFreeBytes,
+      } as unknown as FreeSpace,
     },
     work => work(),
   )
@@ -150,6 +156,11 @@ describe('an outgoing snapshot', () => {
     ['the receiver has it', bench => Object.assign(bench.progress, { match: 10 }), 0],
     ['the log no longer continues it', bench => Object.assign(bench.raft, { firstIndex: 12 }), 0],
     ['it is unused for five minutes', () => {}, 5 * minutes],
+    [
+      'its receiver has no space for it',
+      bench => Object.assign(bench, { isNearlyFull: true, receiverFreeBytes: 0 }),
+      5_000,
+    ],
     ['it is unused on a nearly full disk', bench => Object.assign(bench, { isNearlyFull: true }), 10_000],
     [
       'it is unused after a change of leader',

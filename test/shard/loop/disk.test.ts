@@ -155,11 +155,19 @@ describe('writes on full disks', () => {
   /** Replica 7 alone. The test decides which nodes are nearly full and whether this one is full. */
   const create = () => {
     const host = new SingleHost()
-    const reports = { nearlyFull: new Set<string>(), isFull: false }
+    const reports = {
+      nearlyFull: new Set<string>(),
+      down: new Set<string>(),
+      isFull: false,
+      isExhausted: false,
+    }
     host.freeSpace = {
       freeBytes: () => Number.POSITIVE_INFINITY,
       isFull: () => reports.isFull,
       isNearlyFull: node => reports.nearlyFull.has(node),
+      isExhausted: () => reports.isExhausted,
+      isAbsent: (_group, _replica, node) => reports.down.has(node),
+      freeBytesOf: () => 0,
       isOfUsers: group => group === 3,
     }
     return { host, reports }
@@ -182,6 +190,21 @@ describe('writes on full disks', () => {
     assert.equal(outcome(deleted[0]!), 'done')
     reports.nearlyFull.clear()
     assert.equal(outcome(await host.put(7, 'k', 'x')), 'done')
+  })
+
+  it('are accepted if they lead to free space, until only deletions fit', async () => {
+    const { host, reports } = create()
+    host.start()
+    await host.found(3, 7)
+    reports.nearlyFull.add('n1')
+    const outcomes = async () => {
+      const all = [host.propose(7, 'EXPIRE', 'k', '9'), host.propose(7, 'DEL', 'k')]
+      assert.ok(await host.run(1_000, () => all.every(each => each.length > 0)))
+      return all.flat().map(outcome)
+    }
+    assert.deepEqual(await outcomes(), ['done', 'done'])
+    reports.isExhausted = true
+    assert.deepEqual(await outcomes(), ['DISK_FULL', 'done'])
   })
 
   it('continue in system groups', async () => {
@@ -222,7 +245,7 @@ describe('writes on full disks', () => {
     }
   })
 
-  it('are not appended by a full follower, which still votes and follows its leader', async () => {
+  it('are appended only if the shard needs it by a full follower, which still votes and follows its leader', async () => {
     const { host: singleHost, reports } = create()
     singleHost.open()
     const configuration = encodeConfiguration({
@@ -276,6 +299,21 @@ describe('writes on full disks', () => {
     await step({ index: 2, logTerm: 2, entries: [{ ...entries[0]!, index: 3 }] }, 'MsgApp')
     assert.deepEqual(responses(), ['MsgAppResp'])
     assert.equal(host.replica(7)!.raft.lastIndex, 3)
+    reports.isFull = true
+    reports.nearlyFull.add('n1')
+    const appends = async (command: string, commit = 0) => {
+      const index = host.replica(7)!.raft.lastIndex
+      await step({ index, logTerm: 2, commit, entries: [entryOf(index + 1, command)] }, 'MsgApp')
+      return host.replica(7)!.raft.lastIndex > index
+    }
+    assert.deepEqual([await appends('SET'), await appends('SWEEP')], [false, true])
+    for (const unusable of [reports.down, reports.nearlyFull]) {
+      reports.down.clear()
+      unusable.add('n9')
+      assert.equal(await appends('SET'), true)
+    }
+    reports.isExhausted = true
+    assert.deepEqual([await appends('SET', 100), await appends('SET')], [false, true])
   })
 })
 

@@ -16,6 +16,9 @@ async function follower(group = 3, raft: Partial<SingleHost['raft']> = {}) {
   host.freeSpace = {
     freeBytes: () => Number.POSITIVE_INFINITY,
     isFull: () => false,
+    isExhausted: () => false,
+    isAbsent: () => false,
+    freeBytesOf: () => 0,
     isNearlyFull: () => false,
     isOfUsers: each => each === 3,
   }
