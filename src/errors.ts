@@ -253,6 +253,11 @@ const definitions = {
     f =>
       `the subscription ended with more than ${f.max} bytes of unread messages; read faster, or use a stream`,
   ),
+  OOM: define<{ database: number }>(
+    'exhausted',
+    f =>
+      `OOM command not allowed when used memory > 'maxmemory'.: database ${f.database} is at its size limit and has nothing to evict; delete keys or raise the limit`,
+  ),
   DISK_FULL: define<{ shard: number }>(
     'exhausted',
     f =>

@@ -1,3 +1,5 @@
+import { parseSize } from '../lib/units.ts'
+
 /**
  * Redis's numbered databases. Database 0 is spread over all shards by slot (slot.ts). Each of the others lives in one
  * shard, so any command on its keys is a single entry.
@@ -23,3 +25,27 @@ export function shardOfDatabase(database: number, shardCount: number): number {
 export function isOutsideDatabases(command: string): boolean {
   return /^(?:GEO|GROUP|STREAM)\./.test(command)
 }
+
+export const evictionPolicies = ['noeviction', 'allkeys-lru', 'volatile-lru'] as const
+export type EvictionPolicy = (typeof evictionPolicies)[number]
+
+export interface DatabaseLimit {
+  readonly database: number
+  /** 0 means no limit, as in Redis. */
+  readonly maxBytes: number
+  readonly eviction: EvictionPolicy
+  /** Increases with each change. */
+  readonly revision: number
+}
+
+export const noLimit = (database: number): DatabaseLimit => ({
+  database,
+  maxBytes: 0,
+  eviction: 'noeviction',
+  revision: 0,
+})
+
+export const evicts = ({ maxBytes, eviction }: DatabaseLimit) => maxBytes > 0 && eviction !== 'noeviction'
+
+/** Returns undefined if the text is invalid. */
+export const parseMaxSize = (text: string) => (text === 'none' ? 0 : parseSize(text))

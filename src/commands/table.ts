@@ -4,6 +4,7 @@ import type { Bytes } from '../lib/bytes.ts'
 import { nearest } from '../lib/nearest.ts'
 import { bitmapCommands } from './bitmaps/bitmaps.ts'
 import type { Command, CommandTable } from './command.ts'
+import { evictionCommands } from './eviction/eviction.ts'
 import { geoCommands } from './geo/geo.ts'
 import { geoSetCommands } from './geo-sets/geo-sets.ts'
 import { groupCommands } from './groups/groups.ts'
@@ -31,6 +32,7 @@ import { transactionCommands } from './transactions/commands.ts'
 export const commands: CommandTable = new Map(
   [
     ...serverCommands,
+    ...evictionCommands,
     ...keyCommands,
     ...stringCommands,
     ...hashCommands,

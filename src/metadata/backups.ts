@@ -125,6 +125,7 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'DBSIZE',
   'DATABASE.CHECK',
   'DATABASE.SIZES',
+  'DATABASE.EVICTIONS',
   'PING',
 ])
 

@@ -66,6 +66,7 @@ const descriptions: Record<ErrorCode, string> = {
   NOT_READY: 'The node is not ready to serve requests.',
   NOT_SCORE_BOUND: 'A bound of a score range is invalid.',
   OFFSET_OUT_OF_RANGE: 'The partition has no record at this offset.',
+  OOM: 'The database is at its size limit, and no key may be evicted.',
   OUTCOME_UNKNOWN: 'The write may or may not have been applied.',
   OVERFLOW: 'The increment or decrement would overflow.',
   OVERLOADED: 'A limit on concurrent work was reached.',

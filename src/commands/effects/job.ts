@@ -19,6 +19,8 @@ export interface Job {
   readonly logClockMs: number
   /** The shard's disks are nearly full, so the body of a new script is not stored. */
   readonly isOutOfSpace: boolean
+  /** The database is at its size limit, and has nothing to evict. */
+  readonly isDatabaseFull?: boolean
   /** Present for a script from feature level 8. */
   readonly subscribers?: SubscriberCounts | undefined
 }

@@ -1,4 +1,5 @@
 /** Runs writes at the leader, on rows that it does not change, and returns what they would change. */
+import { RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
@@ -7,6 +8,7 @@ import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.t
 import { Prng, type Random } from '../../lib/prng.ts'
 import type { Supervisor } from '../../lua/budget.ts'
 import { type Command, type CommandTable, isFreeing } from '../command.ts'
+import { addsData } from '../eviction/rules.ts'
 import { type Operation, prepareOperation } from '../machine/envelope.ts'
 import { KeyEvents } from '../machine/key-events.ts'
 import { packedWrite } from '../machine/large-writes.ts'
@@ -91,6 +93,8 @@ export class JobRunner {
     try {
       const { command, statements } = unpackWrite(packed, this.table, job.database)
       call = command
+      if (job.isDatabaseFull && statements.some(each => addsData(each.command)))
+        throw new RoundhouseError('OOM', { database: job.database })
       operations = statements.map(statement => prepareOperation(statement.command, statement.args, context))
     } catch (error) {
       if (!isRejection(error)) throw error
@@ -116,6 +120,7 @@ export class JobRunner {
     inner.supervise(keyspace, supervisor)
     inner.mayStoreScripts = !job.isOutOfSpace
     inner.hasAddedData = false
+    inner.rejectsGrowth = job.isDatabaseFull === true
     inner.subscribers = job.subscribers
     const commands = job.operations.map(({ command }) => operations.commandOf(command))
     let applied: Applied
@@ -127,14 +132,14 @@ export class JobRunner {
     if (joinsReplies && applied.kind === 'replies')
       applied = { ...applied, replies: [atomicReply(applied.replies)] }
     const changes = encodeChanges(rows, this.events)
-    const addsData = job.operations.some(
+    const isAdding = job.operations.some(
       (each, i) => commands[i]!.access === 'write' && !runsScript(each) && !isFreeing(commands[i], each.args),
     )
     return {
       changes,
       result: encodeResult(applied, Number.POSITIVE_INFINITY),
       isFinal: isFinal(applied),
-      isFreeing: changes.length === 0 || !(addsData || inner.hasAddedData),
+      isFreeing: changes.length === 0 || !(isAdding || inner.hasAddedData),
       needsClock: expiries.isSeen,
     }
   }

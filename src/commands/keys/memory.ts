@@ -43,7 +43,7 @@ function samplesOf(options: readonly Bytes[]): number {
   return samples === 0 ? limits.rowsVisitedMax : Math.min(samples, limits.rowsVisitedMax)
 }
 
-function bytesHeld(keyspace: Keyspace, key: Bytes, samples: number): number {
+export function bytesHeld(keyspace: Keyspace, key: Bytes, samples: number): number {
   const type = keyspace.type(key)
   switch (type) {
     case 'list': {

@@ -7,7 +7,9 @@
  *  JSON     {timestampMs, image}
  * ```
  */
+
 import { RoundhouseError } from '../../errors.ts'
+import { DatabaseSize } from '../../keyspace/eviction/size.ts'
 import { decodeGroup, groupKeys } from '../../keyspace/groups/rows.ts'
 import { findOpenImage, openImageIdleMs, storeOpenImage } from '../../keyspace/open-image.ts'
 import {
@@ -97,4 +99,7 @@ export function countImage(rows: RowStore, { id, keys, kind, digest }: Image, no
     if (database !== 0) markDatabaseUsed(rows, database)
     writeCount(new DatabaseRows(rows, database), systemRows.keys, count)
   }
+  // An image may have elements in a database in which it has no keys.
+  for (const database of [0, ...usedDatabases(rows)])
+    DatabaseSize.restart(new DatabaseRows(rows, database), 0)
 }

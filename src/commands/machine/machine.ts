@@ -1,5 +1,6 @@
 import { isError, type RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
+import { DatabaseSizes } from '../../keyspace/eviction/size.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -84,6 +85,7 @@ const noOperation = [null] as const
  * it would make the replica diverge. It must not checkpoint either, because its rows may hold the first part of a batch.
  */
 export class StateMachine {
+  readonly sizes: DatabaseSizes
   private readonly base: RowStore
   private readonly rows: Overlay
   /** Records key changes for watches, if not null. */
@@ -130,6 +132,7 @@ export class StateMachine {
     movements: MovementRing | null = null,
   ) {
     this.base = rows
+    this.sizes = new DatabaseSizes(rows)
     this.rows = new Overlay(rows)
     this.changes = changes
     this.movements = movements
@@ -170,6 +173,7 @@ export class StateMachine {
     this.keyspace.geoObjects.reload()
     this.keyspace.partitions.changed.noteAll()
     this.effects.reload()
+    this.sizes.reload()
     this.participant.reload(this.revision)
     this.changes?.reset(this.revision)
     this.movements?.reset(this.revision)
@@ -544,6 +548,7 @@ export class StateMachine {
       markDatabaseUsed(this.base, database)
       this.usedDatabase = database
     }
+    this.sizes.note(row, given)
     // A large row counts as several, because a sweep also stops at `sweepBytesMax`.
     if (value !== null) this.rowsWritten += 1 + (value.length >> 12)
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined

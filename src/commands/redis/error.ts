@@ -6,7 +6,7 @@ import type { Command } from '../command.ts'
 const redisCodes: ReadonlySet<ErrorCode> = new Set([
   ...(['WRONG_ARITY', 'SYNTAX', 'WRONG_TYPE', 'CROSS_SHARD', 'NO_SUCH_KEY', 'SAME_KEY', 'OVERFLOW'] as const),
   ...(['NOT_INTEGER', 'HASH_VALUE_NOT_INTEGER', 'NOT_FLOAT', 'NOT_POSITIVE', 'NOT_A_NUMBER'] as const),
-  ...(['NOT_SCORE_BOUND', 'NOT_MEMBER_BOUND', 'INDEX_OUT_OF_RANGE', 'INVALID_EXPIRE'] as const),
+  ...(['NOT_SCORE_BOUND', 'NOT_MEMBER_BOUND', 'INDEX_OUT_OF_RANGE', 'INVALID_EXPIRE', 'OOM'] as const),
 ])
 
 /**

@@ -20,12 +20,14 @@ import { PackedItems } from './packed-items.ts'
  *
  * ```
  *  row key                         value
+ *  'A' …, 'c' size                 the size of a database with a limit, see eviction/size.ts
  *  'a' 'b' 'q' …                   geo objects, see geo/objects.ts
  *  'c' clock                       log clock ms(8) revision(8)
  *  'c' keys | sessions | groups    count(8)
  *  'c' pieces                      the number of 'i' rows (8)
  *  'c' groupGeneration             the highest generation of any deleted consumer group (8)
  *  'c' databases                   see database-rows.ts
+ *  'c' limit | evicted             the revision of that limit, and the keys evicted so far (8)
  *  'c' fences                      version of the fences, see geo/fences.ts
  *  'c' flushed …                   databases whose keys are deleted but not swept, see flushes.ts
  *  'c' image                       the ID of the last image that was loaded, see image.ts
@@ -87,6 +89,7 @@ import { PackedItems } from './packed-items.ts'
  * a hash therefore removes at most one field expiry from the shared index.
  */
 export const prefixes = {
+  generationSize: 'A',
   absence: 'w',
   geoObject: 'a',
   cell: 'b',
@@ -145,6 +148,9 @@ export const systemRows = {
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',
   flushed: prefixes.clock + 'flushed',
+  size: prefixes.clock + 'size',
+  limit: prefixes.clock + 'limit',
+  evicted: prefixes.clock + 'evicted',
 } as const
 
 /** The type byte of a header. */

@@ -1,5 +1,5 @@
 /**
- * The time budget that all background work of a node shares: sweeps (expiry, the rows of deleted keys), retention,
+ * The time budget that all background work of a node shares: sweeps (expiry, the rows of deleted keys), eviction, retention,
  * compaction and FLUSHALL. Once a turn has used the budget, it starts no further increment, so client calls wait for one budget
  * and one increment at most per turn.
  *
@@ -16,6 +16,9 @@ export const backgroundMsPerTurn = 4
 
 const backgroundCommands: ReadonlySet<string | null> = new Set([
   'SWEEP',
+  'DATABASE.LIMIT',
+  'DATABASE.COUNT',
+  'DATABASE.EVICT',
   'STREAM.TRIM',
   'STREAM.TRIM.CHECKED',
   'STREAM.COMPACT',

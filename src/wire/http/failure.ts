@@ -28,6 +28,7 @@ const statusOfCode: Partial<Record<ErrorCode, number>> = {
   CONDITION_NOT_MET: 412,
   TOO_LARGE: 413,
   DISK_FULL: 507,
+  OOM: 507,
 }
 
 /** `more` adds fields to the body, such as what succeeded before the error. */
