@@ -212,8 +212,13 @@ function measureCost(context: Context): Promise<Row[]> {
         const [without, withIt] = [costs.get(plain)!, costs.get(archived)!]
         const percent = (a: number, b: number) => 100 * (b / a - 1)
         const each = without.map((cost, i) => percent(cost, withIt[i]!))
-        const range = `${cellText(Math.min(...each))} to ${cellText(Math.max(...each))} %`
-        const added = `${cellText(percent(sum(without), sum(withIt)))} % (${range}) of ${cellText(sum(without) / rounds)} µs`
+        const [least, most] = [Math.min(...each), Math.max(...each)]
+        const usual = `${cellText(sum(without) / rounds)} µs`
+        // Archiving saves nothing, so a round in which it seems to shows that the noise exceeds the cost.
+        const added =
+          least < 0
+            ? `Below the noise; a SET takes ${usual}`
+            : `${cellText(percent(sum(without), sum(withIt)))} % (${cellText(least)} to ${cellText(most)} %) of ${usual}`
         rows.push([`Added CPU time per ${name}`, added, 'at most 10 %'])
       }
       await caughtUp(context, archived)
