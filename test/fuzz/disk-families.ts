@@ -15,7 +15,7 @@ import type { SnapshotManifest } from '../../src/shard/ports.ts'
 import { encodeConfiguration, initialConfiguration } from '../../src/shard/replica/configuration.ts'
 import type { Replica } from '../../src/shard/replica/replica.ts'
 import { parseIdentity } from '../../src/storage/data-directory.ts'
-import { sealAfterMs } from '../../src/storage/journal/journal.ts'
+import { sealAfterMs } from '../../src/storage/journal/journal-seals.ts'
 import { decodeRecord, encodeRecord } from '../../src/storage/state/lmdb/checkpoint-record.ts'
 import { packedBytes, packRow, unpackRows } from '../../src/storage/state/row-codec.ts'
 import {

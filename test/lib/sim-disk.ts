@@ -268,6 +268,13 @@ export class SimDisk implements Disk {
     pageFor(node, Math.floor(position / pageBytes))[position % pageBytes]! ^= 1 << bit
   }
 
+  /** Zeroes the page that holds `position`. */
+  losePage(path: string, position: number): void {
+    const node = this.find(path)
+    if (node?.kind !== 'file' || position >= node.size) throw failure('ENOENT', path)
+    pageFor(node, Math.floor(position / pageBytes)).fill(0)
+  }
+
   /** Returns an independent disk with the same content, including unsynced data, and no open files. */
   clone(schedule = this.schedule): SimDisk {
     const copy = new SimDisk({ schedule, capacityBytes: this.capacityBytes })

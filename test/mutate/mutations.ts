@@ -483,6 +483,13 @@ export const mutations: readonly Mutation[] = [
     replace: 'if (journalId < 0) {',
   },
   {
+    name: 'seal-shares-page',
+    reason: 'A seal is in the page of the frames that it protects, so the loss of that page goes unnoticed.',
+    file: 'src/storage/journal/journal.ts',
+    find: 'records.length === 0 && position % pageBytes === 0',
+    replace: 'records.length === 0',
+  },
+  {
     name: 'entry-checksum-ignored',
     reason: 'An entry is returned although its checksum is wrong.',
     file: 'src/storage/journal/frame.ts',

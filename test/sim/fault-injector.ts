@@ -11,6 +11,7 @@ import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 import type { Node } from '../../src/node/node.ts'
 import type { Replica } from '../../src/shard/replica/replica.ts'
 import { decodeHeader, type FrameHeader, frameAlignment, sealFlag } from '../../src/storage/journal/frame.ts'
+import { loseLastPage } from './lost-pages.ts'
 import { goodNetwork } from './network.ts'
 import { releaseWithout } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
@@ -49,6 +50,8 @@ export class FaultInjector {
   private readonly stalledUntilMs = new Map<SimMachine, number>()
   /** Machines that must not be crashed before the given time. */
   private readonly sparedUntilMs = new Map<SimMachine, number>()
+  /** Machines whose journal has lost a page. */
+  private readonly lostPages = new Set<SimMachine>()
   /** Processes whose disk was made to fail once. The failure may have cost the journal its seal. */
   private readonly failed = new WeakSet<object>()
   /** Machines that the plan took down. The supervisor leaves them alone until the given time. */
@@ -714,10 +717,16 @@ export class FaultInjector {
     const bytes = file.read(0, file.size())
     file.close()
     const written = bytes.findLastIndex(byte => byte !== 0)
-    if (written < 1_024) return false
+    if (written < 1_024 || this.lostPages.has(machine)) return false
+    // A lost page is the only damage to its journal, because other damage could hit the seal that reveals it.
+    const losesPage = where % 5 < 2 && !machine.isDamaged
     this.victim = machine
     machine.isDamaged = true
-    if (kind === 'corruption') {
+    if (losesPage) {
+      this.lostPages.add(machine)
+      if (where % 5 === 0) loseLastPage(machine)
+      else machine.disk.losePage(path, Math.floor(written * amount))
+    } else if (kind === 'corruption') {
       const seal = sealIn(bytes)
       for (let i = 0; i <= where % 3; i++) {
         const at = Math.floor(written * ((amount + i * 0.37) % 1))

@@ -16,6 +16,7 @@ import { stopThrottling } from './behind.ts'
 import { deadMs, replicaOf, settleMs, wait } from './by-hand.ts'
 import { compressed, paddingHeaders } from './compression.ts'
 import { writeTail } from './fork.ts'
+import { loseLastPage } from './lost-pages.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
@@ -33,7 +34,8 @@ const partition = ['p', '1', '0']
 const rareStates = {
   'a client opens more sessions than it may': floodSessions,
   'a reader seeks a time in an old record file': seekOldRecords,
-  'a crash tears the entries of a frame': tearFrames,
+  'a crash tears the entries of a frame, and another loses a page': async scene =>
+    (await tearFrames(scene)) ?? losePage(scene),
   'a replica with a damaged log is part of the only majority': restartDamaged,
   'a replica loses its leader before it has applied a change of configuration': holdChange,
   "a follower's write completes after its entries were replaced": replaceUnwritten,
@@ -142,6 +144,20 @@ async function tearFrames({ cluster, leader, followers: [victim] }: Scene): Prom
     if (replicaOf(victim)?.halted !== null) return 'a write that was never confirmed has stopped its replica'
   }
   return null
+}
+
+async function losePage({ cluster, leader, followers: [victim] }: Scene): Promise<string | null> {
+  // The second write follows the first at once, so it is not padded.
+  for (const value of ['old', 'new']) await call(cluster, leader, callOf('SET', 'key', value))
+  await wait(cluster, 200)
+  victim.crash()
+  if (!victim.hasLeftSeal) return null
+  victim.isDamaged = true
+  loseLastPage(victim)
+  void victim.start()
+  await wait(cluster, 1_000)
+  if (!cluster.coverage.counts.has('corruptionFound')) return 'the lost page was not noticed'
+  return (await wait(cluster, settleMs, () => cluster.isSettled(3))) ? null : 'the lost page was not repaired'
 }
 
 async function restartDamaged({ cluster, leader, followers }: Scene): Promise<string | null> {

@@ -1,7 +1,7 @@
 /**
  * The format of a journal frame, which holds one batch and takes one write and one fdatasync. Numbers are
  * little-endian, and integers over 32 bits are float64. A frame starts on a 512-byte boundary and is zero-padded to the
- * next.
+ * next, or to the end of its page (`journal-seals.ts`).
  *
  *     header    0 magic u32 | 4 version u16 | 6 flags u16 | 8 journalId f64 | 16 incarnation f64 | 24 segment f64
  *     72 bytes  32 sequence f64 | 40 oldestSegment f64 | 48 position u32 | 52 length u32 | 56 rows u32
@@ -28,6 +28,8 @@ import { indexIn, shortList } from '../../lib/short-list.ts'
 import type { Entry, HardState } from '../../raft/types.ts'
 
 export const frameAlignment = 512
+/** The unit in which file systems and disks lose data. */
+export const pageBytes = 4096
 export const frameHeaderBytes = 72
 const directoryRowBytes = 40
 const entryRowBytes = 20
@@ -63,7 +65,7 @@ export interface FrameHeader extends FrameLocation {
   readonly flags: number
   /** As of this frame, segments before this one are no longer needed. */
   readonly oldestSegment: number
-  /** Without the padding. */
+  /** Includes padding to the end of a page, so that every release finds the next frame at `align(length)`. */
   readonly length: number
   readonly rows: number
   readonly previousCrc: number
@@ -219,6 +221,7 @@ export function encodeFrame(
     readonly previousCrc: number
   },
   records: readonly FrameRecord<Entry>[],
+  fillsPage = false,
 ): EncodedFrame {
   let metaLength = frameHeaderBytes
   let entryCount = 0
@@ -232,8 +235,10 @@ export function encodeFrame(
       if (data.length > copiedBytesMax) referencedLength += data.length
     }
   }
+  const end = at.position + metaLength + dataLength
+  const length = (fillsPage ? Math.ceil(end / pageBytes) * pageBytes : end) - at.position
   // From Node's pool: `Buffer.alloc` would allocate outside of the heap for each frame.
-  const meta = Buffer.allocUnsafe(align(metaLength + dataLength) - referencedLength).fill(0)
+  const meta = Buffer.allocUnsafe(align(length) - referencedLength).fill(0)
   const seed = metaSeed(at)
   const view = new DataView(meta.buffer, meta.byteOffset, meta.length)
   const positions = new Array<number>(entryCount)
@@ -271,7 +276,6 @@ export function encodeFrame(
     view.setUint8(row + 37, flagsOf(record))
     row += directoryRowBytes
   }
-  const length = data.length
   assert(at.position + length < frameBytesMax, () => `journal: a frame of ${length} bytes at ${at.position}`)
   view.setUint32(0, magic, true)
   view.setUint16(4, version, true)

@@ -3,8 +3,7 @@
  *
  * Only one write is in flight at a time, so every frame before the last one *started* was synced. If the last frame is
  * invalid, it is a torn write and is discarded. Any other invalid frame is corruption, which is reported and never
- * discarded. An empty seal frame is written when the journal is idle, so that the last data frame is no longer the
- * last.
+ * discarded. A seal follows the last data frame in a later page (`journal-seals.ts`), so that it is no longer the last.
  */
 import type { File } from '../../log/ports.ts'
 import {
@@ -16,6 +15,7 @@ import {
   frameAlignment,
   isTrace,
   openingFlag,
+  pageBytes,
   sealFlag,
 } from './frame.ts'
 import type { ReplicaLog, ReplicaLogs } from './journal-log.ts'
@@ -141,30 +141,31 @@ export function* recoverJournal(
       torn === null &&
       !lastScan.isTorn &&
       previous?.isValid === true &&
-      (previous.header.flags & sealFlag) !== 0,
+      (previous.header.flags & sealFlag) !== 0 &&
+      // Releases before 0.10 also wrote seals within a page.
+      previous.header.position % pageBytes === 0,
   }
 }
 
 /**
- * Identifies the newest segment in `file`. Files are reused from the start, so a valid first header decides. If the
- * start is torn or corrupt, the highest segment number anywhere in the file decides.
+ * Identifies the newest segment in `file`. Files are reused from the start, but a first page whose write was lost still
+ * names the previous segment, so the search continues to the first header in another page. If the start is torn or
+ * corrupt, the highest segment number anywhere in the file decides.
  */
 function identifySegment(file: File): SegmentFile | null {
-  const first = decodeHeader(file.read(0, frameAlignment), 0)
-  const source = ({ journalId, incarnation, segment }: FrameHeader): SegmentFile => ({
-    file,
-    journalId,
-    incarnation,
-    number: segment,
-  })
-  if (first !== null) return source(first)
-  const bytes = file.read(0, file.size())
-  let newest: FrameHeader | null = null
-  for (let position = 0; position < bytes.length; position += frameAlignment) {
+  const size = file.size()
+  let bytes = file.read(0, Math.min(size, 2 * pageBytes))
+  const first = decodeHeader(bytes, 0)
+  let newest = first
+  for (let position = frameAlignment; position < size; position += frameAlignment) {
+    if (position === bytes.length) bytes = file.read(0, first === null ? size : Math.min(size, 4 * position))
     const header = decodeHeader(bytes, position)
-    if (header !== null && header.segment > (newest?.segment ?? 0)) newest = header
+    if (header === null || (first !== null && header.journalId !== first.journalId)) continue
+    if (header.segment > (newest?.segment ?? 0)) newest = header
+    if (first !== null && position >= pageBytes) break
   }
-  return newest === null ? null : source(newest)
+  if (newest === null) return null
+  return { file, journalId: newest.journalId, incarnation: newest.incarnation, number: newest.segment }
 }
 
 /** Follows the chain of frames in `source`. Where the chain breaks, searches sector by sector. */

@@ -31,6 +31,7 @@ import {
   kindNumber,
   kindOfNumber,
   openingFlag,
+  pageBytes,
   sealFlag,
 } from './frame.ts'
 import { JournalCache } from './journal-cache.ts'
@@ -39,10 +40,9 @@ import { SegmentReferences, segmentKey } from './journal-index.ts'
 import { isStoredAt, type ReplicaLog, ReplicaLogs } from './journal-log.ts'
 import { JournalPrefetch } from './journal-prefetch.ts'
 import { type Damage, type Recovered, recoverJournal } from './journal-recovery.ts'
+import { SealSchedule } from './journal-seals.ts'
 import { eraseFrame, rewriteFrame, type Segment, SegmentFiles } from './journal-segments.ts'
 
-/** The idle time before a seal is written. Until then, corruption of the last frame looks like a torn write. */
-export const sealAfterMs = 50
 /** The delay before retrying a write on a full disk. */
 export const noSpaceRetryMs = 200
 /** Files deleted by one call of `shrink`. Deleting blocks the main thread. */
@@ -51,7 +51,6 @@ const shrinkFilesMax = 4
 const coldReadBytesMax = 1024 * 1024
 /** The maximum file size is a sixteenth of the budget, clamped to this range. Space is freed one file at a time. */
 const segmentBytesRange = { min: 4 * 1024 * 1024, max: 32 * 1024 * 1024 }
-const pageBytes = 4096
 /** Event loop turns between recovery steps. Accepting, reading and responding to a request each take one. */
 const turnsBetweenSteps = 8
 
@@ -113,6 +112,7 @@ interface Frame {
   readonly relocations: readonly (Relocation & { position: number; crc: number })[]
   readonly done: readonly Done[]
   readonly isBatch: boolean
+  readonly isSeal: boolean
 }
 
 export class Journal {
@@ -131,8 +131,11 @@ export class Journal {
   private readonly prefetch: JournalPrefetch | null
   private nextSequence: number
   private previousCrc: number
-  /** True if the last frame issued is an empty seal, which proves that all earlier frames were synced. */
+  /** True if the last frame issued is a seal, which proves that all earlier frames were synced. */
   private isSealed: boolean
+  private readonly seals: SealSchedule
+  /** True if the last frame issued is the first of its segment. */
+  private isSegmentNew = false
   private inFlight: Frame | null = null
   /** Frames waiting to be written: at most one seal or removal, and the host's batch. */
   private readonly queue: Frame[] = []
@@ -173,6 +176,7 @@ export class Journal {
     this.nextSequence = recovered?.nextSequence ?? 1
     this.previousCrc = recovered?.previousCrc ?? 0
     this.isSealed = recovered?.isSealed ?? false
+    this.seals = new SealSchedule(options.clock.now())
   }
 
   /** Opens or creates the journal in `directory`. Reads the whole journal synchronously. */
@@ -540,12 +544,16 @@ export class Journal {
     for (const record of appends) records.push(record)
 
     let segment = this.files.current
-    if (segment === undefined || segment.end + frameBytes(records) > segment.bytes) {
+    // An opening frame that fills its segment is sealed there. Another opening frame would need a seal in turn.
+    const mayExtend = this.isSegmentNew && records.length === 0 && wantsSeal
+    if (segment === undefined || (segment.end + frameBytes(records) > segment.bytes && !mayExtend)) {
       records.unshift(...[...this.logs.values()].map(log => log.opening()))
       segment = this.openSegment()
     }
     const position = segment.end
-    const isSeal = wantsSeal && records.length === 0
+    const isSeal = wantsSeal && records.length === 0 && position % pageBytes === 0
+    const nowMs = this.clock.now()
+    const fillsPage = wantsSeal ? !isSeal : this.seals.isPaddingDue(nowMs)
     const flags = (isSeal ? sealFlag : 0) | (position === 0 ? openingFlag : 0)
     for (const record of appends) this.logs.of(record.replica).startAppend(record)
     const oldestSegment = this.oldestNeeded()
@@ -562,6 +570,7 @@ export class Journal {
         previousCrc: this.previousCrc,
       },
       records,
+      fillsPage,
     )
     const { positions, crcs, bytes, crc, chunks } = encoded
     const relocations = copies.relocations.map((relocation, i) => ({
@@ -583,12 +592,25 @@ export class Journal {
     segment.end += bytes
     this.previousCrc = crc
     this.isSealed = isSeal
+    this.isSegmentNew = position === 0
+    this.seals.issued(position, bytes, nowMs)
     if (isSeal) this.counts.seals++
     this.isCopying ||= relocations.length > 0
     if (this.pendingBounds.size > 0) this.pendingBounds.clear()
     this.pendingTombstones = []
     const calls = tombstones.length === 0 ? done : [...done, ...tombstones.map(tombstone => tombstone.done)]
-    return { segment, position, sequence, oldestSegment, bytes, chunks, relocations, done: calls, isBatch }
+    return {
+      segment,
+      position,
+      sequence,
+      oldestSegment,
+      bytes,
+      chunks,
+      relocations,
+      done: calls,
+      isBatch,
+      isSeal,
+    }
   }
 
   private openSegment(): Segment {
@@ -627,7 +649,7 @@ export class Journal {
     frame.segment.file.commit(frame.position, frame.chunks, error => {
       if (error !== null && this.isToBeTriedAgain(error, () => this.commit(frame))) return
       this.inFlight = null
-      if (error === null) this.committed(frame, this.clock.now() - startedAt)
+      if (error === null) this.committed(frame, startedAt)
       else {
         this.die(error)
         this.queue.unshift(frame)
@@ -636,7 +658,10 @@ export class Journal {
     })
   }
 
-  private committed(frame: Frame, syncMs: number): void {
+  private committed(frame: Frame, startedAt: number): void {
+    const nowMs = this.clock.now()
+    const syncMs = nowMs - startedAt
+    this.seals.committed(frame.position, frame.bytes, frame.isSeal, nowMs)
     const { counts } = this
     counts.frames++
     counts.bytesWritten += frame.bytes
@@ -681,13 +706,13 @@ export class Journal {
       return
     }
     if (this.isSealed || this.cancelSeal !== null) return
-    this.cancelSeal = this.clock.after(sealAfterMs, () => {
+    this.cancelSeal = this.clock.after(this.seals.delayMs(this.clock.now()), () => {
       this.cancelSeal = null
       if (this.failure === null && !this.isClosing && this.inFlight === null) this.issueOwn()
     })
   }
 
-  /** Writes a seal. If records are pending, writes those instead, and they need their own seal later. */
+  /** Writes a seal. If records are pending or the page is not full, writes a padded frame, which a seal must follow. */
   private issueOwn(): void {
     this.issue([], true, [], false)
   }
@@ -712,7 +737,7 @@ export class Journal {
       rewriteFrame(recovered.last.file, recovered.last.position, recovered.last.length)
     if (recovered?.torn != null) eraseFrame(recovered.torn.file, recovered.torn.position)
     for (const file of recovered?.freeFiles ?? all) this.files.release(file)
-    if (!this.isSealed) {
+    while (!this.isSealed) {
       if (recovered === null && this.files.freeCount === 0) this.files.release(this.files.create(true))
       const frame = this.encode([], true, [], false)
       frame.segment.file.write(frame.position, Buffer.concat(frame.chunks))

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { sealAfterMs } from '../../../src/storage/journal/journal.ts'
+import { sealAfterMs } from '../../../src/storage/journal/journal-seals.ts'
 import {
   applyBatch,
   assertHolds,

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { JournalRecord } from '../../../src/shard/ports.ts'
-import { sealAfterMs } from '../../../src/storage/journal/journal.ts'
+import { sealAfterMs } from '../../../src/storage/journal/journal-seals.ts'
 import type { CrashFate, SectorFate } from '../../lib/sim-disk.ts'
 import {
   applyBatch,

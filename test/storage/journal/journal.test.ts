@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Prng } from '../../../src/lib/prng.ts'
-import { noSpaceRetryMs, sealAfterMs } from '../../../src/storage/journal/journal.ts'
+import { noSpaceRetryMs } from '../../../src/storage/journal/journal.ts'
+import { sealAfterMs } from '../../../src/storage/journal/journal-seals.ts'
 import { applyBatch, assertHolds, Harness, type Models, record } from './journal-harness.ts'
 
 const state = (term: number, vote = 0, commit = 0) => ({ term, vote, commit })
@@ -189,6 +190,7 @@ describe('the journal', () => {
 describe('the seal of the journal', () => {
   it('follows a batch after 50 ms, once', () => {
     const harness = opened()
+    harness.advance(1_000)
     harness.write(record(1, { hardState: state(1) }))
     const { frames } = harness.journal.stats()
     harness.advance(sealAfterMs - 1)
@@ -201,6 +203,7 @@ describe('the seal of the journal', () => {
 
   it('waits for a pause', () => {
     const harness = opened()
+    harness.advance(1_000)
     const { seals } = harness.journal.stats()
     for (let i = 1; i < 10; i++) {
       harness.write(record(1, { hardState: state(i) }))
