@@ -137,9 +137,7 @@ const client: Run<RedisValue> = (client, [first, ...args]) => {
   return trackingSubcommands.get(subcommand)?.(client, args) ?? unknownSubcommand('CLIENT', first)
 }
 
-/** A connection that was killed is gone for other clients at once, even while it still sends its last replies. */
-const openConnections = ({ dispatcher }: RespClient): RespClient[] =>
-  [...dispatcher.clients.values()].filter(({ isEnding }) => !isEnding)
+const openConnections = ({ dispatcher }: RespClient): RespClient[] => [...dispatcher.clients.values()]
 
 const typeOf = ({ subscriptions }: RespClient): string => (subscriptions.isEmpty ? 'normal' : 'pubsub')
 
@@ -157,7 +155,7 @@ function listed(client: RespClient, [filter, ...values]: readonly string[]): Res
   if (filter.toUpperCase() !== 'ID' || values.length === 0) throw new RespError('ERR syntax error')
   if (values.some(id => !/^\d+$/.test(id))) throw new RespError('ERR Invalid client ID')
   const ids = [...new Set(values.map(Number))].sort((a, b) => a - b)
-  return ids.flatMap(id => client.dispatcher.clients.get(id) ?? []).filter(({ isEnding }) => !isEnding)
+  return ids.flatMap(id => client.dispatcher.clients.get(id) ?? [])
 }
 
 function unblock(

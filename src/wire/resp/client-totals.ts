@@ -12,6 +12,7 @@ interface Client {
     readonly inputBytes: number
     readonly bufferedBytes: number
   }
+  readonly isEnding: boolean
   readonly isBlocked: boolean
   readonly hasTimeout: boolean
   readonly tracking: object | null
@@ -44,7 +45,7 @@ function measure(client: Client): Sums {
     timed: Number(isBlocked && client.hasTimeout),
     tracking: Number(client.tracking !== null),
     subscribed: Number(!client.subscriptions.isEmpty),
-    watching: Number(client.watched.size > 0),
+    watching: Number(client.watched.size > 0 && !client.isEnding),
     memoryBytes: connection.bytes,
   }
 }

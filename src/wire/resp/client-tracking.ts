@@ -73,10 +73,10 @@ export class ClientTracking implements TrackingListener {
 
   /** Resolves when the reads that follow are covered. */
   configure(settings: TrackingSettings<RespClient>): Promise<void> {
-    this.settings.redirect?.signal.removeEventListener('abort', this.redirectBroken)
+    this.settings.redirect?.endListeners.delete(this.redirectBroken)
     this.settings = settings
     this.isRedirectBroken = false
-    settings.redirect?.signal.addEventListener('abort', this.redirectBroken)
+    settings.redirect?.endListeners.add(this.redirectBroken)
     for (const prefix of settings.prefixes) this.tracker.trackPrefix(prefix)
     const bytes = settings.prefixes.reduce((sum, { length }) => sum + heldChangeBytes + length, 0)
     this.memory.add(bytes - this.settingsBytes)
@@ -95,7 +95,7 @@ export class ClientTracking implements TrackingListener {
 
   close(): void {
     this.isClosed = true
-    this.settings.redirect?.signal.removeEventListener('abort', this.redirectBroken)
+    this.settings.redirect?.endListeners.delete(this.redirectBroken)
     this.tracker.close()
     this.memory.close()
     this.client.tracking = null
@@ -236,7 +236,7 @@ export class ClientTracking implements TrackingListener {
     }
     client.pipeline.afterResponses(() => {
       const canReceive = redirect.version === 3 || !redirect.subscriptions.isEmpty
-      if (redirect.signal.aborted || !canReceive || redirect.principal.key !== client.principal.key)
+      if (redirect.isEnding || !canReceive || redirect.principal.key !== client.principal.key)
         this.redirectBroken()
       else if (redirect.version === 3) redirect.push([text('invalidate'), keys])
       else redirect.push([text('message'), invalidationChannel, keys])

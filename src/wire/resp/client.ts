@@ -72,7 +72,8 @@ export class RespClient implements PipelineProtocol<Request> {
   watched: ReadonlyMap<string, number> = new Map()
   /** Whether the latest blocking command had a timeout. */
   hasTimeout = false
-  /** Whether it takes no more commands, as after QUIT or CLIENT KILL. */
+  /** Called once it takes no more commands or messages, as after QUIT or CLIENT KILL. */
+  readonly endListeners = new Set<() => void>()
   isEnding = false
   private readonly abort = new AbortController()
   private readonly parser = new RespParser({
@@ -250,17 +251,23 @@ export class RespClient implements PipelineProtocol<Request> {
     this.end()
   }
 
+  /** For other clients it is gone at once, although its socket stays open until its client has read the last replies. */
   ending(): void {
     this.isEnding = true
+    this.tracking?.close()
+    this.subscriptions.clear()
+    this.dispatcher.clients.delete(this.id)
+    this.dispatcher.totals.noteActive(this)
+    for (const listener of this.endListeners) listener()
+    this.endListeners.clear()
   }
 
   closed(): void {
+    // Possibly for the second time, because a command that was still running may have subscribed since.
+    this.ending()
     this.dispatcher.totals.noteClosed(this)
-    this.tracking?.close()
     this.abort.abort()
-    this.subscriptions.clear()
     this.queued?.close()
-    this.dispatcher.clients.delete(this.id)
   }
 
   /** A publisher cannot be slowed down, so a subscriber that falls behind is disconnected. */

@@ -172,6 +172,23 @@ describe('CLIENT TRACKING', () => {
     await until('the disconnect', () => peer.socket.readableEnded)
   })
 
+  for (const cause of ['QUIT', 'CLIENT KILL', 'a protocol error'])
+    it(`forgets a connection after ${cause}, although its client keeps the socket open`, async () => {
+      const target = await tracking()
+      target.socket.allowHalfOpen = true
+      const id = (await target.run('CLIENT ID')).slice(1)
+      await target.run('WATCH price', 'SUBSCRIBE farewell')
+      const peer = await tracking(`REDIRECT ${id}`)
+      if (cause === 'CLIENT KILL') await new Peer().run(`CLIENT KILL ID ${id}`)
+      else target.socket.write(cause === 'QUIT' ? 'QUIT\r\n' : '*x\r\n')
+      assert.equal(await peer.upTo(`:${id}`), `>2 tracking-redir-broken :${id}`)
+      assert.equal(await peer.run('PUBLISH farewell 1'), ':0')
+      assert.match(await peer.run(`CLIENT TRACKING ON REDIRECT ${id}`), /does not exist/)
+      const info = await peer.run('INFO clients')
+      for (const field of ['tracking_clients:1', 'pubsub_clients:0', 'watching_clients:0'])
+        assert.ok(info.includes(field), `${field} in ${info}`)
+    })
+
   it('never leaves a stale value in a cache that reads while others write', async () => {
     const peer = await tracking()
     for (let round = 1; round <= 15; round++) {
