@@ -105,6 +105,17 @@ describe('Kafka metadata', () => {
       assert.equal((await find(name, true)).errorCode, errorCodes.INVALID_TOPIC_EXCEPTION)
   })
 
+  it('never creates an internal topic of Kafka automatically', async () => {
+    for (const name of [
+      '__consumer_offsets',
+      '__transaction_state',
+      '__share_group_state',
+      '__cluster_metadata',
+    ])
+      assert.equal((await find(name, true)).errorCode, errorCodes.UNKNOWN_TOPIC_OR_PARTITION, name)
+    assert.equal((await find('__debezium-heartbeat.shop', true)).errorCode, 0)
+  })
+
   it('shows a creation and a deletion on every node at once', async () => {
     const listedBy = (name: string) =>
       Promise.all(
@@ -176,6 +187,24 @@ describe('Kafka topic administration', () => {
     assert.deepEqual(await setConfigsOf('explicit'), defaults)
   })
 
+  it('accepts the extreme values that Kafka accepts, and serves such a topic', async () => {
+    const amounts = ['retention.ms', 'retention.bytes', 'delete.retention.ms', 'min.compaction.lag.ms']
+    const cases: readonly Record<string, string>[] = [
+      ...['0', '9007199254740991', '9223372036854775807', `+${'0'.repeat(20)}1`].map(value => ({
+        'cleanup.policy': 'compact, delete',
+        ...Object.fromEntries(amounts.map(name => [name, value])),
+      })),
+      { 'max.message.bytes': '2147483647', 'retention.bytes': '-2', 'remote.storage.enable': 'true' },
+      { 'flush.messages': '0', 'segment.index.bytes': '0', 'min.cleanable.dirty.ratio': '+1.0E-2d' },
+      { 'cleanup.policy': '', 'leader.replication.throttled.replicas': '0:1,,1:2' },
+    ]
+    for (const [i, configs] of cases.entries()) {
+      assert.equal((await create(`extreme${i}`, configured(configs))).errorMessage, null)
+      assert.deepEqual(await setConfigsOf(`extreme${i}`), configs)
+      assert.equal((await produce(client, `extreme${i}`, batchOf([{ key: 'k' }]))).errorCode, 0)
+    }
+  })
+
   it('rejects what it cannot create, with or without validateOnly', async () => {
     await create('taken')
     const cases: readonly (readonly [string, NewTopic, keyof typeof errorCodes])[] = [
@@ -189,8 +218,8 @@ describe('Kafka topic administration', () => {
       ['bad', configured({ 'retention.ms': '7d' }), 'INVALID_CONFIG'],
       ['bad', configured({ 'cleanup.policy': 'never' }), 'INVALID_CONFIG'],
       ['bad', configured({ 'message.timestamp.type': 'Now' }), 'INVALID_CONFIG'],
-      ['bad', configured({ 'max.message.bytes': '10000000' }), 'INVALID_CONFIG'],
-      ['bad', configured({ 'remote.storage.enable': 'true' }), 'INVALID_CONFIG'],
+      ['bad', configured({ 'max.message.bytes': '2147483648' }), 'INVALID_CONFIG'],
+      ['bad', configured({ 'min.cleanable.dirty.ratio': '-0.5' }), 'INVALID_CONFIG'],
     ]
     for (const [name, topic, error] of cases)
       for (const validateOnly of [true, false])
@@ -301,6 +330,8 @@ describe('the configs of a topic', () => {
     await edit('sized', ['set max.message.bytes 2100000'])
     assert.deepEqual([await send(2_000_000), await send(2_100_000)], [0, errorCodes.MESSAGE_TOO_LARGE])
     assert.equal((await fetchFrom(clients[1]!, 'sized', 1)).records[0]?.value?.length, 2_000_000)
+    assert.equal(await edit('sized', ['set max.message.bytes 10485760']), 0)
+    assert.deepEqual([await send(9_000_000), await send(2_100_000)], [errorCodes.MESSAGE_TOO_LARGE, 0])
   })
 
   it('replace the timestamps of later records with LogAppendTime', async () => {

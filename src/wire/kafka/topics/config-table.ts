@@ -1,4 +1,7 @@
-/** Every topic config of Kafka 2.8 to 4.x, with its type and the value that a topic has if it is not set. */
+/**
+ * Every topic config of Kafka 2.8 to 4.x, with its type and the value that a topic has if it is not set. Each accepts what any
+ * of those versions accepts, because tools such as MirrorMaker 2 copy the configs of a topic and hang if it is not created.
+ */
 import { produceLimits } from '../../../node/streams/batch.ts'
 import { maintenanceLimits } from '../../../node/streams/maintenance.ts'
 
@@ -18,21 +21,21 @@ const longMax = 2n ** 63n - 1n
 function integer(
   type: number,
   fallback: number | bigint,
-  min: number,
+  min: number | bigint,
   max: bigint,
-  why = '',
 ): ConfigDefinition {
   return {
     type,
     fallback: String(fallback),
-    expected: max === longMax ? `an integer of at least ${min}` : `an integer from ${min} to ${max}${why}`,
-    accepts: value => /^[+-]?\d{1,19}$/.test(value) && BigInt(value) >= min && BigInt(value) <= max,
+    expected: max === longMax ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`,
+    accepts: value => /^[+-]?0*\d{1,19}$/.test(value) && BigInt(value) >= min && BigInt(value) <= max,
   }
 }
 
-const int = (fallback: number, min: number, max = 2 ** 31 - 1, why = '') =>
-  integer(configTypes.int, fallback, min, BigInt(max), why)
-const long = (fallback: number | bigint, min: number) => integer(configTypes.long, fallback, min, longMax)
+const int = (fallback: number, min: number, max = 2 ** 31 - 1) =>
+  integer(configTypes.int, fallback, min, BigInt(max))
+const long = (fallback: number | bigint, min: number | bigint) =>
+  integer(configTypes.long, fallback, min, longMax)
 
 function matching(type: number, fallback: string, pattern: RegExp, expected: string): ConfigDefinition {
   return { type, fallback, expected, accepts: value => pattern.test(value) }
@@ -64,7 +67,8 @@ function listOf(fallback: string, item: RegExp, expected: string): ConfigDefinit
   }
 }
 
-const replicas = listOf('', /^(\*|\d+:\d+)$/, 'PARTITION:BROKER pairs, or *')
+const javaDouble = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?[df]?$/i
+const replicas = listOf('', /^(\*|\d+:\d+)?$/, 'PARTITION:BROKER pairs, or *')
 
 export const defaultCompactAfterMs = 60_000
 
@@ -73,18 +77,14 @@ const applied = {
   'cleanup.policy': listOf('delete', /^(compact|delete)$/, 'delete, compact or both'),
   'compression.type': oneOf('producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'),
   'delete.retention.ms': long(maintenanceLimits.deletionMs, 0),
-  'max.message.bytes': int(
-    produceLimits.recordBytesMax,
-    0,
-    produceLimits.batchBytesMax,
-    ', the limit of a batch',
-  ),
+  // The limit of every batch applies too, when one arrives (decode-batch.ts).
+  'max.message.bytes': int(produceLimits.recordBytesMax, 0),
   'message.timestamp.after.max.ms': long(longMax, 0),
   'message.timestamp.before.max.ms': long(longMax, 0),
   'message.timestamp.difference.max.ms': long(longMax, 0),
   'message.timestamp.type': oneOf('CreateTime', 'LogAppendTime'),
   'min.compaction.lag.ms': long(defaultCompactAfterMs, 0),
-  'retention.bytes': long(-1, -1),
+  'retention.bytes': long(-1, -longMax - 1n),
   'retention.ms': long(-1, -1),
 }
 
@@ -94,7 +94,7 @@ const stored = {
   'compression.lz4.level': int(9, 1, 17),
   'compression.zstd.level': int(3, -131_072, 22),
   'file.delete.delay.ms': long(60_000, 0),
-  'flush.messages': long(longMax, 1),
+  'flush.messages': long(longMax, 0),
   'flush.ms': long(longMax, 0),
   'follower.replication.throttled.replicas': replicas,
   'index.interval.bytes': int(4_096, 0),
@@ -113,20 +113,16 @@ const stored = {
     type: configTypes.double,
     fallback: '0.5',
     expected: 'a number from 0 to 1',
-    accepts: (value: string) => /^[\d.]/.test(value) && Number(value) <= 1,
+    accepts: (value: string) =>
+      javaDouble.test(value) && Number.parseFloat(value) >= 0 && Number.parseFloat(value) <= 1,
   },
   'min.insync.replicas': int(1, 1),
   preallocate: boolean(false),
   'remote.log.copy.disable': boolean(false),
   'remote.log.delete.on.disable': boolean(false),
-  'remote.storage.enable': matching(
-    configTypes.boolean,
-    'false',
-    /^false$/i,
-    'false, because there is no tiered storage',
-  ),
+  'remote.storage.enable': boolean(false),
   'segment.bytes': int(2 ** 30, 14),
-  'segment.index.bytes': int(10 * 2 ** 20, 4),
+  'segment.index.bytes': int(10 * 2 ** 20, 0),
   'segment.jitter.ms': long(0, 0),
   'segment.ms': long(7 * 24 * 3_600_000, 1),
   'unclean.leader.election.enable': boolean(false),

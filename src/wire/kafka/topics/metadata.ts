@@ -75,6 +75,15 @@ type Wanted = NonNullable<RequestOf<typeof metadataSchema>['topics']>[number]
 /** The first version whose response can have a topic without a name. */
 const namelessVersion = 12
 
+/** Kafka's brokers write these. A monitor that found an empty one would report that all is well, so they stay unknown. */
+const internalTopics: ReadonlySet<string> = new Set([
+  '__cluster_metadata',
+  '__consumer_offsets',
+  '__remote_log_metadata',
+  '__share_group_state',
+  '__transaction_state',
+])
+
 export const metadata = defineApi(metadataSchema, {
   resource: 'topic',
   async handle(request, context) {
@@ -149,6 +158,7 @@ async function lookUp(
     const stream = await findTopic(name, context)
     if (stream !== null) return stream
     checkTopicName(name)
+    if (internalTopics.has(name)) throw unknownTopic(name)
     if (!(allowsCreation && autoCreatesTopics && mayAdminister(name, context))) throw unknownTopic(name)
     return await createTopic(
       { name, partitions: defaultPartitions, retentionMs: null, retentionBytes: null, ifMissing: true },
