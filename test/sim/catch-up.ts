@@ -15,9 +15,11 @@ import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
 const kib = 1024
 const budgetBytes = 512 * kib
-const valueBytes = 8 * kib
+const valueBytes = 7 * kib
+/** What a write takes in the journal, which pads frames to whole pages at this rate. */
+const frameBytes = 8 * kib
 /** Per shard. The rows are as large as the journal. */
-const keyCount = 64
+const keyCount = 74
 const recordCount = 40
 const writeEveryMs = 40
 const inSyncMsMax = 90_000
@@ -85,7 +87,7 @@ class Scene {
     if (random.next() < 0.5) absent.crash()
     else if (!(await this.finished(absent.stop()))) return 'the node did not stop'
 
-    const missed = Math.floor(((outage === 'short' ? 0.55 : 2) * budgetBytes) / valueBytes)
+    const missed = Math.floor(((outage === 'short' ? 0.55 : 2) * budgetBytes) / frameBytes)
     const untilCount = this.written + missed
     const stopWriting = this.write(client, untilCount)
     if (!(await this.run(60_000, () => this.written >= untilCount))) return 'writes stopped during the outage'
