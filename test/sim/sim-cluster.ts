@@ -37,6 +37,7 @@ import { wrongRowsIn } from './row-rules.ts'
 import { wrongSessionRow } from './session-rows.ts'
 import { Coverage, type Sometimes } from './sometimes.ts'
 import { wrongPreparedRow } from './transactions/prepared-rows.ts'
+import type { SimVolume } from './volume.ts'
 import { watchJournal, watchStates } from './watched.ts'
 import { type ClockFaults, goodClock, ProcessClock, World } from './world.ts'
 
@@ -160,6 +161,7 @@ export class SimMachine {
 
   /** The space that it reports for replicas, or null for none. Exceeding it has no effect. */
   capacityBytes: number | null = null
+  volume: SimVolume | null = null
 
   /** The row keys of the diverged replicas that its processes have saved. */
   readonly savedReplicas: { readonly group: number; readonly keys: readonly string[] }[] = []
@@ -251,7 +253,8 @@ export class SimMachine {
         return ms > 0 || Number.isFinite(this.diskBytesPerSecond) ? sleep(clock, ms) : null
       },
       cache,
-      measuresRows: settings.sizedBytesMin !== null,
+      measuresRows: settings.sizedBytesMin !== null || this.volume !== null,
+      hasCapacity: () => this.volume === null || this.disk.freeBytes() > 0,
       snapshotPartBytes: settings.snapshotPartBytes,
       // In every other process, the key indexes soon run out of memory.
       keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,
@@ -329,6 +332,7 @@ export class SimMachine {
       rebalanceBytesPerSecond: settings.rebalanceBytesPerSecond,
       ...(settings.sizedBytesMin !== null && { sizedBytesMin: settings.sizedBytesMin }),
       ...(this.capacityBytes !== null && { spareBytes: () => this.capacityBytes! - this.checkpointedBytes }),
+      ...(this.volume !== null && { disk: this.volume.open(journal) }),
       release: this.release,
       featureLevelMax: this.featureLevelMax,
       journal,

@@ -3,7 +3,7 @@
  *
  * Sent bytes are counted exactly. So are the remaining ones of a snapshot that exists. For the others, the snapshotter estimates.
  */
-import type { MoveProgress } from '../../gossip/member.ts'
+import { type MoveProgress, textCharsMax } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Journal } from '../../shard/ports.ts'
@@ -47,7 +47,21 @@ export class MoveMeter {
     this.samples = [...this.samples.filter(each => atMs - each.atMs <= rateWindowMs), { atMs, doneBytes }]
     const first = this.samples[0]!
     const rate = atMs === first.atMs ? 0 : (1_000 * (doneBytes - first.doneBytes)) / (atMs - first.atMs)
-    return { doneBytes, leftBytes, bytesPerSecond: Math.round(rate) }
+    return { doneBytes, leftBytes, bytesPerSecond: Math.round(rate), ...this.firstUnsent(moves) }
+  }
+
+  private firstUnsent(moves: readonly Move[]): Pick<MoveProgress, 'unsent'> {
+    const { snapshotter, checkpointer } = this.host
+    for (const { shard, replica } of moves) {
+      const leader = this.host.group(shard)
+      if (replica === null || leader?.isLeader !== true) continue
+      const lacksCheckpoint = checkpointer.isOutOfSpace && snapshotter.wantsCheckpoint(leader)
+      const why = lacksCheckpoint
+        ? 'its disk has no space for a checkpoint'
+        : snapshotter.failures.get(leader)
+      if (why !== undefined) return { unsent: `shard ${shard}: ${why}`.slice(0, textCharsMax) }
+    }
+    return {}
   }
 
   private updateLeftBytes(moves: readonly Move[]): number {

@@ -302,11 +302,12 @@ export class ClusterView {
       leftBytes > 0 && bytesPerSecond > 0
         ? leftBytes / bytesPerSecond
         : (seconds * plan.moves.length) / movesDone
+    const blockedBy = plan.blockedBy ?? this.senderFailure(plan.moves)
     const limitedBy = this.pace.limit()
     return {
       ...speed,
       ...(limitedBy !== null && { limitedBy }),
-      state: metadata.isPaused ? 'paused' : plan.blockedBy !== null ? 'blocked' : 'running',
+      state: metadata.isPaused ? 'paused' : blockedBy !== null ? 'blocked' : 'running',
       movesDone,
       movesTotal,
       movesBlocked: plan.movesBlocked,
@@ -314,8 +315,20 @@ export class ClusterView {
       bytesTotal: doneBytes + leftBytes,
       bytesPerSecond,
       etaSeconds: Number.isFinite(secondsLeft) ? Math.min(Math.ceil(secondsLeft), uint32Max) : null,
-      blockedBy: metadata.isPaused ? 'paused by the operator' : plan.blockedBy,
+      blockedBy: metadata.isPaused ? 'paused by the operator' : blockedBy,
     }
+  }
+
+  private senderFailure(moves: readonly { readonly shard: number }[]): string | null {
+    const isLeaderless = (shard: number) =>
+      this.leaderOf(shard) === null &&
+      this.clock.now() - (this.leaderlessSince.get(shard) ?? this.clock.now()) > electionMsMax
+    const stuck = moves.find(({ shard }) => isLeaderless(shard))
+    if (stuck !== undefined) return `shard ${stuck.shard} has no leader`
+    const sender = this.detector.view
+      .records()
+      .find(({ state, moves }) => moves?.unsent !== undefined && !isGone(state))
+    return sender === undefined ? null : `${sender.nodeId} cannot send ${sender.moves!.unsent}`
   }
 
   /** The sum of what the leaders report (move-meter.ts). */
@@ -341,6 +354,9 @@ function failuresTolerated(record: ShardRecord | undefined, voters: readonly str
   const unfit = record.voters.filter(({ replica }) => record.unfit.includes(replica)).length
   return Math.max(0, Math.min(spare(record.voters.length) - unfit, spare(voters.length)))
 }
+
+/** A shard without a leader for longer than this blocks its move. */
+const electionMsMax = 10_000
 
 const idle: RebalanceStatus = {
   state: 'idle',

@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { boot, call, move, replicaOf, settleMs, wait } from './by-hand.ts'
+import { remedies, runFullDisks } from './full-disks.ts'
+
+describe('a cluster whose clients have filled all disks', () => {
+  for (const [seed, remedy] of remedies.slice(0, 2).entries())
+    it(`keeps deleting, and recovers under load: ${remedy}`, async () =>
+      assert.equal(await runFullDisks(seed), null))
+})
+
+describe('a move whose snapshot cannot be made', () => {
+  it('is reported as blocked by every node, until it continues', async context => {
+    const cluster = await boot(3, 1)
+    const { machines } = cluster
+    const from = machines.find(replicaOf)!
+    await call(cluster, from, 'SET', 'large', 'v'.repeat(300_000))
+    await wait(cluster, 35_000)
+    const { mock } = context.mock.method(replicaOf(from)!.state, 'takeSnapshot', () =>
+      Promise.reject(new Error('EIO')),
+    )
+    move(cluster, from, machines.find(each => each !== from)!)
+    await wait(cluster, 8_000)
+    for (const { node } of machines) {
+      const { state, blockedBy } = node!.status().rebalance
+      assert.deepEqual([state, blockedBy], ['blocked', `${from.nodeId} cannot send shard 0: EIO`])
+    }
+    mock.restore()
+    from.crash()
+    const other = machines.find(each => each !== from)!
+    const isLeaderless = () => other.node!.status().rebalance.blockedBy === 'shard 0 has no leader'
+    for (let seconds = 0; seconds < 60 && !isLeaderless(); seconds++) await wait(cluster, 1_000)
+    assert.ok(isLeaderless())
+    void from.start()
+    assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(3)))
+  })
+})
