@@ -72,8 +72,8 @@ export interface Command {
   readonly touchesAnyKey?: true
   /** True if the work grows with the stored data. From feature level 5, one node runs it, off the main thread if it is long. */
   readonly mayBeLarge?: true
-  /** What it chooses from by rank, which may first have to be counted (`StateMachine.countAhead`). */
-  readonly draws?: 'keys' | 'elements'
+  /** True if it draws from the set or hash at its first key. Only one replica can do that (keyspace/draw-method.ts), so it needs `mayBeLarge`. */
+  readonly draws?: true
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean
   /** True if an argument holds many values. The value limit then applies to each of them, not to the argument. */

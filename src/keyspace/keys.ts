@@ -5,6 +5,7 @@ import { type Bytes, fromLatin1, toLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { Absences } from './absences.ts'
 import { countText, damagedKey, undecodableText } from './damage.ts'
+import { bySample, bySeed, type DrawMethod } from './draw-method.ts'
 import { Flushes } from './flushes.ts'
 import { isOffsetRow } from './groups/rows.ts'
 import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
@@ -84,6 +85,7 @@ export class Keys {
   /** Whether the current entry has stored a key. */
   private hasStored = false
   private isEntry = false
+  drawMethod: DrawMethod = bySample
   private entryRandom: Random | null = null
   private readRandom: Random | null = null
   /** Called with the header row of each key that the current entry writes, deletes or expires. `events` replaces the command's notifications. */
@@ -118,10 +120,12 @@ export class Keys {
     this.sparesSharedRows = level >= featureLevels.damagedKeys
     this.limits = limitsOf(level)
     this.entryRandom = null
+    this.drawMethod = bySeed
   }
 
   startRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
     this.isEntry = false
+    this.drawMethod = bySample
     this.level = readLevel
     this.limits = readLimits
     this.revision = revision

@@ -4,7 +4,7 @@ import { Prng, type Random } from '../lib/prng.ts'
 import { type Keys, sizeOf } from './keys.ts'
 import { limits } from './limits.ts'
 import { isLongName, isMemberRow } from './rows/element-names.ts'
-import { rowAt } from './rows/ranks.ts'
+import { sampledKeys } from './rows/lots.ts'
 import {
   decodeHeader,
   decodeScore,
@@ -172,17 +172,20 @@ export function countExpiring(keys: Keys, rowsMax: number): number | null {
 const probesMax = 500
 
 /**
- * Returns a random live key, or undefined if none was found. The choice is uniform, except while a flush is being swept, because
- * the count then lacks the flushed headers.
+ * Returns a random live key, or undefined if none was found. If nearly all keys have expired or were flushed and await
+ * a sweep, the choice is not uniform.
  */
 export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   const random: Random = new Prng(seed)
-  if (keys.level >= featureLevels.proportionalCosts && keys.flushedBefore === 0) {
+  if (keys.drawMethod.kind === 'sample') {
+    const key = sampleKey(keys, random)
+    if (key !== undefined) return key
+  } else if (keys.level >= featureLevels.proportionalCosts && keys.flushedBefore === 0) {
     const { count } = keys
     const ranks = new RandomIndexes(count, false, random)
     for (let left = Math.min(count, probesMax); left > 0; left--) {
-      const row = rowAt(keys.rows, prefixes.header, count, ranks.next())
-      if (row !== null && keys.isLive(decodeHeader(row[1], false)))
+      const row = keys.rows.rowAt?.(prefixes.header, count, ranks.next())
+      if (row != null && keys.isLive(decodeHeader(row[1], false)))
         return fromLatin1(row[0].slice(prefixes.header.length))
     }
   }
@@ -191,6 +194,21 @@ export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   const found = neighbors(keys, cursor)
   if (found.length === 0 && cursor !== prefixes.header) found.push(...neighbors(keys, prefixes.header))
   return found.length === 0 ? undefined : found[random.below(found.length)]
+}
+
+function sampleKey(keys: Keys, random: Random): Bytes | undefined {
+  const { rows, flushedBefore } = keys
+  if (keys.count === 0) return undefined
+  let visited = 0
+  for (const row of sampledKeys(() => rows.lots?.(prefixes.header, endOf(prefixes.header)), random)) {
+    const value = rows.get(row, true)
+    if (value === undefined) continue
+    const header = decodeHeader(value, false)
+    if (header.revision >= flushedBefore && keys.isLive(header))
+      return fromLatin1(row.slice(prefixes.header.length))
+    if (++visited === probesMax) break
+  }
+  return undefined
 }
 
 /** Returns the live keys among the first rows at or after a position. */

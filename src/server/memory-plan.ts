@@ -29,7 +29,7 @@ export interface MemoryPlan {
   /** The memtables of all replicas. Beyond it, entries are applied only as fast as checkpoints free memory. */
   readonly memtablesBytes: number
   readonly journalCacheBytes: number
-  /** The indexes that let a write replace a key without reading it. Cached long strings get the same amount, and landmarks half. */
+  /** The indexes that let a write replace a key without reading it. Cached long strings get the same amount, and counts for draws half. */
   readonly keyIndexBytes: number
   /** The recent changes of keys, which watches resume from. Those of geo objects get the same amount. */
   readonly changesBytes: number

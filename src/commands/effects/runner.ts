@@ -1,5 +1,6 @@
 /** Runs writes at the leader, on rows that it does not change, and returns what they would change. */
 import { RoundhouseError } from '../../errors.ts'
+import { bySample } from '../../keyspace/draw-method.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
@@ -115,6 +116,7 @@ export class JobRunner {
     // An entry's seed is its revision and time. Jobs without an entry can share both, so all jobs continue one sequence.
     this.random ??= keyspace.random
     keyspace.keys.useRandom(this.random)
+    keyspace.keys.drawMethod = bySample
     const expiries = new NewExpiries(job)
     keyspace.keys.expiryObserver = expiries
     inner.supervise(keyspace, supervisor)

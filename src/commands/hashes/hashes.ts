@@ -198,7 +198,8 @@ const hincrbyfloat = write({
 
 const hrandfield = read({
   name: 'HRANDFIELD',
-  draws: 'elements',
+  draws: true,
+  mayBeLarge: true,
   summary: 'Returns one random field, or count fields; a negative count allows repeats',
   usage: 'key [count [WITHVALUES]]',
   returns: { default: 'value', count: 'list', WITHVALUES: 'entries' },

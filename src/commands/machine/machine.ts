@@ -24,10 +24,9 @@ import { PartitionLoads } from '../../keyspace/streams/partition-loads.ts'
 import { lockOf, logStart, partitionLog } from '../../keyspace/streams/partitions.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
-import { countForDraws } from '../../keyspace/types/choice.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
-import { type Bytes, equalBytes } from '../../lib/bytes.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import type { Pausable } from '../../lib/pausable.ts'
 import { indexIn } from '../../lib/short-list.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
@@ -41,6 +40,7 @@ import { decodeResult, encodeResult, isPlainSuccess } from '../shared/entry-resu
 import { integerBytes } from '../shared/integer.ts'
 import { isLargeRequest, runAhead } from '../transactions/large-requests.ts'
 import { Participant } from '../transactions/participant.ts'
+import { countAhead } from './count-ahead.ts'
 import { decodeEntry, type Envelope, isEffectsEntry, isImageEntry } from './envelope.ts'
 import { countImage, decodeImageEntry, hasLoaded, isVacant } from './image-entry.ts'
 import { Withdrawal } from './inner-calls.ts'
@@ -71,9 +71,6 @@ const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.
 
 const partitionCode = prefixes.partition.charCodeAt(0)
 
-/** Counts that keep evicting each other from the cache would never end. */
-const countingIncrementsMax = 16_384
-
 const noOperation = [null] as const
 
 /**
@@ -96,8 +93,7 @@ export class StateMachine {
   /** The rest of an entry that is applied in increments, and its changes so far. */
   private paused: Pausable<readonly Applied[]> | null = null
   /** The next entry waits for `countAhead`. */
-  private isCounting = false
-  private countingIncrements = 0
+  private counting: Pausable<void> | null = null
   private split: Split | null = null
   /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
   awaitedLoad: AwaitedLoad | null = null
@@ -157,7 +153,7 @@ export class StateMachine {
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
     this.paused = null
-    this.isCounting = false
+    this.counting = null
     this.awaitedLoad = null
     this.watched.clear()
     this.rows.discard()
@@ -229,8 +225,9 @@ export class StateMachine {
     if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
     if (isImageEntry(bytes)) return this.resume(this.applyImage(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
-    this.isCounting = !this.countForEntry(envelopes)
-    if (this.isCounting) return []
+    if (this.split === null) this.counting ??= countAhead(this.base, this.table, envelopes)
+    if (this.counting?.next().done === false) return []
+    this.counting = null
     const only = envelopes.length === 1 ? envelopes[0] : null
     this.effects.interrupt(only)
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
@@ -283,40 +280,6 @@ export class StateMachine {
     this.base.delete(systemRows.split)
   }
 
-  private countForEntry(envelopes: readonly (Envelope | null)[]): boolean {
-    let counted: { readonly key: Bytes; readonly database: number } | null = null
-    for (const envelope of envelopes) {
-      if (envelope === null || (envelope.level ?? 1) < featureLevels.proportionalCosts) continue
-      const { operations, database = 0 } = envelope
-      for (const { command, args } of operations) {
-        if (this.table.get(command)?.draws !== 'elements') continue
-        const key = args[0]!
-        if (counted !== null && counted.database === database && equalBytes(counted.key, key)) continue
-        if (!this.countAhead(key, database)) return false
-        counted = { key, database }
-      }
-    }
-    return true
-  }
-
-  /**
-   * Does one increment of what the first draw from a collection, or with null from the keys, would do at once. Returns true if
-   * nothing is left. It only fills a cache, so no result depends on it.
-   */
-  countAhead(key: Bytes | null, database = 0): boolean {
-    this.keyspace.startRead(this.revision, this.clockMs, null)
-    this.participant.start('stale read')
-    try {
-      const isDone = countForDraws(this.keyspace.inDatabase(database).keys, key)
-      if (!isDone && ++this.countingIncrements < countingIncrementsMax) return false
-    } catch (error) {
-      // The draw reports it.
-      if (!isError(error)) throw error
-    }
-    this.countingIncrements = 0
-    return true
-  }
-
   private endEntry(index: number, furtherRevisions: number): void {
     if (furtherRevisions > 0) {
       // The next entry must start above the revisions of this one, also after a restart and in a snapshot.
@@ -329,7 +292,7 @@ export class StateMachine {
 
   /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
   get isPartial(): boolean {
-    return this.paused !== null || this.isCounting
+    return this.paused !== null || this.counting !== null
   }
 
   private resume(work: Pausable<readonly Applied[]>): readonly Applied[] {

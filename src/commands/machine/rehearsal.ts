@@ -32,6 +32,13 @@ export interface Stage {
 
 const noRecords: RecordWriter = { append: () => {}, trim: () => {}, drop: () => {} }
 
+/** A rehearsal would draw other elements than the call. This is not `Outlasted`, which would send every draw to another thread. */
+function endAtDraw(): never {
+  throw drawReached
+}
+
+const drawReached = new Error('a rehearsal has reached a draw')
+
 /** One instance serves any number of shards in turn. Its methods throw `Outlasted`, and whatever a hidden row causes. */
 export class Rehearsal {
   private stage: Stage | null = null
@@ -61,10 +68,8 @@ export class Rehearsal {
       getReplaced: key => getReplaced(view(), key),
       // The supervisor does not see tombstones, and each rehearsal of a sweep would pass over those of all earlier sweeps.
       range: (from, to) => view().range(this.stage!.gaps.endOfGap(from), to),
-      // A rehearsal draws other elements than the call will.
-      landmarks: () => {
-        throw new Outlasted()
-      },
+      lots: endAtDraw,
+      counts: endAtDraw,
       put: () => {},
       delete: () => {},
     })

@@ -96,10 +96,10 @@ const smove = write({
   },
 })
 
-/** The random numbers are seeded by the entry, so all replicas remove the same members (keyspace/keys.ts). */
 const spop = write({
   name: 'SPOP',
-  draws: 'elements',
+  draws: true,
+  mayBeLarge: true,
   summary: 'Removes and returns one random member, or count members',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },
@@ -128,7 +128,8 @@ const spop = write({
 
 const srandmember = read({
   name: 'SRANDMEMBER',
-  draws: 'elements',
+  draws: true,
+  mayBeLarge: true,
   summary: 'Returns one random member, or count members; a negative count allows repeats',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },

@@ -236,6 +236,7 @@ const zmpop = write({
 /** All members are equally likely, because the tree can find a member by a random rank. */
 const zrandmember = read({
   name: 'ZRANDMEMBER',
+  mayBeLarge: true,
   summary: 'Returns one random member, or count members; a negative count allows repeats',
   usage: 'key [count [WITHSCORES]]',
   returns: { default: 'value', count: 'list', WITHSCORES: 'scored' },

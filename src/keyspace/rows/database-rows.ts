@@ -10,10 +10,10 @@
 
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Cursor, Row } from './cursor.ts'
-import type { Landmarks, RankSearch } from './landmarks.ts'
 import type { LongRow, RowValue } from './long-row.ts'
+import type { Lots } from './lots.ts'
 import { getPaged, getReplaced, putRow, type RecordStore, type RowStore } from './row-store.ts'
-import { prefixes, readCount, systemRows, writeCount } from './rows.ts'
+import { generationBytes, prefixes, readCount, systemRows, writeCount } from './rows.ts'
 
 const databaseCode = prefixes.database.charCodeAt(0)
 export const databasePrefixLength = 2
@@ -38,6 +38,12 @@ export function rowInDatabase(row: string): string {
 export function namespaceOfRow(row: string): number {
   const first = row.charCodeAt(0)
   return first === databaseCode ? row.charCodeAt(databasePrefixLength) : first
+}
+
+/** Returns the prefix that a header shares with those of its database, or an element with those of its collection. */
+export function rankedPrefixOf(row: string): string {
+  const at = databaseOfRow(row) === 0 ? 0 : databasePrefixLength
+  return row.slice(0, at + 1 + (row[at] === prefixes.field ? generationBytes : 0))
 }
 
 /** Returns the databases other than 0 that may have rows in this shard. The list never shrinks. */
@@ -100,8 +106,14 @@ export class DatabaseRows implements RowStore {
     putRow(this.base, this.rowOf(key), row)
   }
 
-  landmarks(prefix: string, search: RankSearch): Landmarks | undefined {
-    return this.base.landmarks?.(this.prefix + prefix, search)
+  lots(from: string, to: string): Lots | null {
+    const lots = this.base.lots?.(this.prefix + from, this.prefix + to) ?? null
+    return lots && { count: lots.count, keyAt: lot => lots.keyAt(lot)?.slice(databasePrefixLength) ?? null }
+  }
+
+  rowAt(prefix: string, size: number, rank: number): readonly [row: string, value: Bytes] | null {
+    const found = this.base.rowAt?.(this.prefix + prefix, size, rank) ?? null
+    return found && [rowInDatabase(found[0]), found[1]]
   }
 
   delete(key: string): void {

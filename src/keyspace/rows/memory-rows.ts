@@ -8,9 +8,8 @@ import { spanAt } from '../streams/compressed-batch.ts'
 import { keepRecord, timestampOf } from '../streams/record.ts'
 import { type Cursor, ListedRows } from './cursor.ts'
 import { keysOf } from './key-order.ts'
-import type { Landmarks, RankSearch } from './landmarks.ts'
 import { bytesOf, type LongRow, type RowValue } from './long-row.ts'
-import { RankedRanges } from './ranks.ts'
+import { type Lots, listedLots } from './lots.ts'
 import type { RecordStore, RowStore, StoredRun } from './row-store.ts'
 
 // The package is CommonJS with `__esModule`, so Node's default import is the module object rather than the class.
@@ -20,8 +19,6 @@ const BTree = sortedBtree.default
 export class MemoryRows implements RowStore {
   readonly records: RecordStore = new MemoryRecords()
   private tree = new BTree<string, RowValue>(undefined, (a, b) => (a < b ? -1 : a > b ? 1 : 0))
-
-  private readonly ranked = new RankedRanges()
 
   get size(): number {
     return this.tree.size
@@ -44,17 +41,14 @@ export class MemoryRows implements RowStore {
   }
 
   put(key: string, value: Bytes): void {
-    this.ranked.note(this, key, true)
     this.tree.set(key, value)
   }
 
   putPaged(key: string, row: LongRow): void {
-    this.ranked.note(this, key, true)
     this.tree.set(key, row.settled())
   }
 
   delete(key: string): void {
-    this.ranked.note(this, key, false)
     this.tree.delete(key)
   }
 
@@ -65,8 +59,8 @@ export class MemoryRows implements RowStore {
     })
   }
 
-  landmarks(prefix: string, search: RankSearch): Landmarks {
-    return this.ranked.of(prefix).approach((from, to) => this.range(from, to), prefix, search)
+  lots(from: string, to: string): Lots {
+    return listedLots([...keysOf(this.tree, from, to)])
   }
 }
 

@@ -1,13 +1,13 @@
 import { Arena } from '../../lib/arena.ts'
 import { type Bytes, onHeapBytesMax } from '../../lib/bytes.ts'
-import type { Pausable } from '../../lib/pausable.ts'
+import { type Pausable, runToEnd } from '../../lib/pausable.ts'
 import { detached } from '../../lib/transient.ts'
 import { type Cursor, ListedRows, merged, noRows } from './cursor.ts'
-import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
+import { databaseOfRow, namespaceOfRow, rankedPrefixOf } from './database-rows.ts'
 import { KeyOrder } from './key-order.ts'
-import { Landmarks, type RankSearch } from './landmarks.ts'
 import { bytesOf, LongRow, type RowValue } from './long-row.ts'
-import { RankedRanges } from './ranks.ts'
+import { type Lots, layeredLots } from './lots.ts'
+import { BlockCounts } from './ranks.ts'
 import {
   getPaged,
   getReplaced,
@@ -80,8 +80,8 @@ export class Overlay implements RowStore {
    * Invariant: every put into a drained namespace goes through `commit`, which shortens the gap that it falls into.
    */
   private readonly gaps = new Map<number, { readonly from: string; to: string }>()
-  /** The landmarks of ranges that have buffered writes. */
-  private ranked: RankedRanges | null = null
+  /** By prefix, the counts of ranges that have buffered writes. */
+  private ranked: Map<string, BlockCounts> | null = null
   private bufferedRecords: RecordStore | null = null
   private readonly growthOf: Growth
   /** The size of the buffered rows. A write that would take it beyond `bytesMax` throws WriteTooLarge. */
@@ -173,7 +173,7 @@ export class Overlay implements RowStore {
     if (this.bytesMax !== null && bytes > this.bytesMax) throw new WriteTooLarge(bytes, this.bytesMax)
     this.bytes = bytes
     this.meter?.write(key.length + writtenBytesOf(key, value, at === -1 ? null : this.values[at]!))
-    this.ranked?.note(this, key, value !== null)
+    this.ranked?.get(rankedPrefixOf(key))?.shift(key, Number(value !== null) - Number(this.exists(key, at)))
     if (at === -1) {
       this.keys[this.count] = key
       this.values[this.count] = this.count < looseValuesMax ? value : this.compact(value)
@@ -258,23 +258,47 @@ export class Overlay implements RowStore {
     return merged(buffered, below, bytes => this.meter?.skip?.(bytes))
   }
 
-  landmarks(prefix: string, given: RankSearch): Landmarks {
+  lots(from: string, to: string): Lots | null {
+    const keyAt = (lot: number) => (this.keys[lot]! >= from && this.keys[lot]! < to ? this.keys[lot]! : null)
+    const below = this.base.lots?.(from, to) ?? null
+    const lots = layeredLots({ count: this.count, keyAt }, key => this.indexOf(key) !== -1, below)
     const { meter } = this
-    const search = meter === null || given.meter !== undefined ? given : { meter, ...given }
-    let own = this.ranked?.get(prefix)
-    if (own === undefined) {
-      const below = this.base.landmarks?.(prefix, search)
-      const touched =
-        this.count === 0 ? null : this.order.between(this.keys, this.count, prefix, endOf(prefix))
-      if (below !== undefined && touched === null) return below
-      own = below?.copy() ?? new Landmarks()
-      for (const key of touched ?? []) {
-        const isPut = this.values[this.indexOf(key)] !== null
-        own.shift(key.slice(prefix.length), Number(isPut) - Number(this.base.get(key, true) !== undefined))
-      }
-      this.ranked = (this.ranked ?? new RankedRanges()).set(prefix, own)
+    if (lots === null || meter === null) return lots
+    return {
+      count: lots.count,
+      keyAt(lot) {
+        // Only a supervisor meters a sample. It must be able to interrupt a series of blanks.
+        meter.read(0)
+        return lots.keyAt(lot)
+      },
     }
-    return own.approach((from, to) => this.rowsIn(from, to, false), prefix, search)
+  }
+
+  *counts(prefix: string, size: number): Pausable<BlockCounts> {
+    const { base } = this
+    const known = this.ranked?.get(prefix)
+    if (known !== undefined) return known
+    const below = yield* base.counts?.(prefix, size) ??
+      BlockCounts.of((from, to) => base.range(from, to), prefix, size)
+    const touched = this.order.between(this.keys, this.count, prefix, endOf(prefix))
+    if (touched === null) return below
+    const own = below.copy()
+    for (const key of touched)
+      own.shift(key, Number(this.exists(key, this.indexOf(key))) - Number(this.exists(key, -1)))
+    this.ranked = (this.ranked ?? new Map()).set(prefix, own)
+    return own
+  }
+
+  /** `at` is the row's index in the buffer, or -1 for the base. */
+  private exists(key: string, at: number): boolean {
+    return (at === -1 ? this.base.get(key, true) : this.values[at]) != null
+  }
+
+  /** The meter is told of this row alone, because the others that are read depend on a cache. */
+  rowAt(prefix: string, size: number, rank: number): readonly [row: string, value: Bytes] | null {
+    const found = runToEnd(this.counts(prefix, size)).rowAt((from, to) => this.rowsIn(from, to, false), rank)
+    this.meter?.read(found?.[1].length ?? 0)
+    return found
   }
 
   /** Must be called when the base was changed other than through `commit`. */

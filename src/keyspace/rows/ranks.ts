@@ -1,62 +1,97 @@
-/** Keeps and uses the landmarks (landmarks.ts) of a row store. */
+/**
+ * Finds the row with a given rank, which is how the entries and pieces of feature level 9 draw. Everything else samples (lots.ts).
+ *
+ * A range is counted once, in blocks. The row with a rank depends only on the rows, so replicas agree whatever they have cached.
+ */
+import { firstWhere } from '../../lib/bisect.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { databaseOfRow, databasePrefixLength } from './database-rows.ts'
-import { Landmarks, landmarkLimits, strideOf } from './landmarks.ts'
-import { getReplaced, type RowStore } from './row-store.ts'
-import { endOf, generationBytes, prefixes } from './rows.ts'
+import type { Pausable } from '../../lib/pausable.ts'
+import type { Cursor } from './cursor.ts'
+import { endOf } from './rows.ts'
 
-/** The landmarks of one store, by prefix. */
-export class RankedRanges extends Map<string, Landmarks> {
-  /** Returns the landmarks of the prefix, which may be new. */
-  of(prefix: string): Landmarks {
-    const found = this.get(prefix) ?? new Landmarks()
-    this.set(prefix, found)
-    return found
+export const rankLimits = {
+  blockRowsMin: 32,
+  /** Blocks grow so that a range has about this many. */
+  blocksMax: 8_192,
+  blockBytesMax: 1024 * 1024,
+  /** One increment of a count. */
+  incrementRowsMax: 8_192,
+  /** Even a store without other caches has this much for counts, or an archive would take one count per entry. */
+  cacheBytesMin: 8 * 1024 * 1024,
+} as const
+
+/** A range is counted again when inserts have enlarged one of its blocks by this factor. */
+const outgrownFactor = 64
+
+type Range = (from: string, to: string) => Cursor
+
+/** Invariant: its owner reports every insert and deletion in the range to `shift`. */
+export class BlockCounts {
+  /** The counts are still right, but no longer worth keeping. */
+  isWorn = false
+  /** The lowest key of each block. The first is the prefix. */
+  private readonly starts: readonly string[]
+  private readonly counts: number[]
+  private readonly blockRows: number
+  private writes = 0
+
+  private constructor(starts: readonly string[], counts: number[], blockRows: number) {
+    this.starts = starts
+    this.counts = counts
+    this.blockRows = blockRows
   }
 
-  /** Must be called before `rows` puts or deletes the row. Returns the prefix of its range, if that has landmarks. */
-  note(rows: Pick<RowStore, 'get' | 'getReplaced'>, key: string, isPut: boolean): string | null {
-    if (this.size === 0) return null
-    const at = databaseOfRow(key) === 0 ? 0 : databasePrefixLength
-    const isHeader = key[at] === prefixes.header
-    if (!isHeader && key[at] !== prefixes.field) return null
-    const prefix = key.slice(0, at + 1 + (isHeader ? 0 : generationBytes))
-    const landmarks = this.get(prefix)
-    if (landmarks === undefined) return null
-    const old = isHeader ? getReplaced(rows, key) : rows.get(key, true)
-    landmarks.shift(key.slice(prefix.length), Number(isPut) - Number(old !== undefined))
-    return prefix
+  /** `size` is the expected number of rows. They must not change during the pauses. */
+  static *of(range: Range, prefix: string, size: number): Pausable<BlockCounts> {
+    const { blockRowsMin, blocksMax, blockBytesMax, incrementRowsMax } = rankLimits
+    const blockRows = Math.max(blockRowsMin, Math.ceil(size / blocksMax))
+    const starts = [prefix]
+    const counts: number[] = []
+    let rows = range(prefix, endOf(prefix))
+    let [count, bytes, total] = [0, 0, 0]
+    for (let row = rows.next(); row !== null; row = rows.next()) {
+      if (count >= blockRows || bytes >= blockBytesMax) {
+        starts.push(row.key)
+        counts.push(count)
+        count = bytes = 0
+      }
+      count++
+      bytes += row.valueLength
+      if (++total % incrementRowsMax !== 0 && bytes < blockBytesMax) continue
+      // No cursor may outlive a turn.
+      const next = `${row.key}\0`
+      yield
+      rows = range(next, endOf(prefix))
+    }
+    return new BlockCounts(starts, [...counts, count], blockRows)
   }
-}
 
-/** Returns the row with this rank among the `size` rows with the prefix, or null if there are fewer. */
-export function rowAt(
-  rows: RowStore,
-  prefix: string,
-  size: number,
-  rank: number,
-): readonly [row: string, value: Bytes] | null {
-  const landmarks = size <= landmarkLimits.strideMin ? undefined : rows.landmarks?.(prefix, { rank, size })
-  const name = landmarks?.nameAt(rank)
-  if (name !== undefined) return [prefix + name, rows.get(prefix + name)!]
-  const start = landmarks?.before(rank) ?? { name: '', rank: 0 }
-  const cursor = rows.range(prefix + start.name, endOf(prefix))
-  let row = cursor.next()
-  for (let at = start.rank; at < rank && row !== null; at++) row = cursor.next()
-  return row && [row.key, row.value]
-}
+  /** Approximate. */
+  get bytes(): number {
+    return this.starts.reduce((sum, { length }) => sum + length + 40, 256)
+  }
 
-/** Does one increment of the reading that the first search of a range needs. Returns true if none is left. */
-export function countAhead(rows: RowStore, prefix: string, size: number): boolean {
-  // The draw itself reads so few rows.
-  if (size <= landmarkLimits.namesMax) return true
-  const stride = strideOf(prefix, size)
-  const counted = (rank: number) =>
-    rows.landmarks?.(prefix, { rank, size, bytesMax: landmarkLimits.incrementBytes })?.before(size).rank ??
-    size
-  const before = counted(0)
-  if (size - before <= stride) return true
-  const after = counted(size - 1)
-  // A damaged collection can have fewer rows than its size.
-  return size - after <= stride || after === before
+  copy(): BlockCounts {
+    return new BlockCounts(this.starts, this.counts.slice(), this.blockRows)
+  }
+
+  /** A row was added (1), replaced (0) or removed (-1). */
+  shift(key: string, by: number): void {
+    const { starts, counts, blockRows } = this
+    const block = firstWhere(1, starts.length, at => starts[at]! > key) - 1
+    counts[block]! += by
+    this.isWorn ||= counts[block]! > outgrownFactor * blockRows || ++this.writes > starts.length * blockRows
+  }
+
+  /** Returns null if there are too few rows. */
+  rowAt(range: Range, rank: number): readonly [row: string, value: Bytes] | null {
+    const { starts, counts } = this
+    let block = 0
+    let left = rank
+    while (block < counts.length - 1 && left >= counts[block]!) left -= counts[block++]!
+    const rows = range(starts[block]!, starts[block + 1] ?? endOf(starts[0]!))
+    let row = rows.next()
+    for (; left > 0 && row !== null; left--) row = rows.next()
+    return row && [row.key, row.value]
+  }
 }

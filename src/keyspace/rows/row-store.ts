@@ -1,9 +1,11 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Packed } from '../../lib/packed.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import type { Slices } from '../../lib/slices.ts'
 import type { Cursor } from './cursor.ts'
-import type { Landmarks, RankSearch } from './landmarks.ts'
 import { bytesOf, LongRow, type RowValue } from './long-row.ts'
+import type { Lots } from './lots.ts'
+import type { BlockCounts } from './ranks.ts'
 
 /**
  * The ordered rows that make up a replica's replicated state: values, hash fields, the expiry index, sessions and
@@ -41,8 +43,11 @@ export interface RowStore {
    * result.
    */
   range(from: string, to: string, isDraining?: boolean): Cursor
-  /** The landmarks of the keys or of a collection's elements, with one near the rank. They are valid until the next write. */
-  landmarks?(prefix: string, search: RankSearch): Landmarks | undefined
+  /** The lots of the rows with from ≤ key < to, or null if they cannot be sampled. */
+  lots?(from: string, to: string): Lots | null
+  /** These two serve only draws of feature level 9 (ranks.ts), among the `size` keys or elements with the prefix. */
+  counts?(prefix: string, size: number): Pausable<BlockCounts>
+  rowAt?(prefix: string, size: number, rank: number): readonly [row: string, value: Bytes] | null
 }
 
 /** Consecutive stored records and compressed batches, and the offsets [from, to) that they take. */

@@ -1,17 +1,17 @@
-/** Chooses random elements and keys. Each is equally likely, because it is found by a random rank (rows/landmarks.ts). */
+/** Chooses random elements, by one of the methods in draw-method.ts. */
 import { featureLevels } from '../../feature-levels.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import type { Random } from '../../lib/prng.ts'
-import { type Keys, sizeOf } from '../keys.ts'
-import { countAhead, rowAt } from '../rows/ranks.ts'
+import type { Keys } from '../keys.ts'
+import { sampledKeys } from '../rows/lots.ts'
 import type { RowStore } from '../rows/row-store.ts'
-import { endOf, hasRows, prefixes } from '../rows/rows.ts'
+import { endOf } from '../rows/rows.ts'
 import { chooseByDescent, neighborsMax } from './descent.ts'
 
 /** Below `featureLevels.proportionalCosts`, a collection up to this size is read in full. */
 const fairMax = 1_000
-/** Finding a row by its rank costs about as much as reading this many in order. */
-const rowsPerRank = 16
+/** Drawing one row costs about as much as reading this many in order. */
+const rowsPerDraw = 16
 
 export interface Choice {
   readonly count: number
@@ -59,7 +59,83 @@ type Row = readonly [row: string, value: Bytes]
  * Chooses random live rows among the `size` rows under `prefix`. Without `mayRepeat`, each is returned at most once.
  */
 export function chooseRows(
-  keys: Pick<Keys, 'rows' | 'random' | 'level'>,
+  keys: Keys,
+  prefix: string,
+  size: number,
+  choice: Choice,
+  isLive: (value: Bytes) => boolean,
+): Row[] {
+  const { rows, random, drawMethod } = keys
+  if (choice.count === 0) return []
+  if (drawMethod.kind === 'seed') return chooseBySeed(keys, prefix, size, choice, isLive)
+  const inOrder = () => chooseInOrder(rows, prefix, choice, isLive, random)
+  if (choice.count * rowsPerDraw >= size) return inOrder()
+  if (drawMethod.kind === 'given')
+    return chooseGiven(rows, prefix, drawMethod.rowNames, choice, isLive) ?? inOrder()
+  const found = chooseBySample(keys, prefix, size, choice, isLive) ?? inOrder()
+  drawMethod.onDrawn?.(found.map(([row]) => row.slice(prefix.length)))
+  return found
+}
+
+/** Returns null if the rows cannot be sampled, or so many have expired that reading all of them costs less. */
+function chooseBySample(
+  { rows, random }: Keys,
+  prefix: string,
+  size: number,
+  { count, mayRepeat }: Choice,
+  isLive: (value: Bytes) => boolean,
+): Row[] | null {
+  const found: Row[] = []
+  const taken = new Set<string>()
+  let expired = 0
+  for (const row of sampledKeys(() => rows.lots?.(prefix, endOf(prefix)), random)) {
+    const value = taken.has(row) ? undefined : rows.get(row)
+    if (value === undefined) continue
+    if (isLive(value)) {
+      if (found.push([row, value]) === count) return found
+      if (!mayRepeat) taken.add(row)
+    } else if (++expired * rowsPerDraw >= size) break
+  }
+  return null
+}
+
+/**
+ * The names were drawn before the key was locked. If one is gone, the next row stands in for it, so that concurrent draws do not
+ * conflict. Returns null if the collection has changed too much. The result depends only on the rows and the names.
+ */
+function chooseGiven(
+  rows: RowStore,
+  prefix: string,
+  rowNames: readonly string[],
+  { count, mayRepeat }: Choice,
+  isLive: (value: Bytes) => boolean,
+): Row[] | null {
+  if (rowNames.length !== count) return null
+  const found: Row[] = []
+  const taken = new Set<string>()
+  const isFree = ([row, value]: Row) => !taken.has(row) && isLive(value)
+  for (const name of rowNames) {
+    const row = firstFrom(rows, prefix + name, endOf(prefix), isFree)
+    if (row === null) return null
+    found.push(row)
+    if (!mayRepeat) taken.add(row[0])
+  }
+  return found
+}
+
+function firstFrom(rows: RowStore, from: string, to: string, isWanted: (row: Row) => boolean): Row | null {
+  const value = rows.get(from)
+  if (value !== undefined && isWanted([from, value])) return [from, value]
+  let visited = 0
+  for (const row of rows.range(from, to)) {
+    if (isWanted(row)) return row
+    if (++visited === neighborsMax) break
+  }
+  return null
+}
+
+function chooseBySeed(
+  keys: Keys,
   prefix: string,
   size: number,
   choice: Choice,
@@ -67,14 +143,13 @@ export function chooseRows(
 ): Row[] {
   const { rows, random, level } = keys
   const { count, mayRepeat } = choice
-  if (count === 0) return []
   if (level >= featureLevels.proportionalCosts) {
     const found: Row[] = []
     const ranks = new RandomIndexes(size, mayRepeat, random)
     // If many rows are wanted or have expired, reading all of them costs less.
-    for (let tries = count; tries * rowsPerRank < size; tries++) {
-      const row = rowAt(rows, prefix, size, ranks.next())
-      if (row === null) break
+    for (let tries = count; tries * rowsPerDraw < size; tries++) {
+      const row = rows.rowAt?.(prefix, size, ranks.next())
+      if (row == null) break
       if (!isLive(row[1])) continue
       if (found.push(row) === count) return found
       tries--
@@ -111,13 +186,4 @@ function chooseInOrder(
     index++
   }
   return indexes.map(each => found.get(each)!)
-}
-
-/** See `StateMachine.countAhead`. Throws DAMAGED_KEY. */
-export function countForDraws(keys: Keys, key: Bytes | null): boolean {
-  if (key === null) return countAhead(keys.rows, prefixes.header, keys.count)
-  const header = keys.find(toLatin1(key))
-  if (header === undefined || !hasRows(header) || (header.type !== 'set' && header.type !== 'hash'))
-    return true
-  return countAhead(keys.rows, prefixes.field + header.generation, sizeOf(header))
 }

@@ -1,7 +1,7 @@
 import type { ReadResult } from '../../commands/machine/machine.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
-import { equalBytes, fromLatin1 } from '../../lib/bytes.ts'
+import { fromLatin1 } from '../../lib/bytes.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
 import { appended } from '../../lib/short-list.ts'
 import type { LeaderRunsOptions } from '../jobs/leader-runs.ts'
@@ -237,19 +237,6 @@ export class Reads {
     this.loading.delete(read)
   }
 
-  /** Returns false if the time is up first. */
-  private countAhead(reads: readonly Read[], at: number, untilMs: number): boolean {
-    const { command, args, database } = reads[at]!
-    const previous = at === 0 ? null : reads[at - 1]!
-    // The previous read has just counted the same range.
-    if (previous?.command === command && previous.database === database)
-      if (command.draws === 'keys' || equalBytes(previous.args[0]!, args[0]!)) return true
-    const { machine, clock } = this.options
-    while (!machine.countAhead(command.draws === 'keys' ? null : args[0]!, database))
-      if (clock.now() > untilMs && this.replica.halted === null) return false
-    return true
-  }
-
   /** Called after each read. A halted replica never pauses, because it gets no further turn. */
   private mustPause({ command }: Read, untilMs: number): boolean {
     if (command.mayBeLarge !== true && ++this.servedSinceCheck < readsBetweenClockChecks) return false
@@ -264,7 +251,6 @@ export class Reads {
     const wallNowMs = Math.max(leaderMs, machine.logClockMs)
     for (let i = 0; i < batch.reads.length; i++) {
       const read = batch.reads[i]!
-      if (read.command.draws !== undefined && !this.countAhead(batch.reads, i, untilMs)) return i
       const result = this.waitsForRows(read, batch) ? null : this.run(read, wallNowMs)
       if (result === null || result.kind === 'reply') {
         if (result !== null) read.settle({ ok: true, replies: [result.reply], index: result.revision })
@@ -289,7 +275,6 @@ export class Reads {
   ): number | null {
     const wallNowMs = this.replica.stampMs()
     for (let i = 0; i < reads.length; i++) {
-      if (reads[i]!.command.draws !== undefined && !this.countAhead(reads, i, untilMs)) return i
       if (batch === null || !this.waitsForRows(reads[i]!, batch)) this.serve(reads[i]!, wallNowMs)
       if (this.mustPause(reads[i]!, untilMs)) return i + 1
     }

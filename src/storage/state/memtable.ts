@@ -8,6 +8,7 @@
 import { randomInt } from 'node:crypto'
 import { Cursor, noRows, Row } from '../../keyspace/rows/cursor.ts'
 import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
+import { type Lots, layeredLots } from '../../keyspace/rows/lots.ts'
 import { BrokenInvariant } from '../../lib/assert.ts'
 import { type Bytes, copyBytes, latin1Of, writeLatin1 } from '../../lib/bytes.ts'
 import { reserve, transient, transientCopy } from '../../lib/transient.ts'
@@ -188,12 +189,31 @@ export class Memtable {
   /** The rows and tombstones in [from, to). It is `noRows` if there are none, so that the caller can skip the merge. */
   range(from: string, to: string): Cursor {
     if (this.size === 0) return noRows
-    const first = namespaceOf(from)
-    const isInOne = namespaceOf(to) === first || to <= (endOfNamespace(first) ?? to)
-    const order = this.orderOf(isInOne ? first : allNamespaces)
+    const order = this.orderOfRange(from, to)
     if (order.blocks.length === 0) return noRows
     const cursor = new MemtableCursor(this.memory, order, from, to)
     return cursor.peek() < 0 ? noRows : cursor
+  }
+
+  /** Adds the lots of the rows in [from, to) to those of the layer below. */
+  lotsOver(lower: Lots | null, from: string, to: string): Lots | null {
+    if (this.size === 0) return lower
+    const { memory } = this
+    const order = this.orderOfRange(from, to)
+    const positionOf = (key: Bytes) => order.positionOf(row => memory.compare(row, key, 0, key.length))
+    const first = positionOf(transientKey(from))
+    const keyAt = (lot: number) => {
+      const row = order.at(first + lot)
+      if (row === undefined || memory.valueLength(row) < 0) return null
+      return latin1Of(memory.bytes, memory.keyAt(row), memory.keyEnd(row))
+    }
+    return layeredLots({ count: positionOf(transientKey(to)) - first, keyAt }, key => this.has(key), lower)
+  }
+
+  private orderOfRange(from: string, to: string): RowOrder {
+    const first = namespaceOf(from)
+    const isInOne = namespaceOf(to) === first || to <= (endOfNamespace(first) ?? to)
+    return this.orderOf(isInOne ? first : allNamespaces)
   }
 
   private orderOf(namespace: number): RowOrder {

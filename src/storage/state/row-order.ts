@@ -34,6 +34,16 @@ export class RowOrder {
     this.index = low
   }
 
+  /** Like `seek`, as one number. Positions count every block as full, so some have no row. */
+  positionOf(compare: Comparison): number {
+    this.seek(compare)
+    return this.block * blockRowsMax + this.index
+  }
+
+  at(position: number): number | undefined {
+    return this.blocks[Math.floor(position / blockRowsMax)]?.[position % blockRowsMax]
+  }
+
   /** Adds sorted rows to an empty order, at less cost than inserting each. */
   fill(rows: readonly number[]): void {
     this.version++

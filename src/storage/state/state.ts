@@ -2,13 +2,15 @@ import { hasCode, isError, RoundhouseError } from '../../errors.ts'
 import { type Cursor, merged, noRows } from '../../keyspace/rows/cursor.ts'
 import type { AwaitedLoad, Image, ImageLoad } from '../../keyspace/rows/image.ts'
 import { allRows } from '../../keyspace/rows/image.ts'
-import type { Landmarks, RankSearch } from '../../keyspace/rows/landmarks.ts'
 import { bytesOf, type LongRow, type RowValue } from '../../keyspace/rows/long-row.ts'
+import { type Lots, noLots } from '../../keyspace/rows/lots.ts'
+import { type BlockCounts, rankLimits } from '../../keyspace/rows/ranks.ts'
 import type { RecordStore } from '../../keyspace/rows/row-store.ts'
 import { encodeHeader, endOf, prefixes } from '../../keyspace/rows/rows.ts'
 import { isPutOnce } from '../../keyspace/sessions.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import type {
   CheckpointMeta,
   ImageStore,
@@ -32,7 +34,7 @@ import {
   removeOrphanedLogs,
 } from '../records/record-logs.ts'
 import { CacheBudget } from './caches/cache-budget.ts'
-import { KeptLandmarks } from './caches/kept-landmarks.ts'
+import { CachedCounts } from './caches/cached-counts.ts'
 import {
   headersEndOf,
   type IndexBudget,
@@ -77,6 +79,8 @@ export interface StateBase {
   /** See `RowStore.get` for `isHeaderOnly`. */
   get(replica: number, key: string, isHeaderOnly?: boolean): Bytes | undefined
   range(replica: number, from: string, to: string, beforeChunk?: BeforeChunk): Cursor
+  /** See `RowStore.lots`. */
+  lots(replica: number, from: string, to: string): Lots | null
   /** The key of the last row before `end`, or '' if there is none. If that row is corrupt, it returns `end`. */
   lastBefore(replica: number, end: string): string
   /** The size of the replica's checkpointed rows, without the free space in their pages. */
@@ -125,7 +129,7 @@ const indexedHitsMax = 64
 interface Budgets {
   readonly index: IndexBudget
   readonly longRows: CacheBudget
-  readonly landmarks: CacheBudget
+  readonly counts: CacheBudget
 }
 
 interface Layers {
@@ -142,7 +146,7 @@ class LayeredState implements ReplicaState {
   /** The memtable being checkpointed, or null. */
   private frozen: Memtable | null = null
   private readonly longRows: LongRows
-  private readonly keptLandmarks: KeptLandmarks
+  private readonly cachedCounts: CachedCounts
   private readonly lastRows = new LastRows(end => this.base.lastBefore(this.replica, end))
   private readonly indexBudget: IndexBudget
   private keys: KeyIndex
@@ -160,9 +164,9 @@ class LayeredState implements ReplicaState {
   /** Opened on first use. */
   private logs: RecordLogs | null = null
 
-  constructor(replica: number, base: StateBase, { index: indexBudget, longRows, landmarks }: Budgets) {
+  constructor(replica: number, base: StateBase, { index: indexBudget, longRows, counts }: Budgets) {
     this.longRows = new LongRows(longRows)
-    this.keptLandmarks = new KeptLandmarks(this, landmarks)
+    this.cachedCounts = new CachedCounts(this, counts)
     this.replica = replica
     this.base = base
     this.record = base.record(replica)
@@ -318,21 +322,26 @@ class LayeredState implements ReplicaState {
   }
 
   put(key: string, value: Bytes): void {
-    this.keptLandmarks.note(key, true)
+    this.cachedCounts.note(key, true)
     this.write(key, value)
   }
 
   putPaged(key: string, row: LongRow): void {
-    this.keptLandmarks.note(key, true)
+    this.cachedCounts.note(key, true)
     this.write(key, row.settled())
   }
 
-  landmarks(prefix: string, search: RankSearch): Landmarks {
-    return this.keptLandmarks.near(prefix, search)
+  counts(prefix: string, size: number): Pausable<BlockCounts> {
+    return this.cachedCounts.of(prefix, size)
+  }
+
+  lots(from: string, to: string): Lots | null {
+    const base = this.isBeyondBase(from, to) ? noLots : this.base.lots(this.replica, from, to)
+    return this.memtable.lotsOver(this.frozen?.lotsOver(base, from, to) ?? base, from, to)
   }
 
   delete(key: string): void {
-    this.keptLandmarks.note(key, false)
+    this.cachedCounts.note(key, false)
     if (!(this.isOnlyInMemtable(key) && this.memtable.retract(key))) this.write(key, null)
   }
 
@@ -531,7 +540,7 @@ class LayeredState implements ReplicaState {
 
   private forgetRows(): void {
     this.longRows.clear()
-    this.keptLandmarks.clear()
+    this.cachedCounts.clear()
   }
 
   private showRecord(expected: CheckpointMeta): void {
@@ -584,13 +593,13 @@ export class LayeredStateStore implements StateStore {
   private readonly states = new Map<number, LayeredState>()
   private readonly budgets: Budgets
 
-  /** `keyIndexBytesMax` limits the key indexes of all replicas together. Long strings get the same amount, and landmarks half. */
+  /** `keyIndexBytesMax` limits the key indexes of all replicas together. Long strings get the same amount, and the counts of level 9 half. */
   constructor(base: StateBase, keyIndexBytesMax: number = keyIndexLimits.nodeBytesMax) {
     this.base = base
     this.budgets = {
       index: { bytesLeft: keyIndexBytesMax },
       longRows: new CacheBudget(keyIndexBytesMax),
-      landmarks: new CacheBudget(keyIndexBytesMax / 2),
+      counts: new CacheBudget(Math.max(rankLimits.cacheBytesMin, keyIndexBytesMax / 2)),
     }
     const disk = base.recordContext?.disk
     this.images = disk

@@ -9,7 +9,7 @@ const lines = (text: string) => text.trim().split(/\s*[\n|]\s*/)
 
 /** O(1), O(log N), or in proportion to the arguments, the reply or the smallest input. */
 export const bounded = lines(`
-  PING | ECHO a | DBSIZE | SCAN 0 | RANDOMKEY 1 ; RANDOMKEY 1 | FLUSHALL | FLUSHDB
+  PING | ECHO a | DBSIZE | SCAN 0 | RANDOMKEY 1 | FLUSHALL | FLUSHDB
   DEL :set :zset :hash :list :stream :text :few | UNLINK :set :text :few | EXISTS :text :set :few | TOUCH :text :few
   TYPE :text | TTL :text | PTTL :text | EXPIRETIME :text | PEXPIRETIME :text | PERSIST :text ; EXPIRE :text 100
   EXPIRE :text 100 | PEXPIRE :hash 100000 | EXPIREAT :text 9999999999 | PEXPIREAT :zset 9999999999999
@@ -30,7 +30,7 @@ export const bounded = lines(`
 
   HSET :hash m7 a | HSETNX :hash new a | HMSET :hash new a | HGET :hash m7 | HMGET :hash m7 new | HDEL :hash m7
   HLEN :hash | HEXISTS :hash m7 | HSTRLEN :hash m7 | HINCRBY :hash m7 1 | HINCRBYFLOAT :hash m7 0.5 | HSCAN :hash 0
-  HRANDFIELD :hash ; HRANDFIELD :hash | HRANDFIELD :hash -5 WITHVALUES ; HRANDFIELD :hash
+  HRANDFIELD :hash | HRANDFIELD :hash -5 WITHVALUES
   HEXPIRE :hash 9 FIELDS 1 m7 | HPEXPIRE :hash 9 FIELDS 1 m7 | HEXPIREAT :hash 9999999999 FIELDS 1 m7
   HPEXPIREAT :hash 1 FIELDS 1 m7 | HTTL :hash FIELDS 1 m7 | HPTTL :hash FIELDS 1 m7 | HEXPIRETIME :hash FIELDS 1 m7
   HPEXPIRETIME :hash FIELDS 1 m7 | HPERSIST :hash FIELDS 1 m7 ; HEXPIRE :hash 9 FIELDS 1 m7
@@ -42,8 +42,8 @@ export const bounded = lines(`
   LMOVE :list :none LEFT RIGHT | RPOPLPUSH :list :none | LMPOP 2 :none :list LEFT COUNT 5
 
   SADD :set new | SREM :set m7 | SISMEMBER :set m7 | SMISMEMBER :set m7 new | SCARD :set | SSCAN :set 0
-  SMOVE :set :few m7 | SPOP :set ; SRANDMEMBER :set | SPOP :set 5 ; SRANDMEMBER :set
-  SRANDMEMBER :set ; SRANDMEMBER :set | SRANDMEMBER :set 5 ; SRANDMEMBER :set
+  SMOVE :set :few m7 | SPOP :set | SPOP :set 5
+  SRANDMEMBER :set | SRANDMEMBER :set 5
   SINTER :set :few | SINTER :set :none | SINTERSTORE :none :few :set | SDIFF :few :set | SDIFFSTORE :none :few :set
   SDIFF :none :set | SINTERCARD 2 :set :few | SINTERCARD 2 :set :twin LIMIT 5 | SUNIONSTORE :set :few :none
 

@@ -12,6 +12,7 @@ import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { ChangeRing } from '../../../src/keyspace/watch/changes.ts'
 import { fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
+import { runAsJob } from '../run-as-job.ts'
 
 const nowMs = 1_700_000_000_000
 /** Their hash tags are in different shards. */
@@ -106,13 +107,12 @@ export class Data {
   private run(shard: number, { command: name, args }: Operation): Reply {
     const [machine, command] = [this.machines[shard]!, commands.get(name)!]
     if (command.access === 'read') {
-      if (command.draws !== undefined)
-        while (!machine.countAhead(command.draws === 'keys' ? null : args[0]!));
       const result = machine.read(command, args, { wallNowMs: null })
       if (result.kind === 'reply') return result.reply
       throw result.kind === 'rejected' ? result.error : new Error(result.kind)
     }
-    return this.apply(shard, [{ command: name, args }])
+    if (command.draws !== true) return this.apply(shard, [{ command: name, args }])
+    return runAsJob(this.rows[shard]!, [{ command: name, args }], supportedLevel, machine.revision + 1)[0]!
   }
 
   private apply(shard: number, calls: readonly Operation[]): Reply {

@@ -1,9 +1,16 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { encodeEnvelope } from '../../../src/commands/machine/envelope.ts'
+import { StateMachine } from '../../../src/commands/machine/machine.ts'
+import { commands } from '../../../src/commands/table.ts'
 import { featureLevels } from '../../../src/feature-levels.ts'
+import { Overlay } from '../../../src/keyspace/rows/overlay.ts'
+import { prefixes } from '../../../src/keyspace/rows/rows.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import { rejection, Shard } from '../../commands/shard.ts'
+import { CacheBudget } from '../../../src/storage/state/caches/cache-budget.ts'
+import { CachedCounts } from '../../../src/storage/state/caches/cached-counts.ts'
+import { runAsJob } from '../../commands/run-as-job.ts'
+import { plain, rejection, Shard } from '../../commands/shard.ts'
 
 const members = Array.from({ length: 2_000 }, (_, i) => `m${i}`)
 
@@ -49,11 +56,11 @@ it('every element is equally likely whatever its name, also in a collection of a
   shard.call('ZADD', 'zset', ...names.flatMap(name => ['0', name]))
   shard.level = featureLevels.proportionalCosts
   const draw = (command: string, key: string) =>
-    (shard.call(command, key, '20') as [string][]).map(([name]) => name)
+    (shard.call(command, key, '100') as [string][]).map(([name]) => name)
+  let revision = 10
   const pop = () => {
-    const popped = draw('SPOP', 'set')
-    shard.call('SADD', 'set', ...popped)
-    return popped
+    const [reply] = runAsJob(shard.rows, [shard.operation('SPOP', 'set', '100')], shard.level, revision++)
+    return (plain(reply!) as [string][]).map(([name]) => name)
   }
   for (const next of [
     () => draw('SRANDMEMBER', 'set'),
@@ -62,7 +69,7 @@ it('every element is equally likely whatever its name, also in a collection of a
     pop,
   ]) {
     const hits = new Map(names.map(name => [name, 0]))
-    for (let i = 0; i < 1_000; i++) for (const name of next()) hits.set(name, hits.get(name)! + 1)
+    for (let i = 0; i < 200; i++) for (const name of next()) hits.set(name, hits.get(name)! + 1)
     const share = 20_000 / names.length
     const chiSquare = [...hits.values()].reduce((sum, each) => sum + (each - share) ** 2 / share, 0)
     assert.ok(Math.max(...hits.values()) < 3 * share && chiSquare < 1.15 * names.length, `${chiSquare}`)
@@ -78,24 +85,61 @@ it('a draw skips expired fields, however many there are', () => {
   assert.deepEqual(shard.call('HRANDFIELD', 'k', '3'), [['live', null]])
 })
 
-it('the first SPOP from a large set counts it in increments, before its entry changes anything', () => {
+it('an entry of level 9 counts its sets in increments, and pops the same with any cache', () => {
   const shard = Object.assign(new Shard(), { level: featureLevels.proportionalCosts })
-  shard.call('SADD', 'k', ...Array.from({ length: 20_000 }, (_, i) => `m${i}`))
-  const { machine, nowMs: timestampMs, level } = shard
-  const entry = encodeEnvelope({
-    timestampMs,
-    session: null,
-    operations: [shard.operation('SPOP', 'k')],
-    level,
+  for (const key of 'ab') shard.call('SADD', key, ...Array.from({ length: 9_000 }, (_, i) => `m${i}`))
+  const operations = [...'aba'].map(key => shard.operation('SPOP', key))
+  const entry = encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, level: shard.level })
+  const expected = new StateMachine(shard.rows.copy(), commands).apply(3, entry)
+  for (const [cacheBytes, pauses] of [
+    [0, 3],
+    [2 ** 20, 2],
+  ] as const) {
+    const rows = shard.rows.copy()
+    const cache = new CachedCounts(rows, new CacheBudget(cacheBytes))
+    const machine = new StateMachine(Object.assign(rows, { counts: cache.of.bind(cache) }), commands)
+    for (let i = 0; i < pauses; i++)
+      assert.deepEqual(
+        [machine.applyEntry(3, entry, 0), machine.isPartial, rows.size],
+        [[], true, shard.rows.size],
+      )
+    assert.deepEqual(machine.applyEntry(3, entry, 0), [expected])
+  }
+})
+
+it('a script of level 9 is charged for the row that it draws, and not for the count', t => {
+  const shard = new Shard()
+  shard.call('MSET', ...members.flatMap(name => [name, 'v']))
+  const charge = t.mock.fn()
+  const rows = Object.assign(new Overlay(shard.rows), {
+    meter: { read: charge, write: charge, scan: charge },
   })
-  const increments = [2, 3].map(index => {
-    const { size } = shard.rows
-    let count = 0
-    for (; machine.applyEntry(index, entry, 0).length === 0; count++)
-      assert.deepEqual([machine.isPartial, shard.rows.size], [true, size])
-    return count
-  })
-  assert.deepEqual([increments, shard.call('SCARD', 'k')], [[2, 0], 19_998])
+  assert.equal(rows.rowAt(prefixes.header, members.length, 1_999)?.[0], `${prefixes.header}m999`)
+  assert.equal(charge.mock.callCount(), 1)
+})
+
+it('a leader draws without a scan, also at level 9, and sees the earlier writes of its job', t => {
+  const shard = new Shard()
+  shard.call('SADD', 'k', ...members)
+  const range = t.mock.method(shard.rows, 'range')
+  const added = members.slice(0, 1_000).map(name => `new ${name}`)
+  const operations = [
+    shard.operation('SREM', 'k', ...members.slice(1_000)),
+    shard.operation('SADD', 'k', ...added),
+    shard.operation('SPOP', 'k', '100'),
+  ]
+  const reply = runAsJob(shard.rows, operations, featureLevels.proportionalCosts, 2)[2]!
+  const popped = new Set((plain(reply) as [string][]).map(([name]) => name))
+  const [old, fresh] = [members.slice(0, 1_000), added].map(
+    names => names.filter(name => popped.has(name)).length,
+  )
+  assert.ok(old! + fresh! === 100 && old! > 30 && fresh! > 30, `${old} and ${fresh}`)
+  assert.ok(range.mock.calls.every(({ arguments: [from] }) => !from.startsWith(prefixes.field)))
+})
+
+it('every command that draws runs at the leader alone', () => {
+  for (const { name, draws, mayBeLarge } of commands.values())
+    if (draws === true || name.includes('RANDOM')) assert.ok(mayBeLarge, name)
 })
 
 it('a count that fits in no reply is rejected before anything is chosen, unless the key is missing', t => {

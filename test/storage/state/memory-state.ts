@@ -2,6 +2,7 @@ import sortedBtree from 'sorted-btree'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { type Cursor, ListedRows } from '../../../src/keyspace/rows/cursor.ts'
 import type { Image } from '../../../src/keyspace/rows/image.ts'
+import { type Lots, listedLots } from '../../../src/keyspace/rows/lots.ts'
 import { assert } from '../../../src/lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../../src/lib/bytes.ts'
 import { crc32, rowChecksum } from '../../../src/lib/crc.ts'
@@ -176,6 +177,10 @@ class MemoryBase implements StateBase {
       }
     }
     return new ListedRows(keys(), () => value)
+  }
+
+  lots(replica: number, from: string, to: string): Lots {
+    return listedLots(this.range(replica, from, to).map(row => row.key))
   }
 
   lastBefore(replica: number, end: string): string {

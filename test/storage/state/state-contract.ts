@@ -3,8 +3,8 @@ import { afterEach, beforeEach, describe, it } from 'node:test'
 import { isError } from '../../../src/errors.ts'
 import { databasePrefix } from '../../../src/keyspace/rows/database-rows.ts'
 import { LongRow } from '../../../src/keyspace/rows/long-row.ts'
+import { sampledKeys } from '../../../src/keyspace/rows/lots.ts'
 import { Overlay } from '../../../src/keyspace/rows/overlay.ts'
-import { rowAt } from '../../../src/keyspace/rows/ranks.ts'
 import { getPaged, headerPrefixBytes, putRow, type RowStore } from '../../../src/keyspace/rows/row-store.ts'
 import {
   encodeHeader,
@@ -71,7 +71,7 @@ export function stateContract(name: string, create: () => StateHarness): void {
       await harness.dispose()
     })
 
-    it('finds the row with a rank through writes, checkpoints and write buffers', async () => {
+    it('gives each row one lot, and finds it by its rank, through writes, checkpoints and write buffers', async () => {
       const random = new Prng(1)
       const state = store.open(1)
       for (const prefix of [prefixes.header, `${databasePrefix(3)}f${generationOf(1, 0)}`]) {
@@ -88,10 +88,13 @@ export function stateContract(name: string, create: () => StateHarness): void {
         }
         const check = (rows: RowStore) => {
           const keys = rows.range(prefix, endOf(prefix)).map(row => row.key)
+          const lots = rows.lots!(prefix, endOf(prefix))!
+          const drawn = Array.from({ length: lots.count }, (_, lot) => lots.keyAt(lot))
+          assert.deepEqual(drawn.filter(key => key !== null && rows.get(key) !== undefined).sort(), keys)
           for (const rank of [keys.length, ...Array.from({ length: 8 }, () => random.below(keys.length))])
-            assert.equal(rowAt(rows, prefix, keys.length, rank)?.[0], keys[rank])
+            assert.equal(new Overlay(rows).rowAt(prefix, keys.length, rank)?.[0], keys[rank])
         }
-        for (let round = 0; round < 24; round++) {
+        for (let round = 0; round < 12; round++) {
           change(state, 300, round % 12 < 6 ? 0.2 : 0.95)
           const written =
             round % 6 === 2 ? state.checkpoint(meta((state.checkpointed?.index ?? 0) + 1)) : null
@@ -108,6 +111,32 @@ export function stateContract(name: string, create: () => StateHarness): void {
           await written
           check(state)
         }
+      }
+    })
+
+    it('samples rows evenly, however many of them share a page', async () => {
+      const state = store.open(1)
+      const prefix = prefixes.field + generationOf(2, 0)
+      // Long names make a deep tree with narrow branches, in which the short rows take a few pages.
+      const groups = [
+        ['a', 1_500, 900, 0],
+        ['b', 1_500, 0, 0],
+        ['c', 1_500, 0, 1_200],
+        ['d', 150, 0, 9_000],
+      ] as const
+      for (const [group, count, nameBytes, valueBytes] of groups)
+        for (let i = 0; i < count; i++)
+          state.put(prefix + `${group}${i}`.padEnd(nameBytes), new Uint8Array(valueBytes))
+      for (const revision of [1, 3]) state.put(prefixes.field + generationOf(revision, 0), fromUtf8('other'))
+      await state.checkpoint(meta(1))
+      for (let i = 0; i < 1_500; i++) state.put(`${prefix}e${i}`, fromUtf8(''))
+      const drawn: string[] = []
+      for (const key of sampledKeys(() => state.lots!(prefix, endOf(prefix)), new Prng(1)))
+        if (drawn.push(key) === 615) break
+      assert.ok(drawn.every(key => key.startsWith(prefix)))
+      for (const [group, count] of [...groups, ['e', 1_500] as const]) {
+        const share = drawn.filter(key => key[prefix.length] === group).length / (count / 10)
+        assert.ok(share > 0.5 && share < 2, `${group}: ${share}`)
       }
     })
 

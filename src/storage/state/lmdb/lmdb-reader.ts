@@ -1,10 +1,12 @@
 import { isError, RoundhouseError } from '../../../errors.ts'
 import { type Cursor, noRows } from '../../../keyspace/rows/cursor.ts'
+import { type Lots, noLots } from '../../../keyspace/rows/lots.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
 import { type Logger, silentLogger } from '../../../lib/logger.ts'
 import type { FileLoader } from '../../../system/file-loader.ts'
 import { LmdbCache } from '../pages/lmdb-cache.ts'
+import { TreeLots } from '../pages/tree-lots.ts'
 import { keyBytesMax } from '../row-codec.ts'
 import { ChunkCursor, type Handle, lastBefore, openHandle } from '../row-ranges.ts'
 import type { BeforeChunk } from '../state.ts'
@@ -41,6 +43,7 @@ export class LmdbReader {
   private readonly leafFills = new WeakMap<Handle, { leafBytes: number; rows: number; fill: number }>()
   protected readonly root: Root
   private readonly directory: Rows
+  private readonly treeLots: TreeLots
   protected readonly handles = new Map<number, Handle>()
   /** Caches the last read, since watches reread a row that an entry deletes or moves. Cleared after each checkpoint. */
   private lastRead: {
@@ -72,6 +75,7 @@ export class LmdbReader {
     this.marks = new ReadMarks(path, sweepDeaths)
     this.marks.set(reading.shared)
     this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
+    this.treeLots = new TreeLots(this.root)
     this.directory = openRows(this.root, directoryName)
     this.hasLeftovers = this.openAll()
     this.marks.set(reading.nothing)
@@ -190,6 +194,11 @@ export class LmdbReader {
     })
   }
 
+  lots(replica: number, from: string, to: string): Lots | null {
+    const handle = this.handles.get(replica)
+    return handle === undefined ? noLots : this.treeLots.of(rowsName(replica, handle.edition), from, to)
+  }
+
   lastBefore(replica: number, end: string): string {
     const handle = this.handles.get(replica)
     if (handle === undefined) return ''
@@ -226,6 +235,7 @@ export class LmdbReader {
   async close(): Promise<void> {
     await this.root.close()
     this.cache?.close()
+    this.treeLots.close()
     this.marks.close()
   }
 }

@@ -8,11 +8,13 @@
 
 import { RoundhouseError } from '../../../errors.ts'
 import { type Cursor, merged, noRows } from '../../../keyspace/rows/cursor.ts'
+import { type Lots, noLots } from '../../../keyspace/rows/lots.ts'
 import type { RecordStore, RowStore } from '../../../keyspace/rows/row-store.ts'
 import { BrokenInvariant } from '../../../lib/assert.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
 import { Memtable } from '../memtable.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
+import { TreeLots } from '../pages/tree-lots.ts'
 import { keyBytesMax } from '../row-codec.ts'
 import { ChunkCursor, type Handle, openHandle } from '../row-ranges.ts'
 import { reading, viewerMarks } from '../upkeep/read-marks.ts'
@@ -34,10 +36,12 @@ export interface ViewSource {
 export class ViewReader {
   private readonly root: Root
   private readonly mark: (replica: number) => void
+  private readonly treeLots: TreeLots
   private isSnapshot = false
 
   constructor({ path, replicasMax, isTemporary, mapBytes }: Environment, position: number) {
     this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
+    this.treeLots = new TreeLots(this.root)
     this.mark = viewerMarks(path, position)
   }
 
@@ -54,7 +58,7 @@ export class ViewReader {
     // The first read starts the transaction.
     noticing(replica, () => handle.rows.getBinaryFast('\x00'))
     const ahead = () => new ReadAhead(this.root, rowsName(replica, edition))
-    return new ReadView(replica, memtable, { ...handle, ahead })
+    return new ReadView(replica, memtable, { ...handle, ahead, treeLots: this.treeLots })
   }
 
   /** Lets LMDB reuse the pages that were freed since the last call, if the view allows it. It must be called regularly. */
@@ -64,6 +68,7 @@ export class ViewReader {
 
   close(): void {
     this.root.resetReadTxn()
+    this.treeLots.close()
     this.mark(reading.nothing)
   }
 }
@@ -80,6 +85,7 @@ function noticing<T>(replica: number, read: () => T): T {
 
 interface ViewHandle extends Handle {
   readonly ahead: () => ReadAhead
+  readonly treeLots: TreeLots
 }
 
 class ReadView implements RowStore {
@@ -117,6 +123,12 @@ class ReadView implements RowStore {
             noticing(replica, read)
           })
     return merged(memtable.range(from, to), base)
+  }
+
+  lots(from: string, to: string): Lots | null {
+    const { replica, handle } = this
+    const base = handle === null ? noLots : handle.treeLots.of(rowsName(replica, handle.edition), from, to)
+    return this.memtable.lotsOver(base, from, to)
   }
 
   put(): never {

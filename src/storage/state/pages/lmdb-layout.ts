@@ -80,6 +80,7 @@ export function integerAt(bytes: Buffer, position: number): number {
   return bytes.readInt32LE(position + 4) * 2 ** 32 + bytes.readUInt32LE(position)
 }
 
+export const transactionOf = (page: Buffer): number => integerAt(page, 8)
 export const kindOf = (page: Buffer): number => page.readUInt16LE(18) & (pageFlags.branch | pageFlags.leaf)
 /** The gap between a page's pointers and its nodes. */
 export const freeBytesOf = (page: Buffer): number => page.readUInt16LE(22) - page.readUInt16LE(20)

@@ -139,7 +139,8 @@ export class TreeWalker {
     return null
   }
 
-  private readKind(number: number, level: number, kind: number): Buffer | null {
+  /** Throws if the page is not of this kind. The bytes are valid until the next read at that level. */
+  readKind(number: number, level: number, kind: number): Buffer | null {
     const page = this.read(number, level)
     if (page !== null && (integerAt(page, 0) !== number || kindOf(page) !== kind))
       throw new Error(`page ${number} is not part of the tree`)
@@ -165,7 +166,7 @@ export class TreeWalker {
 }
 
 /** Returns the index of the first node, from `start` on, whose key is not below `key`. */
-function countBelow(page: Buffer, start: number, key: string): number {
+export function countBelow(page: Buffer, start: number, key: string): number {
   let low = start
   for (let high = nodeCountOf(page); low < high; ) {
     const middle = (low + high) >> 1
@@ -186,6 +187,6 @@ function compare(page: Buffer, node: number, key: string): number {
   return length - key.length
 }
 
-function keyOf(page: Buffer, node: number): string {
+export function keyOf(page: Buffer, node: number): string {
   return page.toString('latin1', node + nodeHeadBytes, keyEndOf(page, node))
 }
