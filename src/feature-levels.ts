@@ -166,4 +166,6 @@ export const featureLevels = {
   boundedWrites: 10,
   /** A scan cursor in a script has 14 digits. */
   scriptCursors: 10,
+  /** Size limits of databases, and eviction. */
+  databaseLimits: 10,
 } as const

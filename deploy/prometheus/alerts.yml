@@ -105,6 +105,14 @@ groups:
           summary: 'At this rate the disk of {{ $labels.instance }} will be full within a day'
           action: 'Enlarge the disk, add a node, or shorten the retention of streams.'
 
+      - alert: RoundhouseDatabaseFull
+        expr: roundhouse_database_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Database {{ $labels.database }} is at its size limit and rejects writes'
+          action: 'Delete keys, or raise the limit or allow eviction with "roundhouse database change".'
+
       - alert: RoundhouseSlowSync
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le)

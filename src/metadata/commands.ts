@@ -7,6 +7,7 @@ import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { Member } from '../shard/replica/configuration.ts'
 import { archiveCommands } from './archives.ts'
 import { backupCommands } from './backups.ts'
+import { changeDatabase } from './databases.ts'
 import { appendEvent, reportEvents } from './event-log/append.ts'
 import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './event-log/changes.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
@@ -542,6 +543,7 @@ export const metaCommands: CommandTable = new Map(
     ...sizeCommands,
     ...stagingCommands,
     ...archiveCommands,
+    changeDatabase,
   ].map(command => [command.name, command]),
 )
 

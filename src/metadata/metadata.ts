@@ -1,3 +1,4 @@
+import type { DatabaseLimit } from '../api/databases.ts'
 import type { PinRole } from '../api/placement.ts'
 import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
@@ -154,6 +155,8 @@ export interface ClusterMetadata {
   readonly backups?: readonly BackupRecord[]
   readonly backupTarget?: BackupTarget
   readonly archives?: readonly ArchiveRecord[]
+  /** The databases whose limit was ever changed, in order. */
+  readonly databases?: readonly DatabaseLimit[]
 }
 
 /** An operator's choice of a node for a replica or the leader of a shard (placement.ts). */

@@ -1,3 +1,4 @@
+import type { DatabaseLimit } from '../api/databases.ts'
 import type { Command, Reply } from '../commands/command.ts'
 import { invalid, RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
@@ -40,6 +41,8 @@ export interface ClusterRow {
   readonly backups?: readonly BackupRecord[]
   readonly backupTarget?: BackupTarget
   readonly archives?: readonly ArchiveRecord[]
+  /** The databases whose limit was ever changed, in order. */
+  readonly databases?: readonly DatabaseLimit[]
 }
 
 export const clusterKey = fromUtf8('cluster')

@@ -8,6 +8,8 @@ import { Replication } from './cluster/replication.ts'
 import { StopCheck } from './cluster/stop-check.ts'
 import { Termination } from './cluster/termination.ts'
 import { ClusterParts } from './cluster-parts.ts'
+import { Databases } from './eviction/databases.ts'
+import { Evictor } from './eviction/evictor.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
 import type { NodeOptions } from './node-options.ts'
@@ -31,6 +33,8 @@ import { Watches } from './watch/watches.ts'
 /** Creates and connects the components that serve clients: routing, and one or two for each feature. */
 export abstract class FeatureParts extends ClusterParts {
   readonly router: Router
+  readonly evictor: Evictor
+  readonly databases: Databases
   readonly streams: Streams
   readonly fences: Fences
   readonly watches: Watches
@@ -71,8 +75,15 @@ export abstract class FeatureParts extends ClusterParts {
     })
     this.slowLog = slowLog
     this.slowCalls = query => readSlowCalls(context, slowLog, query)
+    const evictor = new Evictor({
+      ...context,
+      recencyBytesMax: undefined,
+      onFatal: error => this.fail(error),
+    })
+    this.evictor = evictor
     this.router = new Router({
       ...context,
+      evictor,
       slowLog,
       callBytesMax: memory?.callsBytes,
       replyBytesMax: memory?.repliesBytes,
@@ -167,6 +178,12 @@ export abstract class FeatureParts extends ClusterParts {
       bytesPerSecondMax: options.rebalanceBytesPerSecond,
       survey: () => this.sizes.collect(),
     })
+    this.databases = new Databases({
+      ...context,
+      evictor,
+      shards: this.router.shards,
+      catchUp: () => this.placement.catchUp(),
+    })
     this.administration = new Administration(this)
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
     this.scanCursors = new ScanCursors({
@@ -186,6 +203,7 @@ export abstract class FeatureParts extends ClusterParts {
     this.streams.tails.progressed(replica)
     this.watches.progressed(replica)
     this.movements.progressed(replica)
+    this.evictor.progressed(replica)
   }
 
   protected hasCalls(): boolean {

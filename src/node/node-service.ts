@@ -6,6 +6,7 @@ import type { ClusterPasswordUse } from './cluster/password-use.ts'
 import type { PlacementChanges } from './cluster/placement-changes.ts'
 import type { StopBlocker } from './cluster/ports.ts'
 import type { EventLog } from './event-log/event-log.ts'
+import type { Databases } from './eviction/databases.ts'
 import type { Scripts } from './scripts/scripts.ts'
 import type { Service } from './service.ts'
 import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
@@ -15,6 +16,7 @@ import type { StreamStaging } from './streams/staging.ts'
 export interface NodeService extends Service {
   readonly administration: Pick<Administration, keyof Administration>
   readonly placement: Pick<PlacementChanges, keyof PlacementChanges>
+  readonly databases: Pick<Databases, keyof Databases>
   readonly eventLog: Pick<EventLog, 'list' | 'record' | 'backupMs'>
   readonly metrics: Pick<MetricsSampler, 'of' | 'ring' | 'report'>
   readonly copies: CopyService

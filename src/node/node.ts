@@ -16,6 +16,7 @@ import { type ClusterPasswordUse, passwordUse } from './cluster/password-use.ts'
 import type { ClusterStatus, StopBlocker } from './cluster/ports.ts'
 import { SizeSurvey } from './cluster/size-survey.ts'
 import { dueCheckMs } from './cluster/verifier.ts'
+import { Evictor } from './eviction/evictor.ts'
 import { FeatureParts } from './feature-parts.ts'
 import { Fences } from './geo/fences.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
@@ -76,6 +77,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     intervals.every(pollIntervalMs, () => this.router.shards.gate.review())
     intervals.every(Transactions.reviewMs, () => this.router.transactions.review())
     intervals.every(options.cleanupIntervalMs, () => this.host.sweep())
+    intervals.every(Evictor.tickMs, () => this.evictor.tick())
     intervals.every(dueCheckMs, () => this.verifier.verifyDue())
     intervals.every(SizeSurvey.intervalMs, () => this.sizes.tick())
     intervals.every(ClusterClock.tickMs, () => this.clusterClock.tick())
@@ -172,6 +174,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
       if (nodeId === this.nodeId && storeId === this.options.storeId) this.left()
     }
     this.streams.registered(metadata)
+    this.evictor.registered(metadata)
     if (!this.isReady) return
     this.membership.reportOtherFactor()
     void this.membership.announce()

@@ -16,6 +16,7 @@ import type { RowsDigest } from '../shard/ports.ts'
 import { isTransfer } from '../transfer/parts.ts'
 import type { InstallOutcome, ShardBarrier, ShardCopy } from './backup/ports.ts'
 import type { NodeMetrics, Once, PasswordUse, VerifyResult } from './cluster/ports.ts'
+import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
 import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { SlowCall } from './slow-log/ports.ts'
@@ -233,6 +234,15 @@ const peerMethods = {
 
   // Scripts
   'kill-scripts': method<Empty, { readonly killed: number }>({}),
+
+  // Eviction
+  'database-report': method<DatabaseReport>({
+    database: isCount,
+    shards: value =>
+      Array.isArray(value) &&
+      value.every(item => Array.isArray(item) && item.length >= 6 && item.every(isInteger)),
+    uses: isString,
+  }),
 
   // Scans
   'SCAN.POSITION': method<{ id: string }, { readonly position: string | null }>({ id: isString }),

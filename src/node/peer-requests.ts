@@ -68,6 +68,8 @@ export class PeerRequests {
 
       'kill-scripts': () => ({ killed: parts.scriptKill.killLocally() }),
 
+      'database-report': report => parts.evictor.receive(report),
+
       'SCAN.POSITION': ({ id }) => ({ position: parts.scanCursors.cached(id) }),
 
       cut: ({ step }) => copies.runBarrierStep(step),

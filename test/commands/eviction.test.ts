@@ -21,7 +21,7 @@ function internal(shard: Shard, name: string, ...args: (string | number)[]) {
 
 function limited(database = 0): Shard {
   const shard = Object.assign(new Shard(), { database, level: 10 })
-  internal(shard, 'LIMIT', 1, 1, 100)
+  internal(shard, 'LIMIT', 1, 1, 100, 0)
   return shard
 }
 
@@ -49,10 +49,10 @@ describe('the size of a database', () => {
     shard.call('SET', 'a', 'b')
     const before = Object.keys(shard.dump())
     assert.equal(shard.call('DATABASE.SAMPLE', '64'), 3_003)
-    internal(shard, 'LIMIT', 1, 1, 1)
+    internal(shard, 'LIMIT', 1, 1, 1, 0)
     while (!sizeOf(shard).isComplete) internal(shard, 'COUNT', 7)
     assert.equal(sizeOf(shard).bytes, 3_003)
-    internal(shard, 'LIMIT', 2, 0, 10)
+    internal(shard, 'LIMIT', 2, 0, 10, 0)
     assert.deepEqual(Object.keys(shard.dump()), [...before, 'climit'].sort())
   })
 
@@ -73,7 +73,7 @@ describe('the size of a database', () => {
           if (!isError(error)) throw error
         }
         if (step % 20 === 0) shard.sweep(30)
-        if (step % 170 === 0) for (const on of [0, 1]) internal(shard, 'LIMIT', step + on, on, 1)
+        if (step % 170 === 0) for (const on of [0, 1]) internal(shard, 'LIMIT', step + on, on, 1, 0)
         if (step % 600 === 0) {
           shard.call('MSET', ...elements(500))
           shard.call('FLUSHDB')
@@ -116,7 +116,7 @@ describe('an eviction', () => {
   it('does nothing once the limit has changed, even after a late copy of the old limit', () => {
     const shard = limited()
     shard.call('SET', 'a', '1')
-    for (const revision of [2, 1]) internal(shard, 'LIMIT', revision, 1, 100)
+    for (const revision of [2, 1]) internal(shard, 'LIMIT', revision, 1, 100, 0)
     assert.equal(internal(shard, 'EVICT', 1, shard.machine.revision, 'a'), 0)
   })
 

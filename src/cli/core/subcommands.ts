@@ -52,6 +52,7 @@ const loaders: Readonly<Record<string, Loader>> = {
   'replication-factor': async () => [
     (await import('../cluster/replication-factor.ts')).replicationFactorSubcommand,
   ],
+  database: async () => (await import('../eviction/database.ts')).databaseSubcommands,
   'can-stop': async () => [(await import('../cluster/can-stop.ts')).canStopSubcommand],
   leave: async () => [(await import('../cluster/leave.ts')).leaveSubcommand],
   replace: async () => [(await import('../cluster/replace.ts')).replaceSubcommand],

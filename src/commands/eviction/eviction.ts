@@ -7,34 +7,41 @@
  */
 
 import { isError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { DatabaseSize } from '../../keyspace/eviction/size.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { getPaged } from '../../keyspace/rows/row-store.ts'
-import { endOf, prefixes, readCount, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
+import { endOf, prefixes, readCount, systemRows, writeCount, writeNumber } from '../../keyspace/rows/rows.ts'
 import { randomKey } from '../../keyspace/scan.ts'
 import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { bytesHeld } from '../keys/memory.ts'
-import { count, done } from '../shared/replies.ts'
+import { count, done, nil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 
-const since = 10
+const since = featureLevels.databaseLimits
 // An operator must be able to shrink a cache when the disks are full.
 const ofLeader = { since, keys: 'none', isInternal: true, frees: true } as const
 const ofShards = { since, keys: 'every-shard', mayBeAtomic: false } as const
+
+/** In the row of the limit, a byte after the revision says whether eviction is on. */
+const evictsAt = 8
 
 export const setLimit = write({
   ...ofLeader,
   name: 'DATABASE.LIMIT',
   summary: 'Adopts a revision of the limit, and starts or stops keeping the size',
-  usage: 'revision is-limited rows',
+  usage: 'revision is-limited rows evicts',
   run({ rows, keys }, args) {
     const revision = amountOf(args[0]!, 'revision')
     const isLimited = amountOf(args[1]!, 'flag') === 1
     if (revision <= readCount(rows, systemRows.limit)) return done
-    writeCount(rows, systemRows.limit, revision)
+    const limit = new Uint8Array(evictsAt + 1)
+    writeNumber(limit, 0, revision)
+    limit[evictsAt] = amountOf(args[3]!, 'flag')
+    rows.put(systemRows.limit, limit)
     if (isLimited !== (DatabaseSize.load(rows)?.isWanted ?? false))
       new DatabaseSize(rows, keys.flushedBefore, isLimited).advance(
         amountOf(args[2]!, 'rows'),
@@ -81,12 +88,14 @@ export const evict = write({
 export const evictions = read({
   ...ofShards,
   name: 'DATABASE.EVICTIONS',
-  summary: 'Returns the number of keys that were ever evicted from the selected database',
+  summary:
+    'Returns the number of keys that were ever evicted from the selected database, or nil while eviction is on',
   usage: '',
   // It reveals no key, and every caller that may import keys needs it.
   rights: { kind: 'keys', first: [], others: [] },
-  gather: sumCounts,
-  run: ({ rows }) => count(readCount(rows, systemRows.evicted)),
+  gather: parts => (parts.some(({ reply }) => reply.kind === 'nil') ? nil : sumCounts(parts)),
+  run: ({ rows }) =>
+    rows.get(systemRows.limit)?.[evictsAt] === 1 ? nil : count(readCount(rows, systemRows.evicted)),
 })
 
 export interface ShardUsage {

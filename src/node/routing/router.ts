@@ -19,6 +19,7 @@ import { Durations } from '../../lib/durations.ts'
 import { extended } from '../../lib/extended.ts'
 import { appended } from '../../lib/short-list.ts'
 import { rejectEarlyDatabase, requireLevel } from '../../metadata/feature-level.ts'
+import type { Evictor } from '../eviction/evictor.ts'
 import { type Call, type CallReceiver, type CallResult, changedCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
@@ -38,6 +39,7 @@ export interface RouterOptions extends TransactionOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalog: (command: Command, args: readonly Bytes[], session: Session | null) => Promise<CallResult>
   readonly slowLog: Pick<SlowLog, 'end'>
+  readonly evictor?: Pick<Evictor, 'isActive' | 'noteUse'>
   /** Overrides `callBytesMax`. */
   readonly callBytesMax?: number | undefined
 }
@@ -120,6 +122,9 @@ export class Router {
     const parsed = run === undefined ? this.parse(call) : null
     const command = parsed?.command ?? this.options.commands.get(call.command.toUpperCase())!
     const admitted = this.admit(command, call, receiver)
+    const { evictor } = this.options
+    if (evictor?.isActive === true && parsed !== null && call.hops === 0)
+      for (const each of parsed.statements) evictor.noteUse(call.database ?? 0, each.command, each.keys)
     try {
       if (parsed !== null && this.isDirect(command, call)) this.startDirect(parsed, admitted)
       else this.finishAfter(admitted, run?.() ?? this.run(parsed!, call))

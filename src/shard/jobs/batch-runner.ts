@@ -36,9 +36,10 @@ export interface BatchRunnerOptions {
 /** The private parts of the replica's writes. */
 export interface QueuedWrites {
   readonly queued: () => Write[]
-  /** Throws the rejection of `Command.prepare`. */
+  /** Throws the rejection of `Command.prepare`, and OOM. */
   readonly envelopeOf: (write: Write, stampMs: number) => Envelope
   readonly isOutOfSpace: () => boolean
+  readonly isDatabaseFull: (database: number) => boolean
 }
 
 /** A write that is too long or too large for a batch. */
@@ -141,6 +142,7 @@ export class BatchRunner {
         nowMs,
         logClockMs,
         isOutOfSpace,
+        isDatabaseFull: this.queue.isDatabaseFull(database),
         subscribers,
       }
     } catch (error) {

@@ -1,6 +1,7 @@
 import type { Command, Reply } from '../../commands/command.ts'
 import { type Applied, clockEnvelope, StateMachine, verifyEnvelope } from '../../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
+import type { DatabaseSizes } from '../../keyspace/eviction/size.ts'
 import { MovementRing } from '../../keyspace/geo/movements.ts'
 import type { SessionUsage } from '../../keyspace/sessions.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
@@ -207,6 +208,10 @@ export class Replica {
   /** The locks of prepared transactions, as of `revision`. */
   get locks(): Locks {
     return this.machine.locks
+  }
+
+  get sizes(): DatabaseSizes {
+    return this.machine.sizes
   }
 
   get logClockMs(): number {

@@ -29,6 +29,7 @@ import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
 import { EntryStages, EntryTimes } from './entry-times.ts'
 import { EntryWriter } from './entry-writer.ts'
 import { reject, settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
+import { growsDatabase, type SizeLimits } from './size-limits.ts'
 
 /** The private parts of a replica that its writes need. */
 export interface WritesOptions extends LeaderRunsOptions, ColdWritesOptions {
@@ -72,6 +73,8 @@ export class Writes {
   private readonly loading: LoadingWrites
   /** Too much is uncommitted. The writes try again when an entry has been applied, or at the next tick. */
   isWaitingForSpace = false
+  /** Null until a database of the shard gets a limit. */
+  sizeLimits: SizeLimits | null = null
   /** When the last batch started, on the monotonic clock. */
   batchStartedMs = 0
   /** Since when writes have waited for space, or null. */
@@ -88,6 +91,7 @@ export class Writes {
       queued: () => this.queued,
       envelopeOf: (write, wallMs) => this.envelopeOf(write, { wallMs, random: options.random }),
       isOutOfSpace: () => this.space !== 'enough',
+      isDatabaseFull: database => this.sizeLimits?.isFull(database) === true,
       onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
       rejectQueued: error => this.rejectQueued(error),
       waitForSpace: () => this.waitForSpace(),
@@ -179,6 +183,13 @@ export class Writes {
   /** Runs the batch that is due, until about `untilMs`, and proposes its effects. */
   runBatch(untilMs: number, budget: UncommittedBudget): void {
     this.noteJobQueued(false)
+    if (
+      this.sizeLimits !== null &&
+      this.queued.some(({ database = 0 }) => this.sizeLimits!.mustWait(database, 0))
+    ) {
+      this.waitForSpace()
+      return
+    }
     this.batchStartedMs = this.options.clock.now()
     const client = this.queued[0]?.orderKey
     this.runs.start(untilMs)
@@ -232,7 +243,7 @@ export class Writes {
         const bytesMax = envelopeBytes(envelope)
         // Raft accepts a first proposal of any size, to ensure progress. Allow that only for a single write.
         const isFull = uncommittedBytes + bytes > 0 && uncommittedBytes + bytes + bytesMax > max
-        if (isFull || bytes >= nodeBytesLeft) {
+        if (isFull || bytes >= nodeBytesLeft || this.waitsForEviction(write, uncommittedBytes + bytes)) {
           this.queued = writes.slice(i).concat(this.queued)
           this.noteJobQueued(false)
           this.waitForSpace()
@@ -246,6 +257,28 @@ export class Writes {
       }
     }
     return entries
+  }
+
+  private waitsForEviction({ database = 0, operations }: Write, inFlightBytes: number): boolean {
+    return (
+      this.sizeLimits?.mustWait(database, inFlightBytes) === true &&
+      growsDatabase(operations, this.options.table)
+    )
+  }
+
+  /** Throws OOM, unless the write is a copy of one that was applied. */
+  private checkSizeLimit({ database = 0, operations, session }: Write, nowMs: number): void {
+    const { table, machine } = this.options
+    if (this.sizeLimits?.isFull(database) !== true || !growsDatabase(operations, table)) return
+    if (session === null || machine.checkSession(session, nowMs).kind === 'new')
+      throw new RoundhouseError('OOM', { database })
+  }
+
+  /** The writes that wait for space try again. */
+  resume(): void {
+    if (!this.isWaitingForSpace) return
+    this.stopWaitingForSpace()
+    this.options.touch()
   }
 
   private waitForSpace(): void {
@@ -263,6 +296,7 @@ export class Writes {
 
   /** The envelope and `prepare` use the same timestamp, so a TTL counts from the time recorded in the log. */
   private envelopeOf(write: Write, context: PrepareContext): Envelope {
+    if (this.sizeLimits !== null) this.checkSizeLimit(write, context.wallMs)
     const operations = new Array<Operation>(write.operations.length)
     for (let i = 0; i < operations.length; i++) {
       const { command, args } = write.operations[i]!
@@ -424,10 +458,7 @@ export class Writes {
 
   /** Fails the writes whose deadline has passed. Those that were proposed may still be applied. */
   expire(nowMs: number): void {
-    if (this.isWaitingForSpace) {
-      this.stopWaitingForSpace()
-      this.options.touch()
-    }
+    this.resume()
     this.runs.expire(nowMs)
     this.releaseTransactions()
     const late = this.queued.filter(({ deadline }) => deadline <= nowMs)

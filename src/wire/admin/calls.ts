@@ -2,6 +2,7 @@ import { archiveCalls } from './archive.ts'
 import { backupCalls } from './backup.ts'
 import type { AdminCall, AdminCalls } from './call.ts'
 import { clusterCalls } from './cluster.ts'
+import { databaseCalls } from './databases.ts'
 import { eventLogCalls } from './event-log.ts'
 import { placementCalls } from './placement.ts'
 import { slowLogCalls } from './slow-log.ts'
@@ -11,6 +12,7 @@ import { userCalls } from './users.ts'
 const calls: AdminCalls = {
   ...clusterCalls,
   ...placementCalls,
+  ...databaseCalls,
   ...slowLogCalls,
   ...eventLogCalls,
   ...backupCalls,

@@ -2,6 +2,7 @@
  * CONFIG. GET reports the settings that clients check. SET changes only this node's slow log. For other settings
  * it accepts current or irrelevant values.
  */
+
 import { databaseCount } from '../../api/databases.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { Glob } from '../../commands/shared/glob.ts'
@@ -9,6 +10,7 @@ import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { slowLogLimits } from '../../node/slow-log/slow-log.ts'
 import type { RespClient } from './client.ts'
+import { selectedDatabase } from './maxmemory.ts'
 import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'
 import { ok, RespError, text } from './values.ts'
 
@@ -36,17 +38,19 @@ const fixedSettings: Readonly<Record<string, string>> = {
   save: '',
   appendonly: 'yes',
   appendfsync: 'always',
-  maxmemory: '0',
-  'maxmemory-policy': 'noeviction',
   databases: String(databaseCount),
   timeout: '0',
   'locale-collate': 'C',
   'notify-keyspace-events': 'AKE',
 }
 
-function settingsOf({ connections, slowLog }: RespClient['dispatcher']): Readonly<Record<string, string>> {
+function settingsOf(client: RespClient): Readonly<Record<string, string>> {
+  const { connections, slowLog } = client.dispatcher
+  const { maxBytes, eviction } = selectedDatabase(client)
   return {
     ...fixedSettings,
+    maxmemory: String(maxBytes),
+    'maxmemory-policy': eviction,
     maxclients: String(connections.limits.connectionsMax),
     'slowlog-log-slower-than': String(slowLog.thresholdUs),
     'slowlog-max-len': String(slowLog.entriesMax),
@@ -74,7 +78,7 @@ export const config: Run<RedisValue> = (client, [first, ...words]) => {
       return ok
     case 'GET': {
       const globs = words.map(word => new Glob(toLatin1(word).toLowerCase()))
-      const found = Object.entries(settingsOf(dispatcher)).filter(([name]) =>
+      const found = Object.entries(settingsOf(client)).filter(([name]) =>
         globs.some(glob => glob.matches(name)),
       )
       return { kind: 'map', items: found.flatMap(([name, value]) => [text(name), text(value)]) }
@@ -86,8 +90,9 @@ export const config: Run<RedisValue> = (client, [first, ...words]) => {
 }
 
 /** Changes all of the settings or none. */
-function set({ dispatcher, principal }: RespClient, words: readonly string[]): RedisValue {
-  const settings = settingsOf(dispatcher)
+function set(client: RespClient, words: readonly string[]): RedisValue {
+  const { dispatcher, principal } = client
+  const settings = settingsOf(client)
   const changes: Partial<Record<'thresholdUs' | 'entriesMax', number>> = {}
   if (words.length < 2) wrongArity('config|set')
   if (words.length % 2 !== 0) throw new RespError('ERR syntax error')
@@ -111,7 +116,8 @@ function set({ dispatcher, principal }: RespClient, words: readonly string[]): R
     }
     if (settings[setting] === value || isLayout(setting, value) || enablesNotifications(setting, value))
       continue
-    throw new RespError(`${failed} - can't set here`)
+    const hint = setting.startsWith('maxmemory') ? '; use "roundhouse database change"' : ''
+    throw new RespError(`${failed} - can't set here${hint}`)
   }
   Object.assign(dispatcher.slowLog, changes)
   return ok

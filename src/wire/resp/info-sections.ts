@@ -1,9 +1,11 @@
 /** The sections of INFO that describe this node. A field of Redis that has no true meaning here is left out. */
+
 import { createHash } from 'node:crypto'
 import { arch, platform, release, totalmem, type } from 'node:os'
 import { engineUsage } from '../../commands/scripts/engine.ts'
 import type { RespClient } from './client.ts'
 import { cpuTimes } from './cpu-times.ts'
+import { selectedDatabase } from './maxmemory.ts'
 import { redisVersion } from './values.ts'
 
 export type Facts = Readonly<Record<string, string | number | undefined>>
@@ -73,12 +75,20 @@ function clients({ dispatcher }: RespClient): Facts {
   }
 }
 
-function memory({ dispatcher }: RespClient): Facts {
+function limit(client: RespClient): Facts {
+  const { maxBytes, eviction } = selectedDatabase(client)
+  return { maxmemory: maxBytes, maxmemory_policy: eviction }
+}
+
+function memory(client: RespClient): Facts {
+  const { dispatcher } = client
+  const { maxBytes, bytes } = selectedDatabase(client)
   const rss = process.memoryUsage.rss()
   const scripts = engineUsage()
   return {
     ...sizes({
-      used_memory: rss,
+      // Dashboards divide this by `maxmemory`.
+      used_memory: maxBytes === 0 ? rss : bytes,
       used_memory_rss: rss,
       used_memory_peak: Math.max(rss, process.resourceUsage().maxRSS * 1024),
       total_system_memory: totalmem(),
@@ -93,7 +103,8 @@ function memory({ dispatcher }: RespClient): Facts {
   }
 }
 
-function traffic({ dispatcher, principal }: RespClient): Facts {
+function traffic(client: RespClient): Facts {
+  const { dispatcher, principal } = client
   const { stats, connections } = dispatcher
   const node = principal.service.stats()
   const { inputBytes, outputBytes, reads, writes } = dispatcher.totals.read()
@@ -106,8 +117,7 @@ function traffic({ dispatcher, principal }: RespClient): Facts {
     total_writes_processed: writes,
     rejected_connections: connections.table.rejected,
     expired_keys: (node.keys_expired ?? 0) - stats.expiredBefore,
-    // Keys are never evicted.
-    evicted_keys: 0,
+    evicted_keys: selectedDatabase(client).evictedKeys,
     keyspace_hits: stats.hits,
     keyspace_misses: stats.misses,
     pubsub_channels: node.pubsub_channels,
@@ -152,7 +162,7 @@ export const sections: readonly Section[] = [
     measured: () => ({ os: `${type()} ${release()} ${arch()}`, executable: process.execPath }),
   },
   { name: 'Clients', measured: clients },
-  { name: 'Memory', common: () => ({ maxmemory: 0, maxmemory_policy: 'noeviction' }), measured: memory },
+  { name: 'Memory', common: limit, measured: memory },
   {
     name: 'Persistence',
     // The journal is the append-only file. A node stops if it cannot write to it.

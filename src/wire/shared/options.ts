@@ -48,7 +48,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
 export type NodeView = Pick<
   NodeService,
   'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'checkStop' | 'announceTermination' | 'scripts'
->
+> & { readonly databases: Pick<NodeService['databases'], 'status'> }
 
 /** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */
 export interface ProtocolOptions {

@@ -1,4 +1,5 @@
 /** A fake node behind the service ports. It records calls and returns what the test specifies. */
+import { noLimit } from '../../../src/api/databases.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
@@ -96,6 +97,12 @@ function noCopy(id: string): never {
 export class FakeService implements NodeService {
   readonly nodeId = 'n1'
   readonly streams = new FakeStreams()
+  readonly databases: NodeService['databases'] = {
+    status: () => [],
+    limits: async () => [],
+    list: async () => [],
+    change: async ({ database }) => noLimit(database),
+  }
   readonly placement: NodeService['placement'] = {
     catchUp: async () => {},
     preview: () => Promise.reject(new RoundhouseError('UNKNOWN_NODE', { node: 'n9', known: 'n1' })),

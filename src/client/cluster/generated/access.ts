@@ -14,6 +14,8 @@ export const adminAccess = {
   setReplicationFactor: 'write',
   moveShard: 'write',
   unpinShard: 'write',
+  listDatabases: 'read',
+  changeDatabase: 'write',
   slowLog: 'read',
   listEvents: 'read',
   recordBackup: 'write',

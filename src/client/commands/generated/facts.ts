@@ -18,6 +18,7 @@ export const commandFacts = {
   'KEY.WATCH': { access: 'write', keys: 'first' },
   'FLUSHALL': { access: 'write', keys: 'shard-by-shard' },
   'FLUSHDB': { access: 'write', keys: 'shard-by-shard' },
+  'DATABASE.EVICTIONS': { access: 'read', keys: 'every-shard' },
   'IMAGE.OPEN': { access: 'write', keys: 'first' },
   'IMAGE.MERGE': { access: 'write', keys: 'first' },
   'IMAGE.CLOSE': { access: 'write', keys: 'first' },

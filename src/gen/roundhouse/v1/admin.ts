@@ -846,6 +846,48 @@ export interface Backup {
   retentionError?: string | undefined;
 }
 
+export interface ListDatabasesRequest {
+  /** Returns only the settings of the databases that were ever changed, and queries no data shard. */
+  limitsOnly?: boolean | undefined;
+}
+
+export interface ListDatabasesResponse {
+  databases: Database[];
+}
+
+export interface Database {
+  database: number;
+  /** 0 means no limit. */
+  maxBytes: bigint;
+  eviction: string;
+  keys: bigint;
+  /** The size of its keys and values in one replica. */
+  bytes: bigint;
+  /** The size is extrapolated from random keys, because the database has no limit or is still being counted. */
+  estimated: boolean;
+  evictedKeys: bigint;
+}
+
+/** An absent setting keeps its value. */
+export interface ChangeDatabaseRequest {
+  /** Required: 0 to 15. */
+  database?:
+    | number
+    | undefined;
+  /** 0 removes the limit. */
+  maxBytes?:
+    | bigint
+    | undefined;
+  /** noeviction, allkeys-lru or volatile-lru. */
+  eviction?: string | undefined;
+}
+
+export interface ChangeDatabaseResponse {
+  database: number;
+  maxBytes: bigint;
+  eviction: string;
+}
+
 function createBaseStatusRequest(): StatusRequest {
   return { current: undefined };
 }
@@ -8940,6 +8982,423 @@ export const Backup: MessageFns<Backup> = {
   },
 };
 
+function createBaseListDatabasesRequest(): ListDatabasesRequest {
+  return { limitsOnly: undefined };
+}
+
+export const ListDatabasesRequest: MessageFns<ListDatabasesRequest> = {
+  encode(message: ListDatabasesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.limitsOnly !== undefined) {
+      writer.uint32(8).bool(message.limitsOnly);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListDatabasesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListDatabasesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.limitsOnly = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListDatabasesRequest>): ListDatabasesRequest {
+    return ListDatabasesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListDatabasesRequest>): ListDatabasesRequest {
+    const message = createBaseListDatabasesRequest();
+    message.limitsOnly = object.limitsOnly ?? undefined;
+    return message;
+  },
+};
+
+function createBaseListDatabasesResponse(): ListDatabasesResponse {
+  return { databases: [] };
+}
+
+export const ListDatabasesResponse: MessageFns<ListDatabasesResponse> = {
+  encode(message: ListDatabasesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.databases) {
+      Database.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListDatabasesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListDatabasesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.databases.push(Database.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListDatabasesResponse>): ListDatabasesResponse {
+    return ListDatabasesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListDatabasesResponse>): ListDatabasesResponse {
+    const message = createBaseListDatabasesResponse();
+    message.databases = object.databases?.map((e) => Database.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseDatabase(): Database {
+  return { database: 0, maxBytes: 0n, eviction: "", keys: 0n, bytes: 0n, estimated: false, evictedKeys: 0n };
+}
+
+export const Database: MessageFns<Database> = {
+  encode(message: Database, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== 0) {
+      writer.uint32(8).uint32(message.database);
+    }
+    if (message.maxBytes !== 0n) {
+      if (BigInt.asUintN(64, message.maxBytes) !== message.maxBytes) {
+        throw new globalThis.Error("value provided for field message.maxBytes of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.maxBytes);
+    }
+    if (message.eviction !== "") {
+      writer.uint32(26).string(message.eviction);
+    }
+    if (message.keys !== 0n) {
+      if (BigInt.asUintN(64, message.keys) !== message.keys) {
+        throw new globalThis.Error("value provided for field message.keys of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.keys);
+    }
+    if (message.bytes !== 0n) {
+      if (BigInt.asUintN(64, message.bytes) !== message.bytes) {
+        throw new globalThis.Error("value provided for field message.bytes of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.bytes);
+    }
+    if (message.estimated !== false) {
+      writer.uint32(48).bool(message.estimated);
+    }
+    if (message.evictedKeys !== 0n) {
+      if (BigInt.asUintN(64, message.evictedKeys) !== message.evictedKeys) {
+        throw new globalThis.Error("value provided for field message.evictedKeys of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.evictedKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Database {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDatabase();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.eviction = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.keys = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.estimated = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.evictedKeys = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Database>): Database {
+    return Database.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Database>): Database {
+    const message = createBaseDatabase();
+    message.database = object.database ?? 0;
+    message.maxBytes = (object.maxBytes !== undefined && object.maxBytes !== null) ? BigInt(object.maxBytes) : 0n;
+    message.eviction = object.eviction ?? "";
+    message.keys = (object.keys !== undefined && object.keys !== null) ? BigInt(object.keys) : 0n;
+    message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
+    message.estimated = object.estimated ?? false;
+    message.evictedKeys = (object.evictedKeys !== undefined && object.evictedKeys !== null)
+      ? BigInt(object.evictedKeys)
+      : 0n;
+    return message;
+  },
+};
+
+function createBaseChangeDatabaseRequest(): ChangeDatabaseRequest {
+  return { database: undefined, maxBytes: undefined, eviction: undefined };
+}
+
+export const ChangeDatabaseRequest: MessageFns<ChangeDatabaseRequest> = {
+  encode(message: ChangeDatabaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== undefined) {
+      writer.uint32(8).uint32(message.database);
+    }
+    if (message.maxBytes !== undefined) {
+      if (BigInt.asUintN(64, message.maxBytes) !== message.maxBytes) {
+        throw new globalThis.Error("value provided for field message.maxBytes of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.maxBytes);
+    }
+    if (message.eviction !== undefined) {
+      writer.uint32(26).string(message.eviction);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ChangeDatabaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseChangeDatabaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.eviction = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ChangeDatabaseRequest>): ChangeDatabaseRequest {
+    return ChangeDatabaseRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ChangeDatabaseRequest>): ChangeDatabaseRequest {
+    const message = createBaseChangeDatabaseRequest();
+    message.database = object.database ?? undefined;
+    message.maxBytes = (object.maxBytes !== undefined && object.maxBytes !== null)
+      ? BigInt(object.maxBytes)
+      : undefined;
+    message.eviction = object.eviction ?? undefined;
+    return message;
+  },
+};
+
+function createBaseChangeDatabaseResponse(): ChangeDatabaseResponse {
+  return { database: 0, maxBytes: 0n, eviction: "" };
+}
+
+export const ChangeDatabaseResponse: MessageFns<ChangeDatabaseResponse> = {
+  encode(message: ChangeDatabaseResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== 0) {
+      writer.uint32(8).uint32(message.database);
+    }
+    if (message.maxBytes !== 0n) {
+      if (BigInt.asUintN(64, message.maxBytes) !== message.maxBytes) {
+        throw new globalThis.Error("value provided for field message.maxBytes of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.maxBytes);
+    }
+    if (message.eviction !== "") {
+      writer.uint32(26).string(message.eviction);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ChangeDatabaseResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseChangeDatabaseResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.eviction = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ChangeDatabaseResponse>): ChangeDatabaseResponse {
+    return ChangeDatabaseResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ChangeDatabaseResponse>): ChangeDatabaseResponse {
+    const message = createBaseChangeDatabaseResponse();
+    message.database = object.database ?? 0;
+    message.maxBytes = (object.maxBytes !== undefined && object.maxBytes !== null) ? BigInt(object.maxBytes) : 0n;
+    message.eviction = object.eviction ?? "";
+    return message;
+  },
+};
+
 /** Cluster administration. */
 export type AdminService = typeof AdminService;
 export const AdminService = {
@@ -9098,6 +9557,29 @@ export const AdminService = {
     requestDeserialize: (value: Buffer): UnpinShardRequest => UnpinShardRequest.decode(value),
     responseSerialize: (value: UnpinShardResponse): Buffer => Buffer.from(UnpinShardResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): UnpinShardResponse => UnpinShardResponse.decode(value),
+  },
+  /** Returns database 0, and the others that have keys or were ever changed. This call and the next need feature level 10. */
+  listDatabases: {
+    path: "/roundhouse.v1.Admin/ListDatabases" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListDatabasesRequest): Buffer => Buffer.from(ListDatabasesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListDatabasesRequest => ListDatabasesRequest.decode(value),
+    responseSerialize: (value: ListDatabasesResponse): Buffer =>
+      Buffer.from(ListDatabasesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListDatabasesResponse => ListDatabasesResponse.decode(value),
+  },
+  /** Changes the size limit or the eviction policy of a database. Once it returns, no key is evicted under the old setting. */
+  changeDatabase: {
+    path: "/roundhouse.v1.Admin/ChangeDatabase" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ChangeDatabaseRequest): Buffer =>
+      Buffer.from(ChangeDatabaseRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ChangeDatabaseRequest => ChangeDatabaseRequest.decode(value),
+    responseSerialize: (value: ChangeDatabaseResponse): Buffer =>
+      Buffer.from(ChangeDatabaseResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ChangeDatabaseResponse => ChangeDatabaseResponse.decode(value),
   },
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents: {
@@ -9334,6 +9816,10 @@ export interface AdminServer extends UntypedServiceImplementation {
   moveShard: handleUnaryCall<MoveShardRequest, MoveShardResponse>;
   /** Returns a shard to automatic balancing. */
   unpinShard: handleUnaryCall<UnpinShardRequest, UnpinShardResponse>;
+  /** Returns database 0, and the others that have keys or were ever changed. This call and the next need feature level 10. */
+  listDatabases: handleUnaryCall<ListDatabasesRequest, ListDatabasesResponse>;
+  /** Changes the size limit or the eviction policy of a database. Once it returns, no key is evicted under the old setting. */
+  changeDatabase: handleUnaryCall<ChangeDatabaseRequest, ChangeDatabaseResponse>;
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents: handleUnaryCall<ListEventsRequest, ListEventsResponse>;
   /** Returns the passwords of each user and their use on all nodes. */
@@ -9615,6 +10101,38 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: UnpinShardResponse) => void,
+  ): ClientUnaryCall;
+  /** Returns database 0, and the others that have keys or were ever changed. This call and the next need feature level 10. */
+  listDatabases(
+    request: ListDatabasesRequest,
+    callback: (error: ServiceError | null, response: ListDatabasesResponse) => void,
+  ): ClientUnaryCall;
+  listDatabases(
+    request: ListDatabasesRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ListDatabasesResponse) => void,
+  ): ClientUnaryCall;
+  listDatabases(
+    request: ListDatabasesRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ListDatabasesResponse) => void,
+  ): ClientUnaryCall;
+  /** Changes the size limit or the eviction policy of a database. Once it returns, no key is evicted under the old setting. */
+  changeDatabase(
+    request: ChangeDatabaseRequest,
+    callback: (error: ServiceError | null, response: ChangeDatabaseResponse) => void,
+  ): ClientUnaryCall;
+  changeDatabase(
+    request: ChangeDatabaseRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ChangeDatabaseResponse) => void,
+  ): ClientUnaryCall;
+  changeDatabase(
+    request: ChangeDatabaseRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ChangeDatabaseResponse) => void,
   ): ClientUnaryCall;
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents(

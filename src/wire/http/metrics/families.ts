@@ -4,9 +4,11 @@
  * other attributes. Only the leader of the meta shard reports cluster-wide metrics, so that a sum over nodes counts
  * them once.
  */
+
 import { lagByNode, type NodeLag } from '../../../api/health/lag.ts'
 import type { DurationCounts, Durations } from '../../../lib/durations.ts'
 import type { ArchiveStatus, ClusterStatus, NodeStatus } from '../../../node/cluster/ports.ts'
+import type { DatabaseStatus } from '../../../node/eviction/ports.ts'
 import { lagMessage } from '../../admin/status-messages.ts'
 import type { Measured } from '../../shared/options.ts'
 import { type GroupLag, lagLimits } from './group-lag.ts'
@@ -17,6 +19,7 @@ export interface Scrape {
   readonly isHealthy: boolean
   readonly stats: Readonly<Record<string, number>>
   readonly status: ClusterStatus
+  readonly databases?: readonly DatabaseStatus[]
   readonly own: NodeStatus | undefined
   readonly wallMs: number
   /** The number of times that this node became the leader of a shard. */
@@ -75,6 +78,21 @@ const failures =
 const ofCluster = (name: string, help: string, read: Family['read']): Family =>
   gauge(`cluster_${name}`, `${help} Reported only by the leader of the meta shard.`, scrape =>
     scrape.status.meta.leader === scrape.nodeId ? read(scrape) : null,
+  )
+
+/** A cluster-wide gauge with one series per database that has a limit. */
+const ofDatabase = (
+  name: string,
+  help: string,
+  read: (database: DatabaseStatus) => number | boolean,
+): Family =>
+  ofCluster(`database_${name}`, help, ({ databases = [] }) =>
+    databases
+      .filter(({ maxBytes, isKnown }) => maxBytes > 0 && isKnown)
+      .map(each => ({
+        value: Number(read(each)),
+        labels: { database: String(each.database), policy: each.eviction },
+      })),
   )
 
 /** A cluster-wide gauge with one series per continuous backup. */
@@ -273,6 +291,18 @@ export const families: readonly Family[] = [
   ofCluster('backup_failed', 'Whether the latest scheduled backup failed.', ({ status }) =>
     status.backups.length === 0 ? null : Number(status.backups[0]!.error !== ''),
   ),
+  ofDatabase('keys', 'Keys of a database that has a size limit.', each => each.keys),
+  ofDatabase('size_bytes', 'Size of the keys and values of a database that has a limit.', each => each.bytes),
+  ofDatabase('limit_bytes', 'Size limit of a database.', each => each.maxBytes),
+  ofDatabase(
+    'full',
+    '1 if a database is at its limit and rejects writes that add data.',
+    each => each.isFull,
+  ),
+  {
+    ...ofDatabase('evicted_keys_total', 'Keys evicted from a database.', each => each.evictedKeys),
+    type: 'counter',
+  },
   ofArchive(
     'lag_seconds',
     'Age of the latest moment that an archive has completely.',

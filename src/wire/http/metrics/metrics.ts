@@ -108,6 +108,7 @@ class Metrics {
       nodeId,
       status,
       measured,
+      databases: service.databases.status(),
       isHealthy: service.isHealthy(),
       stats: this.stats(),
       own: status.nodes.find(each => each.nodeId === nodeId),
