@@ -2,11 +2,26 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { boot, call, move, replicaOf, settleMs, wait } from './by-hand.ts'
 import { remedies, runFullDisks } from './full-disks.ts'
+import { SimCluster } from './sim-cluster.ts'
+import { SimVolume } from './volume.ts'
 
 describe('a cluster whose clients have filled all disks', () => {
   for (const [seed, remedy] of remedies.slice(0, 2).entries())
     it(`keeps deleting, and recovers under load: ${remedy}`, async () =>
       assert.equal(await runFullDisks(seed), null))
+})
+
+describe('a leader whose followers have full disks too', () => {
+  it('gives its replica away', async () => {
+    const cluster = new SimCluster(1, { shardCount: 1 })
+    const { machines } = cluster
+    assert.ok(await cluster.boot(4, machine => SimVolume.mount(machine, 2 ** 24, 2 ** 20)))
+    for (const { volume } of machines.filter(replicaOf)) volume!.leave(2 ** 20)
+    await wait(cluster, 5_000)
+    const leader = machines.find(each => replicaOf(each)?.isLeader)!
+    move(cluster, leader, machines.find(each => !replicaOf(each))!)
+    assert.ok(await wait(cluster, settleMs, () => !replicaOf(leader)))
+  })
 })
 
 describe('a move whose snapshot cannot be made', () => {

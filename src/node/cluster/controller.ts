@@ -297,12 +297,17 @@ export class Controller {
     if (reportsFirst && this.reportForced(record, replica)) return
     if (!this.dropLogBeforeForced(replica)) return
     const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
-    const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, this.options.isDown)
+    const { isDown, isDiskUnusable, isFull, isStopping } = this.options
+    const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, isDown, isDiskUnusable)
     switch (step.kind) {
       case 'wait':
         return
       case 'transfer': {
-        const successor = step.to.find(id => isCaughtUp(id) && this.mayLead(replica.nodeOf(id) ?? ''))
+        const among = (may: (node: string) => boolean) =>
+          step.to.find(id => isCaughtUp(id) && may(replica.nodeOf(id) ?? ''))
+        // If all disks are full, this operation may be what frees one.
+        const successor =
+          among(node => this.mayLead(node)) ?? among(node => isFull(node) && !isStopping(node))
         if (successor !== undefined) replica.raft.transferLeader(successor)
         break
       }

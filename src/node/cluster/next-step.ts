@@ -30,6 +30,7 @@ export function nextStep(
   leader: number,
   isCaughtUp: (replica: number) => boolean,
   isDown: (node: string) => boolean,
+  isDiskUnusable: (node: string) => boolean = () => false,
 ): Step {
   const { confState } = configuration
   if (isJoint(configuration)) return { kind: 'wait', for: 'the joint configuration to end' }
@@ -52,6 +53,7 @@ export function nextStep(
     if (demoted.includes(leader)) {
       const successors = operation.voters
         .filter(({ node, replica }) => voters.has(replica) && (isCaughtUp(replica) || !isDown(node)))
+        .filter(({ node }) => promoted.length === 0 || !isDiskUnusable(node))
         .map(({ replica }) => replica)
       // No remaining voter can take over, so the leader keeps its vote until the new voters are promoted.
       if (successors.length > 0) return { kind: 'transfer', to: successors }
