@@ -37,7 +37,7 @@ export class Consumer {
 
   constructor(options: ConsumerOptions) {
     this.options = options
-    this.writer = new PacedWriter(options.stream)
+    this.writer = new PacedWriter(options.stream, true)
   }
 
   /** Resolves when the call is over, or rejects with the error that should end it. */
@@ -49,7 +49,8 @@ export class Consumer {
     const offset = await startOf(streams, location, position)
     const signal = AbortSignal.any([this.options.signal, this.over.signal])
     const newTrace = () => new Trace('grpc', this.options.stream.connection.from)
-    for await (const next of follow({ ...this.options, signal, promisedEnd, newTrace }, location, offset)) {
+    const reading = { ...this.options, signal, promisedEnd, newTrace, pacedRead: stream.connection.pacedRead }
+    for await (const next of follow(reading, location, offset)) {
       if (next.kind === 'gap') {
         // Retention may have run since the start was looked up. Any other gap is the client's to handle.
         if (this.sent === 0 && (position.kind === 'earliest' || position.kind === 'committed')) continue
@@ -85,9 +86,15 @@ export class Consumer {
       await this.writer.write(encodeBatchResponse(stored, offsetOf, partition))
       return
     }
+    const { memory } = this.options.stream
+    let restBytes = stored.reduce((sum, { length }) => sum + length, 0)
     for (let i = 0; i < stored.length && !this.hasEnded; i++) {
       const hasCapacity = this.writer.write(encodeRecordResponse(stored[i]!, offsetOf(i), partition))
-      if (hasCapacity !== null) await hasCapacity
+      restBytes -= stored[i]!.length
+      if (hasCapacity === null) continue
+      memory.add(restBytes)
+      await hasCapacity
+      memory.add(-restBytes)
     }
   }
 }

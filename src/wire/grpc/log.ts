@@ -192,13 +192,16 @@ export class LogHandlers {
     const { streams } = service
     const location = await locationOf(service, message)
     const from = await startOf(streams, location, this.positionOf(service, message))
-    const bytesMax = message.batches ? readBytesOf(message) : 1
+    const bytesWanted = message.batches ? readBytesOf(message) : 1
     const trace = new Trace('grpc', call.connection.from)
-    const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal: signalOf(call), trace }
+    const signal = signalOf(call)
     const { linearizable: isLinearizable } = message
-    let found = await streams.read(location, from, { ...options, isLinearizable })
-    if (found.stored.length === 0 && !isLinearizable)
-      found = await streams.read(location, from, { ...options, isLinearizable: true })
+    const found = await call.connection.pacedRead(bytesWanted, signal, async bytesMax => {
+      const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal, trace }
+      const first = await streams.read(location, from, { ...options, isLinearizable })
+      if (first.stored.length > 0 || isLinearizable) return first
+      return await streams.read(location, from, { ...options, isLinearizable: true })
+    })
     const { stored, start, end } = found
     if (stored.length === 0) {
       const what = `${location.stream}/${location.partition}`

@@ -6,10 +6,13 @@ export const aheadBytesMax = 768 * 1024
 /** Writes the responses of a streaming call no faster than its client reads them. One task at a time may wait on it. */
 export class PacedWriter {
   private readonly call: Call<unknown>
+  private readonly readsAhead: boolean
   private unsentBytes = 0
   private wake: () => void = () => {}
 
-  constructor(call: Call<unknown>) {
+  /** With `readsAhead`, a message takes no memory until it is written, so the call slows down when memory is short. */
+  constructor(call: Call<unknown>, readsAhead = false) {
+    this.readsAhead = readsAhead
     this.call = call
     call.once('cancelled', () => this.wake())
   }
@@ -27,7 +30,13 @@ export class PacedWriter {
       else call.memory.add(-bytes)
       this.wake()
     })
-    return this.unsentBytes < aheadBytesMax ? null : this.below(aheadBytesMax)
+    const { bytesMax } = this
+    return this.unsentBytes < bytesMax ? null : this.below(bytesMax)
+  }
+
+  /** How much may be unsent now. */
+  get bytesMax(): number {
+    return this.readsAhead ? Math.min(aheadBytesMax, this.call.connection.aheadBytesMax) : aheadBytesMax
   }
 
   /** Resolves when everything has been sent or the call is over. */

@@ -92,7 +92,7 @@ export class WatchHandlers {
       if (message === null) throw error
       const progressMs = progressOf(message)
       watch = await open(stream.principal.service, message, abort.signal)
-      const writer = new PacedWriter(stream)
+      const writer = new PacedWriter(stream, true)
       if (abort.signal.aborted) return
       await new Watching(watch, writer, abort.signal, message.values, progressMs).run()
     } catch (cause) {
@@ -135,10 +135,7 @@ class Watching {
     let dueMs = performance.now() + this.progressMs
     try {
       while (!signal.aborted) {
-        const update = await watch.next(
-          watchStreamLimits.messageBytes,
-          Math.max(0, dueMs - performance.now()),
-        )
+        const update = await watch.next(this.messageBytes, Math.max(0, dueMs - performance.now()))
         if (signal.aborted) return
         if (update.kind === 'changes') await this.send(update)
         if (performance.now() < dueMs) continue
@@ -153,6 +150,10 @@ class Watching {
       }
       throw error
     }
+  }
+
+  private get messageBytes(): number {
+    return Math.min(watchStreamLimits.messageBytes, this.writer.bytesMax)
   }
 
   private async send({ shard, changes, position }: Changes): Promise<void> {
@@ -171,7 +172,7 @@ class Watching {
       })
       bytes += changeBytes + key.length + (isSent ? value.length : 0)
       const next = changes[i + 1]
-      if (next === undefined || bytes < watchStreamLimits.messageBytes) continue
+      if (next === undefined || bytes < this.messageBytes) continue
       const isPartial = next.index === index
       await this.write({
         $case: 'changes',

@@ -56,7 +56,11 @@ export function consumeRoute(options: ProtocolOptions): Route {
     async serve(request, [part]) {
       const { streams } = request.principal.service
       const starts = await startsOf(options, request, nameOf(part!))
-      if (!wantsEvents(request)) return page(options, request, starts)
+      const { pacedRead } = request.connection
+      if (!wantsEvents(request))
+        return pacedRead(consumeLimits.pageBytes, request.signal, bytes =>
+          page(options, request, starts, bytes),
+        )
       const cursor = new Map(starts.map(({ location, offset }) => [location.partition, offset]))
       const bytesMax = Math.min(
         consumeLimits.readBytes,
@@ -70,6 +74,7 @@ export function consumeRoute(options: ProtocolOptions): Route {
           const reading = {
             streams,
             signal: events.signal,
+            pacedRead,
             bytesMax,
             timeoutMs: options.messageTimeoutMs,
             newTrace: () => traceOf(request),
@@ -89,13 +94,14 @@ async function page(
   { messageTimeoutMs: timeoutMs }: ProtocolOptions,
   request: HttpRequest,
   starts: readonly Start[],
+  pageBytes: number,
 ): Promise<HttpResponse> {
   const { query, path, signal, principal } = request
   const { streams } = principal.service
   const max = integerOf(query, 'max', consumeLimits.records, 1, consumeLimits.recordsMax)
   const lines: string[] = []
   const next = new Map<number, number>()
-  let bytesLeft: number = consumeLimits.pageBytes
+  let bytesLeft = pageBytes
   for (const { location, offset } of starts) {
     let at = offset
     while (lines.length < max && bytesLeft > 0) {

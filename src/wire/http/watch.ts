@@ -36,7 +36,10 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       const run = async (events: EventWriter) => {
         try {
           while (!events.signal.aborted) {
-            const update = await watch.next(messageBytes, waitMsMax)
+            const update = await watch.next(
+              Math.min(messageBytes, request.connection.aheadBytesMax),
+              waitMsMax,
+            )
             if (update.kind !== 'changes' || events.signal.aborted) continue
             const { shard, changes } = update
             await events.send(

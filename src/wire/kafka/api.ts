@@ -5,6 +5,7 @@ import type { Service } from '../../node/service.ts'
 import type { Trace } from '../../node/slow-log/trace.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'
+import type { PacedRead } from '../shared/read-budget.ts'
 import type { BrokerView } from './brokers.ts'
 import type { ApiSchema, RequestOf, ResponseOf } from './codec/message.ts'
 import type { Failure, Resource } from './errors.ts'
@@ -23,6 +24,7 @@ export interface ClientConnection {
   newTrace(): Trace
   /** Counts memory toward the connection's limit. A negative amount releases it. */
   charge(bytes: number): void
+  readonly pacedRead: PacedRead
   /** While it is true, requests should not expand further. */
   readonly isOverBudget: boolean
   /** Responds to the requests that have started, and closes. `reason` is logged. */

@@ -80,6 +80,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     }
   }
 
+  get pacedRead(): Connection['pacedRead'] {
+    return this.connection.pacedRead
+  }
+
   expectedBytes(): number {
     return this.frames?.expectedBytes ?? 0
   }

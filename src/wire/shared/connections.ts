@@ -9,6 +9,7 @@
  *   and a call waits until there is space for that. A client that does not read delays only its own calls, until they
  *   fail with OVERLOADED. A call that waits behind running ones does not time out. Large replies also share a budget
  *   of the node (node/routing/reply-budget.ts), and a connection that takes nothing loses its part (slow-readers.ts).
+ *   Consumers read only as much as fits (read-budget.ts).
  * - Estimates can be wrong, and a client may keep sending without reading. A connection that exceeds its hard limit
  *   is closed. If all connections together exceed theirs, those that do not read are closed, and then the largest. Their
  *   calls have an unknown outcome, as after any broken connection.
@@ -33,6 +34,7 @@ import type { AddressChooser, AddressKind } from './advertised.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
 import { Pace } from './pace.ts'
+import { type PacedRead, ReadBudget, ReservedReads } from './read-budget.ts'
 import { budgetLimits, RequestBudget, RequestSource, Share } from './request-budget.ts'
 import { type FlowControl, SlowReaders } from './slow-readers.ts'
 
@@ -89,6 +91,9 @@ export class Connection {
   readonly credentials: Credentials
   readonly accepted: AcceptedSocket
   readonly share = new Share(reason => this.connections.forceClose(this, reason))
+  readonly reserved = new ReservedReads()
+  readonly pacedRead: PacedRead = (bytesWanted, signal, read) =>
+    this.connections.reads.read(this, bytesWanted, signal, read)
   private readonly connections: Connections
   private chosenKind: AddressKind | null = null
 
@@ -147,6 +152,11 @@ export class Connection {
     if (this.bytes < crowdedBytesMin || this.accepted.isNode) return false
     const { budget, bytes } = this.connections
     return this.bytes > budget.shareBytesMax || bytes > budget.bytesMax
+  }
+
+  /** How far a streaming call may be ahead of its client, if all calls of the connection are. */
+  get aheadBytesMax(): number {
+    return this.connections.reads.sizeFor(this, this.calls)
   }
 
   /** Counts a pause in reading because it is crowded. */
@@ -421,6 +431,7 @@ export class Connections {
   readonly rejections: RejectionReporter
   readonly table: ConnectionTable
   readonly budget: RequestBudget
+  readonly reads: ReadBudget = new ReadBudget(this)
   readonly isShortOfMemory: () => boolean
   readonly isFull: () => boolean
   readonly restoreHold: () => Error | null
@@ -488,7 +499,7 @@ export class Connections {
       connections_overflowed: this.forcedCloses,
       connections_cut: this.forcedCloses,
       slow_subscribers: this.slowSubscribers,
-      calls_waited: this.waits,
+      calls_waited: this.waits + this.reads.waits,
       requests_delayed: this.budget.waits,
       calls_bytes: this.allBytes,
     }
@@ -513,6 +524,7 @@ export class Connections {
   add(connection: Connection, bytes: number): void {
     connection.bytes += bytes
     this.bytes += bytes
+    if (bytes < 0) this.reads.noteFreed()
     if (bytes <= 0) return
     const { connectionBytesMax, allBytesMax } = this.limits
     if (connection.bytes > connectionBytesMax)

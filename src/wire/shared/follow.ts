@@ -3,6 +3,7 @@ import { isError, isTransient } from '../../errors.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import type { Trace } from '../../node/slow-log/trace.ts'
 import { offsetAt, type ReadRecords, type StreamService } from '../../node/streams/ports.ts'
+import type { PacedRead } from './read-budget.ts'
 
 export type Position =
   | { readonly kind: 'offset'; readonly offset: number }
@@ -36,6 +37,7 @@ export async function startOf(
 export interface FollowOptions {
   readonly streams: StreamService
   readonly signal: AbortSignal
+  readonly pacedRead: PacedRead
   /** Limits of one read. */
   readonly bytesMax: number
   readonly timeoutMs: number
@@ -63,16 +65,22 @@ export async function* follow(
   location: PartitionLocation,
   offset: number,
 ): AsyncGenerator<Followed> {
-  const { streams, signal, bytesMax, timeoutMs, idleMs = null, promisedEnd = 0 } = options
+  const { streams, signal, pacedRead, timeoutMs, idleMs = null, promisedEnd = 0 } = options
   let next = offset
   let failingMs = 0
   let isLinearizable = false
   while (!signal.aborted) {
     const from = next
     let found: ReadRecords
-    try {
+    let hasStarted = false
+    const read = (bytesMax: number) => {
+      hasStarted = true
       const trace = options.newTrace?.()
-      found = await streams.read(location, from, { bytesMax, isLinearizable, timeoutMs, signal, trace })
+      return streams.read(location, from, { bytesMax, isLinearizable, timeoutMs, signal, trace })
+    }
+    try {
+      // The retries for a shard without a leader would take the memory of the others, so they read one record without reserving any.
+      found = await (failingMs > 0 ? read(1) : pacedRead(options.bytesMax, signal, read))
       failingMs = 0
     } catch (error) {
       if (signal.aborted) return
@@ -83,7 +91,7 @@ export async function* follow(
       }
       // A shard without a leader elects one soon, so the client need not reconnect.
       failingMs += timeoutMs
-      if (!isTransient(error) || failingMs >= failingMsMax) throw error
+      if (!hasStarted || !isTransient(error) || failingMs >= failingMsMax) throw error
       continue
     }
     isLinearizable = found.stored.length === 0 && from < promisedEnd && !isLinearizable

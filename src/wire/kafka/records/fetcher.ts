@@ -44,7 +44,8 @@ export class Fetcher {
   private readonly context: RequestContext
   private readonly streams: StreamService
   private readonly timeoutMs: number
-  private readonly bytesMax: number
+  /** It shrinks while the node is short of memory. */
+  private bytesMax: number
   private readonly progress = new Map<FetchCursor, Progress>()
   private bytes = 0
   /** An error or a size limit has been met, so waiting would not help. */
@@ -68,7 +69,7 @@ export class Fetcher {
     const deadline = options.clock.now() + Math.min(this.limits.maxWaitMs, fetchLimits.waitMsMax)
     await this.session.watch.confirm(this.timeoutMs)
     for (let ready = this.ready(); ; ready = this.ready()) {
-      if (ready.length > 0) await this.readAll(ready)
+      if (ready.length > 0) await this.readPaced(ready)
       const waitMs = deadline - options.clock.now()
       if (this.isComplete || this.bytes >= this.limits.minBytes || waitMs <= 0) return
       if (connection.interruptSignal.aborted || connection.closedSignal.aborted || this.session.isEmpty)
@@ -100,9 +101,17 @@ export class Fetcher {
     return ready.sort((a, b) => a.turn - b.turn)
   }
 
+  private readPaced(ready: readonly FetchCursor[]): Promise<void> {
+    const { pacedRead, closedSignal } = this.context.connection
+    return pacedRead(Math.max(0, this.bytesMax - this.bytes), closedSignal, bytes => {
+      this.bytesMax = Math.min(this.bytesMax, this.bytes + bytes)
+      return this.readAll(ready)
+    })
+  }
+
   private async readAll(ready: readonly FetchCursor[]): Promise<void> {
     // A client that allows more than our limit expects all partitions to fit, so it may never change their order.
-    const isShared = this.limits.maxBytes > fetchLimits.bytesMax
+    const isShared = this.limits.maxBytes > this.bytesMax
     for (const [i, cursor] of ready.entries()) {
       const freeBytes = this.bytesMax - this.bytes
       if (this.bytes > 0 && freeBytes <= batchAt.records) {
