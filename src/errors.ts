@@ -253,6 +253,11 @@ const definitions = {
     f =>
       `the subscription ended with more than ${f.max} bytes of unread messages; read faster, or use a stream`,
   ),
+  EVICTING: define<{ database: number; evicted: number }>('precondition', f =>
+    f.evicted > 0
+      ? `database ${f.database} has evicted ${f.evicted} keys meanwhile, so the copy is incomplete; run it again`
+      : `database ${f.database} evicts keys, so a copy into it could be incomplete; run "roundhouse database change ${f.database} --max-size none" first, and set the limit again afterward`,
+  ),
   OOM: define<{ database: number }>(
     'exhausted',
     f =>

@@ -1,7 +1,7 @@
 /** Turns a moment of an archive into a temporary physical backup, which `restore` and `export` read like any other. */
 
 import { installCopy } from '../backup/dump/pull.ts'
-import { copiesOf, type Manifest, sizeOf, streamEntryOf } from '../backup/format/manifest.ts'
+import { copiesOf, limitsField, type Manifest, sizeOf, streamEntryOf } from '../backup/format/manifest.ts'
 import { copyIn, readerOf } from '../backup/restore/backup-reader.ts'
 import type { StreamsSource } from '../backup/restore/streams/ports.ts'
 import { type TemporaryShards, withTemporaryShards } from '../backup/restore/temporary-backup.ts'
@@ -139,10 +139,10 @@ async function roll(
       why: `a transaction depends on entries that the archive lacks; the nearest time that can be restored is ${timeText(rolling.heldBackMs - 1)}`,
     })
   await rolling.complete()
-  const { streams: catalog, level } = rolling.metadata
+  const { streams: catalog, level, databases } = rolling.metadata
   const streams = [...catalog.values()].map(streamEntryOf)
   const shards = await inParallel(manifest.shards, savesAtOnce, ({ shard }) => save(shard, streams))
-  const { archive: _, start_revisions: __, ...facts } = manifest
+  const { archive: _, start_revisions: __, database_limits: ___, ...facts } = manifest
   const time = timeText(atMs)
   const rolled = {
     ...facts,
@@ -150,6 +150,7 @@ async function roll(
     started: time,
     finished: time,
     held_ms: null,
+    ...limitsField(databases),
     streams,
     shards,
   }

@@ -77,7 +77,7 @@ export abstract class FeatureParts extends ClusterParts {
     this.slowCalls = query => readSlowCalls(context, slowLog, query)
     const evictor = new Evictor({
       ...context,
-      recencyBytesMax: undefined,
+      recencyBytesMax: memory?.recencyBytes,
       onFatal: error => this.fail(error),
     })
     this.evictor = evictor

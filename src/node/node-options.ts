@@ -111,6 +111,7 @@ export type MemoryBudgets = Readonly<
     | 'changesBytes'
     | 'scanCursorsBytes'
     | 'trackingBytes'
+    | 'recencyBytes'
     | 'scriptBodiesBytes'
     | 'recentWritesBytes'
     | 'callsBytes'

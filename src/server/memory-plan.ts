@@ -36,6 +36,8 @@ export interface MemoryPlan {
   readonly scanCursorsBytes: number
   /** The keys that Redis clients cache (CLIENT TRACKING). */
   readonly trackingBytes: number
+  /** When the keys of the databases that evict were last used. */
+  readonly recencyBytes: number
   readonly compiledScriptsBytes: number
   /** The scripts that run across shards. The record of which shards have a script gets the same amount. */
   readonly scriptBodiesBytes: number
@@ -71,6 +73,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     changesBytes: share(32, 64),
     scanCursorsBytes: share(128, 8),
     trackingBytes: share(32, 64),
+    recencyBytes: share(32, 256),
     compiledScriptsBytes: Math.min(share(32), cacheLimits.compiledScriptsBytesMax),
     scriptBodiesBytes: Math.min(share(128), cacheLimits.scriptBodiesBytesMax),
     recentWritesBytes: Math.min(share(32), cacheLimits.recentWritesBytesMax),

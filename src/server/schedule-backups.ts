@@ -207,6 +207,7 @@ function backupSourceOf(settings: Settings, node: Node): BackupSource {
     ),
     featureLevel: async () => node.status().level,
     drop: ({ node: at, id }) => copies.drop(at, id),
+    databaseLimits: () => node.databases.limits(),
     streams: async () => {
       // A shard's copy may already have a partition that another node has added.
       if (!(await streams.catchUp()))

@@ -1,9 +1,11 @@
 /** The application frame: navigation, connection state, and the view that the URL selects. */
+
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { type Live, useLive } from './live.ts'
 import { ErrorMessage } from './parts.tsx'
 import { type Choice, chooseTheme, chosenTheme } from './theme.ts'
 import { ClusterView } from './views/cluster.tsx'
+import { DatabasesView } from './views/databases.tsx'
 import { EventsView } from './views/events.tsx'
 import { GeoView } from './views/geo.tsx'
 import { KeysView } from './views/keys.tsx'
@@ -47,7 +49,8 @@ export function App() {
   const [view = '', name = '', more = ''] = usePath()
   const main = useRef<HTMLElement>(null)
   const isFirst = useRef(true)
-  const tab = { '': 'cluster', nodes: 'cluster', shards: 'cluster', places: 'geo' }[view] ?? view
+  const tab =
+    { '': 'cluster', nodes: 'cluster', shards: 'cluster', places: 'geo', databases: 'keys' }[view] ?? view
   useEffect(() => {
     document.title = [name, tabs.find(([id]) => id === tab)?.[1], 'Roundhouse'].filter(Boolean).join(' · ')
     // Move the focus to the new view, except in the key list, which keeps its focus and scroll position.
@@ -88,6 +91,7 @@ function viewOf(view: string, name: string, more: string, live: Live) {
   const { overview, problem } = live
   if (view === 'streams')
     return name === '' ? <StreamsView live={live} /> : <StreamView key={name} name={name} live={live} />
+  if (view === 'databases') return <DatabasesView />
   if (view === 'keys')
     return <KeysView selected={name === 'base64' && more !== '' ? { base64: more } : name} />
   if (view === 'events')

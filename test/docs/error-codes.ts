@@ -25,6 +25,7 @@ const descriptions: Record<ErrorCode, string> = {
   DISK_FULL: 'The disks of a quorum of the shard are nearly full.',
   DUPLICATE_NODE: 'Another process is running with a copy of the same data directory.',
   EMPTY_KEY: 'The key is empty.',
+  EVICTING: 'A restore or import writes to a database that evicts keys.',
   FENCE_EXISTS: 'A fence with this name exists with a different definition.',
   GROUP_ACTIVE: 'The consumer group has active members.',
   GROUPS_FULL: 'A shard has reached its limit of consumer groups with members.',

@@ -19,10 +19,12 @@ import {
   copiesOf,
   filesOf,
   isPhysical,
+  limitsField,
   type Manifest,
   manifestName,
   physicalFormat,
   type RangeEntry,
+  type RecordedLimit,
   requireKnownLevel,
   type ShardEntry,
   type StreamEntry,
@@ -57,6 +59,7 @@ export interface BackupSource {
   drop(copy: CopyOfShard): Promise<void>
   /** Includes every change that was acknowledged before the call. */
   streams(): Promise<readonly StreamEntry[]>
+  databaseLimits?(): Promise<readonly RecordedLimit[]>
   featureLevel(): Promise<number>
 }
 
@@ -232,6 +235,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
     ...level,
     finished,
     streams: await source.streams(),
+    ...limitsField(await source.databaseLimits?.()),
     shards: [...done.values()].sort((one, other) => one.shard - other.shard),
     ...(archive && { archive }),
     ...(run.ages && { ages: run.ages }),

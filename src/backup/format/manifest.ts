@@ -44,6 +44,8 @@ export interface Manifest {
   /** An unfinished backup lists only the restored streams that were published before its first copy. */
   readonly streams: readonly StreamEntry[]
   readonly shards: readonly ShardEntry[]
+  /** The databases that have a size limit. Earlier releases ignore it. */
+  readonly database_limits?: readonly LimitEntry[]
   /** Present if an archive can roll the backup forward: the run of that archive, and a copy of the meta shard. */
   readonly archive?: { readonly run: string; readonly meta: ShardEntry }
   /** Present in a scheduled backup, except in those of release 0.8.0 and earlier. */
@@ -91,6 +93,25 @@ export interface StreamEntry {
   readonly slots?: readonly number[]
   /** Present if a restore has published the stream. Earlier releases ignore it. */
   readonly restored?: true
+}
+
+interface LimitEntry {
+  readonly database: number
+  readonly max_bytes: number
+  readonly eviction: string
+}
+
+export interface RecordedLimit {
+  readonly database: number
+  readonly maxBytes: number | bigint
+  readonly eviction: string
+}
+
+export function limitsField(limits: readonly RecordedLimit[] = []): Pick<Manifest, 'database_limits'> {
+  const entries = limits
+    .filter(({ maxBytes }) => maxBytes > 0)
+    .map(({ database, maxBytes, eviction }) => ({ database, max_bytes: Number(maxBytes), eviction }))
+  return entries.length === 0 ? {} : { database_limits: entries }
 }
 
 export function kafkaConfigsField(configs: TopicConfigs = {}): Pick<StreamEntry, 'kafka_configs'> {

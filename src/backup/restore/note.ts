@@ -21,6 +21,8 @@ export interface Note {
   readonly nonce: string
   /** With `--extend-ttl`, the time from which every run counts the time that items had left. */
   readonly extendedToMs?: number
+  /** See `EvictionGuard.counts`. */
+  evictions?: Record<number, number>
   /** Present once images are used. */
   images?: ImageProgress
 }

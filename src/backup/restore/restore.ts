@@ -17,6 +17,7 @@ import {
 import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
 import { requireTemporarySpace } from '../temporary-directory.ts'
 import { type CommandTarget, restoreByCommands } from './by-commands.ts'
+import { EvictionGuard, type EvictionsOf } from './evictions.ts'
 import { fencesIn, restoreFences } from './fences.ts'
 import { type Choice, Filter } from './filter.ts'
 import type { InstallTarget } from './image-upload.ts'
@@ -34,6 +35,7 @@ export interface RestoreTarget extends CommandTarget {
   readonly images: InstallTarget
   readonly staged: StreamsTarget
   readonly compress: Compress
+  readonly evictionsOf: EvictionsOf
   featureLevel(): Promise<number>
   auditStream(): Promise<string | undefined>
   /** The number of keys in all databases. */
@@ -138,6 +140,10 @@ export async function restore(
     isResumed || rule !== 'reject' ? null : await findConflict(manifest, target, filter, databases)
   if (conflict !== null) throw rejection(`not restored because ${conflict}`)
 
+  note.evictions ??= {}
+  const evictions = new EvictionGuard(target.evictionsOf, note.evictions)
+  if (level >= featureLevels.databaseLimits) for (const database of databases) await evictions.admit(database)
+
   // Commands unpack one shard at a time, and JSON lines become a physical backup. The size of a selection is not known.
   if (isPhysical(manifest.format) && !usesImages)
     requireTemporarySpace(Math.max(0, ...manifest.shards.map(sizeOf)))
@@ -205,6 +211,14 @@ export async function restore(
     await withLinesAsRows(run, { compress: target.compress, level }, (source, fences) =>
       restoreImages(run, target, source, fences),
     )
+  await evictions.confirm().catch(async error => {
+    if (!hasCode(error, 'EVICTING')) throw error
+    // The next run must not skip the shards that have lost keys.
+    note.evictions = {}
+    if (note.images !== undefined) Object.assign(note.images, { shards: '', counts: {} })
+    await save()
+    throw error
+  })
   if (!isDryRun) await endRestore(target, note.nonce)
   return { ...report, keptKeys: run.keptKeys, usesImages, imagesLevel }
 }

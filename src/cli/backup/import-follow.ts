@@ -1,4 +1,5 @@
 /** `import URL` with --follow, --finish or --compare, for any source. */
+
 import { setMaxListeners } from 'node:events'
 import { jsonOf } from '../../api/json/bytes.ts'
 import { slotCount } from '../../api/slot.ts'
@@ -31,6 +32,7 @@ import { type Nodes, withNodes } from '../core/connection.ts'
 import { countText, isJson, printJson, printResult, quoted } from '../core/print.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, exitCodes, type Input, type Shell, UsageError } from '../core/shell.ts'
+import { evictionGuardOf, guardedTarget } from './evictions.ts'
 import { requestFinish, serveFinish } from './import-finish.ts'
 import { Lag, statusText } from './import-status.ts'
 import { type Unmatched, unmatchedText } from './matches.ts'
@@ -172,12 +174,13 @@ export function keysOf(nodes: Nodes, signal = nodes.signal): KeyReader {
 
 /** The caller must close its `keys`. */
 export function destinationOf(nodes: Nodes, ledger: Ledger | null, existing: Existing): Destination {
+  const evictions = evictionGuardOf(nodes)
   const targetIn = async (database: number) => {
     const client = await (await nodes.inDatabase(database)).connected()
-    const { load, staging } = targetOf(nodes, client, true)
+    const { load, staging } = guardedTarget(targetOf(nodes, client, true), evictions, database)
     return { load, staging: staging!, client }
   }
-  return { ledger, existing, keys: keysOf(nodes), targetOf: targetIn }
+  return { ledger, existing, keys: keysOf(nodes), targetOf: targetIn, confirm: () => evictions.confirm() }
 }
 
 /** Returns the number of keys that the import could replace. A user without DBSIZE sees only the keys that it may read. */

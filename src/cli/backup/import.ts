@@ -1,4 +1,5 @@
 /** `import`: writes JSON lines (from `export`, a backup or another tool) or the keys of a Redis into a cluster. */
+
 import { createReadStream } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
 import { restoreGroup } from '../../backup/restore/by-commands.ts'
@@ -21,6 +22,7 @@ import { countText, printResult } from '../core/print.ts'
 import { type Input, inputOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
+import { evictionGuardOf, guardedTarget } from './evictions.ts'
 import { importCluster, isClusterUrl } from './import-cluster.ts'
 import { stepMs } from './import-follow.ts'
 import { importRdb } from './import-rdb.ts'
@@ -166,7 +168,9 @@ async function importLines(
   const overwrite = input.options.overwrite === true
   const fromLine = integerOf(input.options['from-line'] ?? '1', '--from-line', 1, Number.MAX_SAFE_INTEGER)
   const database = parseDatabase(String(input.options.database ?? 0), '--database')
-  const target = targetOf(nodes, await (await nodes.inDatabase(database)).connected(), true)
+  const evictions = evictionGuardOf(nodes)
+  const client = await (await nodes.inDatabase(database)).connected()
+  const target = guardedTarget(targetOf(nodes, client, true), evictions, database)
   const existing = await target.streams()
   const created = new Map<string, number>()
   const restoring = restoreTargetOf(nodes, await nodes.connected(), true)
@@ -266,6 +270,7 @@ async function importLines(
   for (const group of filter.isAll || created.size > 0 ? writer.groups : [])
     await restoreGroup(group, target, created, ends)
   await restoreFences(filter.isAll ? writer.fences : [], target, overwrite ? 'replace' : 'fail')
+  await evictions.confirm()
   const { keys, places: geoObjects, records, expired, kept: retained } = counts
   const retainedText = retained > 0 ? `; kept ${retained} that already existed` : ''
   const expiredText = expired > 0 ? `; ${expired} had expired` : ''

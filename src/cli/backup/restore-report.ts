@@ -3,7 +3,7 @@ import type { Manifest } from '../../backup/format/manifest.ts'
 import type { Filter } from '../../backup/restore/filter.ts'
 import { type Restored, regainsRetention } from '../../backup/restore/restore.ts'
 import { quote } from '../../lib/bytes.ts'
-import { formatDuration } from '../../lib/units.ts'
+import { formatDuration, formatSize } from '../../lib/units.ts'
 import { countText } from '../core/print.ts'
 
 interface Outcome {
@@ -71,7 +71,7 @@ export function reportText(outcome: Outcome): string {
       ? 'checked: counts and checksums match the backup'
       : `not checked: below feature level ${report.imagesLevel}, the data is written with commands`,
   )
-  return [...lines, ...retentionLines(outcome)].join('\n')
+  return [...lines, ...retentionLines(outcome), ...limitLines(outcome)].join('\n')
 }
 
 function keptLines({ report: { keptKeys, kept }, isDryRun }: Outcome): string[] {
@@ -108,4 +108,16 @@ function retentionLines({ report, manifest, filter }: Outcome): string[] {
   return commands.length === 0
     ? []
     : ['These streams keep all records until you restore their retention settings:', ...commands]
+}
+
+function limitLines({ manifest: { database_limits: limits = [] }, filter }: Outcome): string[] {
+  const commands = limits
+    .filter(({ database }) => filter.hasKeysIn(database))
+    .map(
+      ({ database, max_bytes, eviction }) =>
+        `  npx roundhouse database change ${filter.databaseFor(database)} --max-size ${formatSize(max_bytes)} --eviction ${eviction}`,
+    )
+  return commands.length === 0
+    ? []
+    : ['A restore sets no size limits. To set those of the backup:', ...commands]
 }

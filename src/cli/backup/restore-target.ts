@@ -5,6 +5,7 @@ import { AdminClient, RestoreRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { compressCopied } from '../../node/streams/compress.ts'
 import type { Nodes } from '../core/connection.ts'
+import { evictionsIn } from './evictions.ts'
 import { installTargetOf } from './install-target.ts'
 import { streamsTargetOf } from './streams-target.ts'
 import { targetOf } from './write-target.ts'
@@ -17,6 +18,7 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, isServing:
     ...targetOf(nodes, client, isServing),
     images: installTargetOf(nodes),
     staged: streamsTargetOf(nodes, client),
+    evictionsOf: evictionsIn(nodes),
     compress: compressCopied,
     featureLevel: async () => (await nodes.admin('status', {})).featureLevel,
     auditStream: async () => (await nodes.call('read', StreamsClient, each => each.list, {})).auditStream,

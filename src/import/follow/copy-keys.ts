@@ -25,6 +25,8 @@ export interface Destination {
   readonly ledger: Ledger | null
   readonly existing: Existing
   readonly keys: KeyReader
+  /** Throws EVICTING if the destination may have evicted keys that were written. */
+  confirm?(): Promise<void>
   targetOf(database: number): Promise<
     Required<Pick<KeyTarget, 'load' | 'staging'>> & {
       readonly client: Pick<Client<Buffer>, 'run' | 'atomic'>

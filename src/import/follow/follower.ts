@@ -2,7 +2,9 @@
  * Keeps the destination's keys equal to those of a source that is in use. The source only names the keys that have changed.
  * Each is read again after it was named, so its last copy has its last value, whatever the order of the changes.
  */
+
 import { setMaxListeners } from 'node:events'
+import { hasCode } from '../../errors.ts'
 import { quote } from '../../lib/bytes.ts'
 import { pause } from '../../lib/clock.ts'
 import type { ChangeSource, Changes, Retry, Subscription } from '../source.ts'
@@ -185,6 +187,11 @@ export class Follower {
     // A copy of a later change may have been interrupted.
     await this.retryUntil(abort)(async () => {
       await removeStaged(this.destination)
+      await this.destination.confirm?.().catch(async error => {
+        // The next run must copy every key again.
+        if (hasCode(error, 'EVICTING')) await this.destination.ledger?.set('position', null)
+        throw error
+      })
       await this.destination.ledger?.markDrained()
     })
   }

@@ -77,6 +77,9 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
     <div class={isSelected ? 'keys has-selected' : 'keys'}>
       <section class="list">
         <h1>Keys</h1>
+        <p>
+          <a href="#/databases">Sizes and limits of the databases</a>
+        </p>
         <select
           aria-label="Database"
           value={selectedDatabase()}

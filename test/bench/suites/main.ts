@@ -16,6 +16,7 @@ import { archive, archiveParts } from './archive.ts'
 import { areas } from './areas.ts'
 import { backup } from './backups.ts'
 import { bucket } from './bucket.ts'
+import { cache } from './cache.ts'
 import { cold, coldParts } from './cold.ts'
 import { collections } from './collections.ts'
 import { cpu, cpuParts } from './cpu.ts'
@@ -70,6 +71,7 @@ const suites: readonly Suite[] = [
     idle,
     restart,
     expiry,
+    cache,
     memoryLimit,
     disk,
     shrink,
@@ -112,6 +114,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --idle 10s                    how long to measure an idle cluster; --idle-shards 64,1024
   --restart-keys 1000000        keys for restarts of three nodes and of one; --restart-streams 1GiB on one node; 0 skips
   --expiry-keys 1000000         keys that expire at the same moment; --expiry-nodes 1,3
+  --cache-keys 50000            keys that fit in the cache; --cache-databases 0,2
   --memory-limits 256MiB,none   values of --memory; --memory-keys 1000000, --memory-nodes 3
   --disk 32MiB                  data for each data type and value size in the disk suite
   --shrink 1GiB                 data to write before deleting 90% of it; --shrink-values 1KiB,16KiB
@@ -175,6 +178,8 @@ const { values: flags, positionals } = parseArgs({
     'idle-shards': { type: 'string', default: '64,1024' },
     floor: { type: 'string', default: '' },
     'floor-rounds': { type: 'string', default: '3' },
+    'cache-keys': { type: 'string', default: '50000' },
+    'cache-databases': { type: 'string', default: '0,2' },
     'expiry-keys': { type: 'string', default: '1000000' },
     'expiry-nodes': { type: 'string', default: '1,3' },
     'memory-limits': { type: 'string', default: '256MiB,none' },
@@ -276,6 +281,10 @@ function optionsOf(): SuiteOptions {
     cpuMs: one('cpu-duration', parseDuration),
     kafkaParts: flags['kafka-parts'].split(','),
     floorRounds: one('floor-rounds'),
+    cacheKeys: one('cache-keys'),
+    cacheDatabases: flags['cache-databases']
+      .split(',')
+      .map(each => read('cache-databases', each, integer, 0)),
     expiryKeys: one('expiry-keys'),
     expiryNodes: list('expiry-nodes'),
     memoryLimits: flags['memory-limits'].split(','),

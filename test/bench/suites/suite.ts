@@ -47,6 +47,8 @@ export interface SuiteOptions {
   readonly memoryLimits: readonly string[]
   readonly memoryKeys: number
   readonly memoryNodes: number
+  readonly cacheKeys: number
+  readonly cacheDatabases: readonly number[]
   readonly expiryKeys: number
   readonly expiryNodes: readonly number[]
   /** The approximate space that each case of the disk suite fills. */
