@@ -128,6 +128,10 @@ export const table = {
     'exit',
     'What the process does after its node leaves the cluster. exit: it exits with status 0. stay: it keeps running but is not ready, and joins as a new node after a restart, which moves its old files to `DIR.left` next to the data directory.',
   ),
+  balancerPort: extraPort(
+    'balancer_port',
+    'Additional port for load balancers. It serves the same protocols as the main port, but refuses connections while the node starts or stops. 0 disables it.',
+  ),
   httpPort: extraPort(
     'http_port',
     'Additional port that serves only HTTP. The main ports also serve HTTP. 0 disables it.',

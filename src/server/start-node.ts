@@ -490,13 +490,14 @@ async function bind(
     // The clock's timers do not keep the process alive, and nothing else does once the listeners are closed.
     const alive = setInterval(() => {}, graceMs)
     try {
+      await server.balancerPort.close()
       await node.stop(() => server.drain(graceMs))
       await close()
     } finally {
       clearInterval(alive)
     }
   }
-  return run(node, log, stop, rejectedByMajority.promise, () => {
+  return run(node, log, stop, rejectedByMajority.promise, async () => {
     log.info('ready', { address: settings.advertiseClientAddr })
     access.open(node.streams, () => node.clusterTimeMs)
     // Start scrubbing only now, so that it does not compete with startup.
@@ -504,6 +505,8 @@ async function bind(
     reclaimer.start()
     space.checkWith(node.intervals)
     if (settings.backupDir !== '') opened.push(scheduleBackups(settings, backupKeys, node, log))
+    if (settings.balancerPort !== 0)
+      await server.balancerPort.openWhenReady(settings.host, settings.balancerPort)
   })
 }
 
@@ -511,7 +514,7 @@ async function bind(
 function warnOfOpenPorts(settings: Settings, log: Logger): void {
   const { host, port, secondPort, httpPort, redisPort, redisClusterPort } = settings
   const ports = {
-    'gRPC, HTTP and Redis': [port, secondPort],
+    'gRPC, HTTP and Redis': [port, secondPort, settings.balancerPort],
     HTTP: [httpPort],
     Redis: [redisPort, redisClusterPort, settings.redisSentinelPort],
     Loggerhead: [settings.loggerheadReadPort, settings.loggerheadWritePort, settings.loggerheadSubPort],
@@ -608,7 +611,7 @@ function run(
   log: Logger,
   end: () => Promise<void>,
   rejectedByMajority: Promise<void>,
-  onReady: () => void,
+  onReady: () => Promise<void>,
 ): RunningNode {
   let isStopping = false
   const stop = () => {
@@ -616,16 +619,14 @@ function run(
     return end()
   }
   const finished = new Promise<NodeExit>(resolve => {
-    node.start().then(
-      () => {
-        if (!isStopping) onReady()
-      },
-      (error: Error) => {
+    node
+      .start()
+      .then(() => (isStopping ? undefined : onReady()))
+      .catch((error: Error) => {
         if (isStopping) return
         log.error(error.message, hasCode(error) ? { code: error.code } : { error })
         void stop().finally(() => resolve({ code: 1 }))
-      },
-    )
+      })
     void rejectedByMajority.then(() => {
       if (isStopping) return
       log.error(

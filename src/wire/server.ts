@@ -11,6 +11,7 @@ import { LoggerheadProtocol } from './loggerhead/protocol.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
 import { RespProtocol } from './resp/protocol.ts'
 import { AddressChooser } from './shared/advertised.ts'
+import { BalancerPort } from './shared/balancer-port.ts'
 import { Connections } from './shared/connections.ts'
 import { Http2Protocol } from './shared/http2.ts'
 import { Listener, type Protocol } from './shared/listener.ts'
@@ -28,6 +29,7 @@ export interface Server {
   readonly connectionsMax: number
   /** The names that `listen` takes. */
   readonly protocols: readonly string[]
+  readonly balancerPort: BalancerPort
   /**
    * Serves the shared port's protocols, or only the named one. Returns the port. Rejects with PORT_IN_USE or CONFIG.
    */
@@ -112,6 +114,7 @@ export function createServer(given: ServerOptions): Server {
   return {
     connectionsMax: limits.connectionsMax,
     protocols: [...protocols, ...apart].map(({ name }) => name),
+    balancerPort: new BalancerPort(listener, protocols, clock, () => service.isHealthy()),
     listen: (host, port, name) =>
       listener.listen(
         host,

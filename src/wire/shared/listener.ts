@@ -7,7 +7,8 @@
  */
 
 import { lookup } from 'node:dns/promises'
-import { createServer as createTcpServer, isIP, type Server, type Socket } from 'node:net'
+import { type AddressInfo, createServer as createTcpServer, isIP, type Server, type Socket } from 'node:net'
+import { setImmediate } from 'node:timers/promises'
 import { createServer as createTlsServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import type { Authenticate } from '../../auth/authenticator.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -60,6 +61,9 @@ export const listenerLimits = {
   /** The most bytes read to recognize a protocol. An HTTP request line can hold a key of 1,024 bytes, each as `%xx`. */
   headBytesMax: 8 * 1024,
   aliveMs: 10_000,
+  /** `closePort` waits at most `closeMsMax` for a turn of the event loop that is this short. */
+  quietTurnMsMax: 0.1,
+  closeMsMax: 500,
 } as const
 
 /** The first byte of a TLS handshake. */
@@ -120,6 +124,26 @@ export class Listener {
     if (bound === 0)
       throw new RoundhouseError('CONFIG', { mistakes: [`can't listen on ${requested}: ${reason}`] })
     return bound
+  }
+
+  /**
+   * Stops accepting on one port. The kernel resets the connections that still wait to be accepted, whose clients may have sent
+   * a call already. So the port closes right after a short turn of the event loop has found none.
+   */
+  async closePort(port: number): Promise<void> {
+    const { clock } = this
+    const servers = [...this.servers].filter(server => (server.address() as AddressInfo).port === port)
+    let accepted = 0
+    for (const server of servers) server.on('connection', () => accepted++)
+    const untilMs = clock.now() + listenerLimits.closeMsMax
+    // Only from here on does each wait include a poll of the sockets.
+    await setImmediate()
+    for (let fromMs = clock.now(); fromMs < untilMs; fromMs = clock.now()) {
+      accepted = 0
+      await setImmediate()
+      if (accepted === 0 && clock.now() - fromMs <= listenerLimits.quietTurnMsMax) break
+    }
+    for (const server of servers) if (this.servers.delete(server)) server.close()
   }
 
   /** Stops accepting and drains the open connections. Resolves when only those of other nodes are left. */
