@@ -15,6 +15,9 @@ export const luaTypes = {
   function: 6,
 } as const
 
+/** The results of `lua_resume`. Higher ones are errors that no handler sees. */
+export const luaStatus = { ok: 0, yielded: 1, failed: 2 } as const
+
 export const registryIndex = -10_000
 export const globalsIndex = -10_002
 export const firstUpvalueIndex = -10_003
@@ -42,6 +45,8 @@ export interface CApi {
   lua_error(state: Pointer): never
   lua_call(state: Pointer, args: number, results: number): void
   lua_pcall(state: Pointer, args: number, results: number, handler: number): number
+  lua_resume(state: Pointer, args: number): number
+  lua_yield(state: Pointer, results: number): number
   lua_gc(state: Pointer, option: number, data: number): number
   lua_getstack(state: Pointer, level: number, record: Pointer): number
   lua_getinfo(state: Pointer, options: Pointer, record: Pointer): number

@@ -30,7 +30,15 @@ export const registry = { nan: 1, globals: 2 } as const
  * The layout of Lua's structures in the build that vm.ts loads, in words. Reading the stack directly saves two calls into the
  * module for each argument of a command.
  */
-const layout = { stateTop: 2, stateBase: 3, value: 4, valueType: 2, stringLength: 3, string: 4 } as const
+const layout = {
+  stateTop: 2,
+  stateBase: 3,
+  stateCalls: 13,
+  value: 4,
+  valueType: 2,
+  stringLength: 3,
+  string: 4,
+} as const
 
 const lengthPointer = scratch.start
 const debugRecord = scratch.start + 8
@@ -80,6 +88,13 @@ export class Lua extends Vm {
   fail(message: string): never {
     this.pushText(message)
     throw new LuaError(null)
+  }
+
+  /** Whether the running host function can yield: no C function, such as `pcall`, lies between it and `lua_resume`. */
+  get mayYield(): boolean {
+    // The word holds `nCcalls` and `baseCcalls`.
+    const calls = this.word(this.state, layout.stateCalls)
+    return (calls & 0xffff) <= calls >>> 16
   }
 
   get top(): number {

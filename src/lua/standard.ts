@@ -195,6 +195,14 @@ export function seedRandom(seed: () => number): void {
   randomState = seed
 }
 
+/** Returns a function that restores the generator after other runs have used it. */
+export function saveRandom(): () => void {
+  const saved = randomState
+  return () => {
+    randomState = saved
+  }
+}
+
 function random(lua: Lua): number {
   const { top } = lua
   lua.spend(costs.value)

@@ -97,6 +97,7 @@ export class Vm {
   private laterSteps = 0
   private supervisor: Supervisor | null = null
   private isRunning = false
+  private isSuspended = false
   private discardedBytes = 0
 
   constructor(hostFunctions: readonly WasmFunction[], variant: Variant) {
@@ -222,6 +223,7 @@ export class Vm {
     if (this.discardedBytes > 0) this.onGarbage(this.discardedBytes)
     this.discardedBytes = 0
     this.isRunning = true
+    this.isSuspended = false
     const { c, isSupervised } = this
     this.supervisor = budget.supervisor ?? null
     try {
@@ -245,7 +247,10 @@ export class Vm {
       this.isRunning = false
       this.supervisor = null
       // Memory cannot shrink, and its size changes the steps of the next run.
-      if (this.bytes.length > (isSupervised ? supervision.retainedBytes : initialPages * pageBytes)) {
+      if (
+        !this.isSuspended &&
+        this.bytes.length > (isSupervised ? supervision.retainedBytes : initialPages * pageBytes)
+      ) {
         this.discardedBytes = this.bytes.length
         this.instantiate()
       }
@@ -262,6 +267,17 @@ export class Vm {
     if (this.isSupervised) return
     bytes.fill(0, data.length, heapStart)
     bytes.fill(0, heapEnd)
+  }
+
+  /** The steps that are left of a supervised run's budget, less up to one slice. */
+  get stepsLeft(): number {
+    return this.laterSteps
+  }
+
+  /** Like `capture` for a run that will continue, and so will need a memory of this size again. */
+  suspend(): SavedMemory {
+    this.isSuspended = true
+    return this.capture()
   }
 
   /** No C function may be running. */

@@ -18,7 +18,7 @@ import { isLimitError } from '../server/limit-errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { withoutLongKeys } from '../shared/long-keys.ts'
 import { SortPatternError } from '../shared/sort.ts'
-import { cursorIndexes, positionOf, withDecimalCursor } from './cursors.ts'
+import { type CursorSearch, cursorIndexes, positionOf, type ScriptScan, withScriptCursor } from './cursors.ts'
 import { type ScriptNeed, scriptNeedsOf } from './grants.ts'
 import type { Meter, ScriptHost } from './redis-library.ts'
 
@@ -28,6 +28,10 @@ export interface Backend {
   /** Commands of a later feature level are unknown. */
   readonly level: number
   readonly database: number
+  /** The shards of that database. */
+  readonly shardCount: number
+  /** Whether every node understands cursors of 14 digits. */
+  readonly hasShortCursors: boolean
   /** The time in ms since 1970. It does not advance during a run. */
   nowMs(): number
   seed(): number
@@ -35,6 +39,8 @@ export interface Backend {
   receivers(channel: string, isSharded: boolean): number
   /** Validates and runs a Redis command. Returns its error if it is rejected. */
   run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError
+  /** Runs the search for a cursor's position. */
+  findPosition(search: CursorSearch, meter: Meter): Bytes
   /** Null if the caller may do everything. */
   readonly may: ((need: ScriptNeed) => boolean) | null
 }
@@ -50,6 +56,10 @@ export interface ScriptFlush {
   readonly command: string
   /** The log time of the script's entry. */
   readonly stampMs: number
+}
+
+export interface Evaluated extends Readonly<Pick<ScriptCalls, 'messages' | 'denied' | 'flush'>> {
+  readonly value: RedisValue
 }
 
 /** In steps (lua/budget.ts). */
@@ -121,7 +131,12 @@ export class ScriptCalls implements ScriptHost {
     const cursorAt = cursorIndexes.get(name)
     if (cursorAt !== undefined) {
       meter.spend(callCosts.cursorDigit * args[cursorAt]!.length)
-      args[cursorAt] = positionOf(args[cursorAt]!)
+      // An entry that every replica runs must not depend on what a thread remembers.
+      const find =
+        this.backend.level < featureLevels.effects
+          ? null
+          : (search: CursorSearch) => this.backend.findPosition(search, meter)
+      args[cursorAt] = positionOf(args[cursorAt]!, this.scanOf(name, args), find)
     }
     const reply = this.backend.run(
       command,
@@ -132,7 +147,12 @@ export class ScriptCalls implements ScriptHost {
       // A session stores the outcome.
       if (command.destroys && this.backend.level >= featureLevels.restoreTimes)
         this.flush ??= { command: name, stampMs: this.backend.nowMs() }
-      return redisValue(command, args, cursorAt === undefined ? reply : withDecimalCursor(reply))
+      if (cursorAt === undefined) return redisValue(command, args, reply)
+      return redisValue(
+        command,
+        args,
+        withScriptCursor(reply, this.scanOf(name, args), this.backend.hasShortCursors),
+      )
     }
     meter.spend(callCosts.error)
     const text = !isCurrent && reply instanceof SortPatternError ? reply.frozenText : redisError(reply)
@@ -142,10 +162,11 @@ export class ScriptCalls implements ScriptHost {
   }
 
   /** Throws the error of a command that exceeded a limit, if the script ended with it. Its writes must then be undone. */
-  checkResult(value: RedisValue): void {
+  finish(value: RedisValue): Evaluated {
     const { overLimit } = this
     if (overLimit !== null && value.kind === 'error' && value.text.startsWith(overLimit.text))
       throw overLimit.error
+    return { value, messages: this.messages, denied: this.denied, flush: this.flush }
   }
 
   isAllowed(words: readonly Bytes[]): boolean | null {
@@ -159,6 +180,13 @@ export class ScriptCalls implements ScriptHost {
       return args.length === 2 ? (may?.({ action: 'publish', name: toLatin1(args[0]!) }) ?? true) : null
     if (name === 'TIME' || name === 'SELECT') return true
     return notAllowed.has(name) || isBlockingPop(name) ? false : null
+  }
+
+  private scanOf(command: string, [key]: readonly Bytes[]): ScriptScan {
+    const { database, shardCount } = this.backend
+    return command === 'SCAN'
+      ? { command, database, key: null, shardCount }
+      : { command, database, key: key!, shardCount: 1 }
   }
 
   private find(name: string): Command | undefined {

@@ -6,10 +6,10 @@ import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import { LimitExceeded, luaLimits, type Supervisor } from '../../lua/budget.ts'
-import { luaTypes, registryIndex } from '../../lua/c-api.ts'
+import { luaStatus, luaTypes, registryIndex } from '../../lua/c-api.ts'
 import { type Lua, registry } from '../../lua/lua.ts'
 import { collectGarbage, createSandbox, type Sandbox } from '../../lua/sandbox.ts'
-import { seedRandom } from '../../lua/standard.ts'
+import { saveRandom, seedRandom } from '../../lua/standard.ts'
 import type { SavedMemory, Variant } from '../../lua/vm.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { lineOf, pushTagged, ReplyReader } from './conversions.ts'
@@ -200,25 +200,81 @@ export function runScript(
 ): RedisValue {
   const { lua, state } = loaded(program.variant)
   const run: Run = { host, protocol: 2 }
-  const { steps } = budget
-  seedRandom(() => host.seed())
-  const work = () => {
-    lua.state = state
-    lua.spend(runStatements)
-    lua.getItem(registryIndex, registry.globals)
-    setList(lua, 'KEYS', input.keys)
-    setList(lua, 'ARGV', input.args)
-    lua.pop()
+  return enter(lua, program.saved, run, budget, () => {
+    start(lua, state, input, host)
     const hasFailed = lua.c.lua_pcall(state, 0, 1, 1) !== 0
     return hasFailed ? errorOnTop(lua, program.sha) : new ReplyReader(lua, run.protocol).read()
+  })
+}
+
+/**
+ * Like `runScript`, but pauses after a command if `wantsPause` returns true and Lua can yield there. Other scripts may run
+ * during a pause. It yields the size of the memory that it holds meanwhile.
+ */
+export function* runPausingScript(
+  program: Program,
+  input: ScriptInput,
+  host: ScriptHost,
+  budget: Budget,
+  wantsPause: (stepsLeft: number) => boolean,
+): Generator<number, RedisValue, void> {
+  const { lua, state } = loaded(program.variant)
+  let { saved } = program
+  let isPaused = false
+  const startsPause = () => {
+    isPaused = lua.isSupervised && wantsPause(lua.stepsLeft) && lua.state === state && lua.mayYield
+    return isPaused
   }
+  const run: Run = { host, protocol: 2, startsPause }
+  const resume = (): RedisValue | null => {
+    const replyCount = isPaused ? 1 : 0
+    if (!isPaused) start(lua, state, input, host)
+    isPaused = false
+    const status = lua.c.lua_resume(state, replyCount)
+    lua.state = state
+    if (status === luaStatus.ok) {
+      // The first result follows the unused error handler.
+      lua.top = 2
+      return new ReplyReader(lua, run.protocol).read()
+    }
+    if (isPaused) {
+      saved = lua.suspend()
+      return null
+    }
+    if (status > luaStatus.failed || !lua.reserve(8)) throw new LimitExceeded('stack')
+    if (status === luaStatus.yielded) lua.pushText('attempt to yield across metamethod/C-call boundary')
+    // The frames of a failed coroutine are still there.
+    describeError(lua, 0)
+    return errorOnTop(lua, program.sha)
+  }
+  for (;;) {
+    const value = enter(lua, saved, run, budget, resume)
+    if (value !== null) return value
+    const restoreRandom = saveRandom()
+    yield saved.heap.length
+    restoreRandom()
+  }
+}
+
+function enter<Result>(lua: Lua, saved: SavedMemory, run: Run, budget: Budget, work: () => Result): Result {
+  const { steps } = budget
   try {
-    return withRun(run, () => lua.run(program.saved, budget, work))
+    return withRun(run, () => lua.run(saved, budget, work))
   } catch (error) {
     throw error instanceof LimitExceeded ? limitError(error) : error
   } finally {
     spentSteps += steps - budget.steps
   }
+}
+
+function start(lua: Lua, state: Sandbox['state'], input: ScriptInput, host: ScriptHost): void {
+  seedRandom(() => host.seed())
+  lua.state = state
+  lua.spend(runStatements)
+  lua.getItem(registryIndex, registry.globals)
+  setList(lua, 'KEYS', input.keys)
+  setList(lua, 'ARGV', input.args)
+  lua.pop()
 }
 
 function setList(lua: Lua, name: string, items: readonly Bytes[]): void {
@@ -231,12 +287,14 @@ function setList(lua: Lua, name: string, items: readonly Bytes[]): void {
 }
 
 /** The error handler of a run. It returns a table with the message in `err` and the failing line in `position`. */
-function describeError(lua: Lua): number {
-  const raising = lua.frameAt(1)
-  const frame = raising?.source === '=[C]' ? lua.frameAt(2) : raising
+function describeError(lua: Lua, level = 1): number {
+  const { top } = lua
+  const raising = lua.frameAt(level)
+  const frame = raising?.source === '=[C]' ? lua.frameAt(level + 1) : raising
   let message = 'ERR unknown error'
-  if (lua.type(1) === luaTypes.boolean) message = `ERR ${lua.boolean(1)}`
-  else if (lua.type(1) !== luaTypes.table) message = `ERR ${lua.isText(1) ? lua.text(1) : lua.typeName(1)}`
+  if (lua.type(top) === luaTypes.boolean) message = `ERR ${lua.boolean(top)}`
+  else if (lua.type(top) !== luaTypes.table)
+    message = `ERR ${lua.isText(top) ? lua.text(top) : lua.typeName(top)}`
   else {
     lua.getField('err')
     if (lua.isText(-1)) message = lua.text(-1)

@@ -27,6 +27,8 @@ export interface ScriptHost {
 export interface Run {
   readonly host: ScriptHost
   protocol: ScriptProtocol
+  /** Called after each command. If it returns true, the script yields with the reply. */
+  readonly startsPause?: () => boolean
 }
 
 let current: Run | null = null
@@ -79,7 +81,7 @@ function call(lua: Lua, isProtected: boolean): number {
     typeof words === 'string' ? { kind: 'error', text: `ERR ${words}` } : run.host.call(words, lua)
   pushReply(lua, reply, run.protocol)
   if (reply.kind === 'error' && !isProtected) throw new LuaError(null)
-  return 1
+  return run.startsPause?.() === true ? lua.c.lua_yield(lua.state, 1) : 1
 }
 
 function tagged(lua: Lua, tag: string, convert: (text: string) => string): number {

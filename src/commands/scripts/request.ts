@@ -25,6 +25,8 @@ export interface ScriptRequest extends ScriptInput {
   readonly isAllOrNothing: boolean
   /** The request has not been sent before, and is not sent again once it is answered. It needs feature level 5. */
   readonly isOnlyCopy?: boolean
+  /** The cluster is at feature level 10 (cursors.ts). A read cannot tell that by itself. */
+  readonly hasShortCursors?: boolean
   readonly shardCount: number
   /** A random number that identifies the call at its node (outcome.ts). */
   readonly caller: number
@@ -40,6 +42,7 @@ const flags = {
   grants: 16,
   completeGrants: 32,
   onlyCopy: 64,
+  shortCursors: 128,
 } as const
 
 export function requestArgs(request: ScriptRequest): Bytes[] {
@@ -50,6 +53,7 @@ export function requestArgs(request: ScriptRequest): Bytes[] {
       (request.isReadOnly ? flags.readOnly : 0) |
       (request.isAllOrNothing ? flags.allOrNothing : 0) |
       (request.isOnlyCopy === true ? flags.onlyCopy : 0) |
+      (request.hasShortCursors === true ? flags.shortCursors : 0) |
       (grants === null ? 0 : flags.grants | (grants.isComplete ? flags.completeGrants : 0)),
   )
   header.varint(request.shardCount)
@@ -80,8 +84,7 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
   const bits = header.byte()
   const has = (flag: number) => (bits & flag) !== 0
   const [shardCount, keyCount, caller] = [header.varint(), header.varint(), header.varint()]
-  if (bits >= 2 * flags.onlyCopy || shardCount === 0 || 3 + keyCount > args.length)
-    throw new Malformed('header of a script')
+  if (shardCount === 0 || 3 + keyCount > args.length) throw new Malformed('header of a script')
   const list = Array.from({ length: has(flags.grants) ? header.count() : 0 }, () => {
     const [action, verdict] = [scriptActions[header.byte()], verdicts[header.byte()]]
     if (action === undefined || verdict === undefined) throw new Malformed('grant of a script')
@@ -96,6 +99,7 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
     form: has(flags.body) ? 'body' : has(flags.unknownSha) ? 'unknown-sha' : 'sha',
     isReadOnly: has(flags.readOnly),
     isAllOrNothing: has(flags.allOrNothing),
+    hasShortCursors: has(flags.shortCursors),
     shardCount,
     caller,
     grants: has(flags.grants) ? { list, isComplete: has(flags.completeGrants) } : null,

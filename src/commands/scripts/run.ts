@@ -8,8 +8,8 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { InnerRunner } from '../command.ts'
 import { type Command, type Reply, read, write } from '../command.ts'
 import { count, done, valueOrNil } from '../shared/replies.ts'
-import { Budget, compile, forgetPrograms, scriptError } from './engine.ts'
-import { evaluateOn } from './evaluate.ts'
+import { ScriptCalls } from './calls.ts'
+import { Budget, compile, forgetPrograms, runScript, scriptError } from './engine.ts'
 import { finishedReply } from './outcome.ts'
 import { readRequest, type ScriptRequest } from './request.ts'
 import { abortForRetry, type Commands, ShardBackend } from './shard-backend.ts'
@@ -98,13 +98,8 @@ function evaluate(
     inner!.hasAddedData = true
   }
   const backend = new ShardBackend(keyspace, inner!, commands, request)
-  const { value, messages, denied, flush } = evaluateOn(
-    backend,
-    program,
-    request,
-    !mayWrite || request.isReadOnly,
-    budget,
-  )
+  const calls = new ScriptCalls(backend, !mayWrite || request.isReadOnly || program.isReadOnly)
+  const { value, messages, denied, flush } = calls.finish(runScript(program, request, calls, budget))
   if (value.kind === 'error' && request.isAllOrNothing) throw scriptError(value.text)
   return finishedReply({ value, isNew, caller, messages, denied, flush })
 }

@@ -2,14 +2,17 @@
 
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable, InnerRunner, Plan, Reply } from '../command.ts'
 import { Withdrawal } from '../machine/inner-calls.ts'
+import { rejectedReply } from '../server/exec.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { isRejection } from '../transactions/piece.ts'
 import type { Backend } from './calls.ts'
 import { computationOf, rowMeterOf } from './computation.ts'
+import type { CursorSearch } from './cursors.ts'
 import { deciderOf, type ScriptNeed } from './grants.ts'
 import { type RetryRequest, retryRequestReply } from './outcome.ts'
 import { receiversOf } from './receivers.ts'
@@ -31,11 +34,12 @@ export class ShardBackend implements Backend {
   readonly table: CommandTable
   readonly level: number
   readonly database: number
+  readonly shardCount: number
+  readonly hasShortCursors: boolean
   readonly may: Backend['may']
   private readonly keyspace: Keyspace
   private readonly inner: InnerRunner
   private readonly commands: Commands
-  private readonly shardCount: number
   private readonly shard: number
   private meter: Meter | null = null
   /** True until the script sees something that could differ in another attempt. */
@@ -49,6 +53,7 @@ export class ShardBackend implements Backend {
     this.level = keyspace.level
     this.database = keyspace.database
     this.shardCount = keyspace.database === 0 ? request.shardCount : 1
+    this.hasShortCursors = request.hasShortCursors === true && this.level >= featureLevels.effects
     this.shard = this.shardOf(request.routingKey)
     const decide = request.grants === null ? null : deciderOf(request.grants)
     this.may = decide && ((need: ScriptNeed) => decide(need) ?? abortForRetry({ kind: 'right', need }))
@@ -83,6 +88,18 @@ export class ShardBackend implements Backend {
       if (!isRejection(error)) throw error
       return error
     }
+  }
+
+  findPosition({ command: name, key, shard, pages }: CursorSearch, meter: Meter): Bytes {
+    this.meter = meter
+    if (key === null && shard !== this.shard) abortForRetry({ kind: 'across' })
+    const command = this.table.get(name)!
+    let next = pages.next()
+    while (next.done !== true) {
+      const page = key === null ? this.runLocally(command, next.value) : this.run(command, next.value, meter)
+      next = pages.next(page instanceof Error ? rejectedReply(page) : page)
+    }
+    return next.value
   }
 
   private shardOf(key: Bytes): number {

@@ -1,24 +1,22 @@
 /** Builds the interactive transaction that runs a call whose scripts use keys of several shards. */
 import type { Reply } from '../../commands/command.ts'
-import { Budget, compile, type Program, scriptError } from '../../commands/scripts/engine.ts'
+import { type Budget, compile, type Program, scriptError } from '../../commands/scripts/engine.ts'
 import { finishedReply } from '../../commands/scripts/outcome.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import type { ScriptSource } from '../../commands/scripts/source.ts'
 import { rejectedReply } from '../../commands/server/exec.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
-import { featureLevels } from '../../feature-levels.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Procedure } from '../transactions/coordinator.ts'
 import { runStatements } from '../transactions/transactions.ts'
-import type { Trial } from '../transactions/trial.ts'
+import type { Procedure, Trial } from '../transactions/trial/ports.ts'
 import type { ScriptCall } from './script-call.ts'
-import { runInTrial } from './trial-run.ts'
+import { runInTrial, TrialBudget } from './trial-run.ts'
 
 /**
  * The scripts of a trial share one budget, also those of a batch. That bounds how long the trial blocks this node and the
  * work in each shard's entry. If a batch exceeds the budget, its members run again alone.
  */
-const budgets = new WeakMap<Trial, Budget>()
+const budgets = new WeakMap<Trial, TrialBudget>()
 
 export interface AcrossRun {
   /** By SHA-1. Null marks a script that is not stored. */
@@ -28,27 +26,19 @@ export interface AcrossRun {
 
 /** The body's reply has the same form as that of an attempt in one shard, because a retry can get either from its session. */
 export function procedureOf(
-  { call, statements, transaction }: ScriptCall,
+  { call, scripts, statements, transaction }: ScriptCall,
   { sources, caller }: AcrossRun,
-  {
-    commands,
-    random,
-    clock,
-    subscribers,
-  }: Pick<NodeContext, 'commands' | 'random' | 'clock' | 'subscribers'>,
+  { commands, random, subscribers }: Pick<NodeContext, 'commands' | 'random' | 'subscribers'>,
 ): Procedure {
   const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
-  const checkTime = ({ deadline }: Trial) => {
-    if (clock.now() >= deadline)
-      throw new RoundhouseError('NOT_READY', { why: 'the script timed out reading keys at other nodes' })
-  }
+  // Every pass of a trial must draw the same numbers.
+  const seeds = new Map(scripts.map(script => [script, random.below(2 ** 32)]))
   const evaluate = async (trial: Trial, script: Evaluation): Promise<Reply> => {
-    const budget =
-      budgets.get(trial) ?? new Budget(null, trial.level >= featureLevels.effects ? 'supervised' : 'replayed')
+    const budget = budgets.get(trial) ?? new TrialBudget(trial.level)
     budgets.set(trial, budget)
     const program = programOf(sources.get(script.sha) ?? null, budget)
     if (program instanceof Error) return rejectedReply(program)
-    const seed = random.below(2 ** 32)
+    const seed = seeds.get(script)!
     const context = {
       trial,
       table: commands,
@@ -56,7 +46,6 @@ export function procedureOf(
       seed,
       access: call.access,
       subscribers,
-      checkTime: () => checkTime(trial),
     }
     const outcome = await runInTrial(program, script, context)
     if (outcome.value.kind === 'error' && isAllOrNothing) throw scriptError(outcome.value.text)

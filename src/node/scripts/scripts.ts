@@ -353,6 +353,7 @@ export class Scripts {
     isOnlyCopy = false,
   ): Promise<CallResult> {
     const { routingKey, shardCount, caller, grants, bodies } = state
+    const level = this.options.metadata()?.level ?? 1
     const carried = new Set<string>()
     const operations = statements.map(statement => {
       if (statement.script === null) return statement
@@ -373,7 +374,8 @@ export class Scripts {
           args,
           isReadOnly,
           isAllOrNothing,
-          isOnlyCopy: isOnlyCopy && (this.options.metadata()?.level ?? 1) >= featureLevels.effects,
+          isOnlyCopy: isOnlyCopy && level >= featureLevels.effects,
+          hasShortCursors: level >= featureLevels.scriptCursors,
           shardCount,
           caller,
           grants,

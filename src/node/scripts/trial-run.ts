@@ -1,34 +1,61 @@
-/**
- * Runs a script on the trial of an interactive transaction.
- *
- * Lua cannot wait. When a reply has to come from another node, the run is abandoned, and once the reply has arrived the
- * script starts again and receives the recorded replies. Given the same replies, time and seed, it repeats the same calls.
- */
+/** Runs a script in one pass of a trial, on the main thread. A long script pauses between its commands. */
 import type { Command, CommandTable, Reply } from '../../commands/command.ts'
-import type { Backend } from '../../commands/scripts/calls.ts'
+import { type Backend, type Evaluated, ScriptCalls } from '../../commands/scripts/calls.ts'
 import { computationOf, rowMeterOf } from '../../commands/scripts/computation.ts'
-import type { Budget, Program } from '../../commands/scripts/engine.ts'
-import { type Evaluated, evaluateOn } from '../../commands/scripts/evaluate.ts'
+import type { CursorSearch } from '../../commands/scripts/cursors.ts'
+import { Budget, type Program, runPausingScript, scriptStepsMax } from '../../commands/scripts/engine.ts'
 import { receiversOf, type SubscriberCounts } from '../../commands/scripts/receivers.ts'
 import type { Meter } from '../../commands/scripts/redis-library.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
+import { elementsOf } from '../../commands/shared/replies.ts'
 import { isRejection } from '../../commands/transactions/piece.ts'
-import { invalid, type RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Trial } from '../transactions/trial.ts'
+import type { Cost, Trial } from '../transactions/trial/ports.ts'
 import type { ScriptAccess } from './ports.ts'
+
+export const trialScriptLimits = {
+  /** A script pauses after this many steps, which take a few tens of milliseconds. */
+  sliceSteps: 2_000_000,
+}
+
+const totalStepsMax = 20 * scriptStepsMax
+/** Replicas pause in a piece by its number of arguments, so this much work for each does not block them. */
+const pacedStepsPerItem = 2_000
+
+/** `steps` limits the work between two pauses. */
+export class TrialBudget extends Budget {
+  private earlierSteps = 0
+  /** The work of commands that every replica would do without a pause, and the rows that they hold in memory. */
+  private unpacedSteps = 0
+
+  constructor(level: number) {
+    super(null, level >= featureLevels.effects ? 'supervised' : 'replayed')
+  }
+
+  /** Throws SCRIPT_LIMIT. */
+  refill(): void {
+    this.earlierSteps += scriptStepsMax - this.steps
+    this.steps = scriptStepsMax
+    if (this.earlierSteps > totalStepsMax) throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'steps' })
+  }
+
+  /** Throws SCRIPT_LIMIT. */
+  noteCommand(steps: number, writtenBytes: number, items: number): void {
+    this.unpacedSteps += Math.max(2 * writtenBytes, steps - pacedStepsPerItem * items)
+    if (this.unpacedSteps > scriptStepsMax) throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'steps' })
+  }
+}
 
 export interface TrialContext {
   readonly trial: Trial
   readonly table: CommandTable
-  readonly budget: Budget
+  readonly budget: TrialBudget
   readonly seed: number
   readonly access: ScriptAccess | undefined
   readonly subscribers: SubscriberCounts
-  /** Called before the script starts again. It throws if the call has run out of time. */
-  readonly checkTime: () => void
 }
 
 /** Throws the error of a limit, and whatever ends the trial. */
@@ -37,28 +64,18 @@ export async function runInTrial(
   script: Evaluation,
   context: TrialContext,
 ): Promise<Evaluated> {
-  const { budget } = context
-  const { steps } = budget
-  const backend = new TrialBackend(context)
-  for (;;) {
-    try {
-      return evaluateOn(backend, program, script, script.isReadOnly, budget)
-    } catch (error) {
-      if (!(error instanceof Suspension)) throw error
-      await error.arrival
-      context.checkTime()
-      budget.steps = steps
-      backend.rewind()
-    }
-  }
-}
-
-/** Thrown through Lua, where `pcall` cannot catch it. */
-class Suspension {
-  readonly arrival: Promise<unknown>
-
-  constructor(arrival: Promise<unknown>) {
-    this.arrival = arrival
+  const { budget, trial } = context
+  const calls = new ScriptCalls(new TrialBackend(context), script.isReadOnly || program.isReadOnly)
+  // A pause copies the script's memory, so a larger one pauses less often.
+  let heldBytes = 0
+  const wantsPause = (stepsLeft: number) =>
+    scriptStepsMax - stepsLeft > trialScriptLimits.sliceSteps + heldBytes / 4 && trial.mayPause
+  const run = runPausingScript(program, script, calls, budget, wantsPause)
+  for (let next = run.next(); ; next = run.next()) {
+    if (next.done === true) return calls.finish(next.value)
+    heldBytes = next.value
+    budget.refill()
+    await trial.pause(heldBytes)
   }
 }
 
@@ -67,24 +84,20 @@ class TrialBackend implements Backend {
   readonly level: number
   /** Every other database is in one shard. */
   readonly database = 0
+  readonly shardCount: number
+  readonly hasShortCursors: boolean
   readonly may: Backend['may']
   private readonly context: TrialContext
-  private readonly recorded: { readonly reply: Reply; readonly steps: number }[] = []
-  private position = 0
-  /** A repeated run must see the same counts. */
-  private readonly counted = new Map<string, number>()
 
   constructor(context: TrialContext) {
     const { table, access } = context
     this.context = context
     this.table = table
     this.level = context.trial.level
+    this.shardCount = context.trial.shardCount
+    this.hasShortCursors = this.level >= featureLevels.scriptCursors
     // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
     this.may = access === undefined ? null : need => access.decide(need).verdict !== 'denied'
-  }
-
-  rewind(): void {
-    this.position = 0
   }
 
   nowMs(): number {
@@ -97,10 +110,11 @@ class TrialBackend implements Backend {
 
   receivers(channel: string, isSharded: boolean): number {
     if (this.level < featureLevels.scriptReceivers) return 0
-    const key = `${isSharded} ${channel}`
-    const count = this.counted.get(key) ?? receiversOf(this.context.subscribers, channel, isSharded)
-    this.counted.set(key, count)
-    return count
+    return receiversOf(this.context.subscribers, channel, isSharded)
+  }
+
+  findPosition(search: CursorSearch): Bytes {
+    return this.context.trial.findPosition(search)
   }
 
   run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {
@@ -112,36 +126,45 @@ class TrialBackend implements Backend {
     }
     const { steps, stepsPerByte } = computationOf(command.name, args, lengthOf)
     meter.spend(steps)
+    this.context.budget.noteCommand(steps, 0, 0)
     const reply = this.call(command.name, args, meter, stepsPerByte)
     return rejectionIn(reply) ?? reply
   }
 
   /** The rows are charged after the command, because an exception inside it would count as a failure of the shard. */
   private call(name: string, args: readonly Bytes[], meter: Meter, stepsPerByte: number): Reply {
-    if (this.position === this.recorded.length) {
-      let steps = 0
-      const spend = (more: number) => {
-        steps += more
-      }
-      const rows = rowMeterOf({ spend }, stepsPerByte)
-      const record = (reply: Reply) => this.recorded.push({ reply, steps })
-      const reply = this.context.trial.call(name, args, { ...rows, skip: rows.read })
-      if (reply instanceof Promise) throw new Suspension(reply.then(record))
-      record(reply)
-    }
-    const { reply, steps } = this.recorded[this.position++]!
-    meter.spend(steps)
+    const { trial, budget } = this.context
+    // The leaders match the pattern of a listing, page by page.
+    const cost = costOf(listsKeys(name) ? 0 : stepsPerByte)
+    const reply = listsKeys(name) ? trial.listKeys(name, args, cost) : trial.call(name, args, cost)
+    meter.spend(cost.steps)
+    budget.noteCommand(cost.steps, cost.writtenBytes, args.length + (listsKeys(name) ? elementsOf(reply) : 0))
     return reply
   }
 }
 
+const listsKeys = (name: string) => name === 'KEYS' || name === 'SCAN'
+
+function costOf(stepsPerByte: number): Cost {
+  const spend = (steps: number) => {
+    cost.steps += steps
+  }
+  const { read, write, scan } = rowMeterOf({ spend }, stepsPerByte)
+  const countWrite = (bytes: number) => {
+    cost.writtenBytes += bytes
+    write(bytes)
+  }
+  const cost: Cost = { steps: 0, writtenBytes: 0, rows: { read, write: countWrite, scan, skip: read } }
+  return cost
+}
+
 /** The trial checks everything else. */
 function rejectionOf(command: Command, args: readonly Bytes[]): RoundhouseError | null {
-  // Locks cover keys, so they cannot keep a listing of all keys valid until the commit.
-  if (command.keys === 'every-shard' || command.plan !== undefined)
+  // Locks cover keys, so they cannot keep a count or a flush of all keys valid until the commit.
+  if (command.keys === 'every-shard' || (command.plan !== undefined && !listsKeys(command.name)))
     return invalid(
       `${command.name} in a script in database 0`,
-      'commands that name their keys; call it outside the script, or select a database from 1 to 15',
+      'KEYS, SCAN or commands that name their keys; call it outside the script, or select a database from 1 to 15',
     )
   try {
     command.redis?.check?.(args)

@@ -6,6 +6,7 @@ import {
   encodeCommit,
   encodePrepare,
   type Prepare,
+  type Read,
   readResponse,
 } from '../../commands/transactions/messages.ts'
 import type { Piece } from '../../commands/transactions/piece.ts'
@@ -36,6 +37,10 @@ export type Stage = 'locked' | 'prepared' | 'committed' | 'finished'
 
 /** What the attempts of one transaction share. */
 export interface TransactionState extends StepScope {
+  /** A trial extends it. */
+  deadline: number
+  /** For each shard that a trial has read at its leader, the revision and log clock there. */
+  leaderStates?: Map<number, Pick<Read, 'sinceRevision' | 'sinceMs'>>
   /** A time that the primary shard's log clock is known to have reached, in ms since 1970. */
   primaryClockMs: number
   /** The current attempt has committed its writes, or may have. */

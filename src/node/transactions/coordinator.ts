@@ -11,7 +11,6 @@ import {
   decodeReplies,
   emptyPiece,
   encodeReplies,
-  isRejection,
   isWriting,
   type Piece,
 } from '../../commands/transactions/piece.ts'
@@ -30,7 +29,10 @@ import { Contention, queueKeysOf } from './contention.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readRevisions, readSnapshot } from './snapshot.ts'
 import { Rejected, type StepScope, type Steps } from './steps.ts'
-import { type Trial, TrialRun, usableReplica } from './trial.ts'
+import { usableReplica } from './trial/local-shard.ts'
+import type { Procedure } from './trial/ports.ts'
+import { TrialScope } from './trial/scope.ts'
+import { TrialRun } from './trial/trial.ts'
 
 export interface SplitRun extends StepScope {
   readonly split: Split
@@ -52,9 +54,6 @@ export interface SplitResult {
   readonly revisions?: ReadonlyMap<number, number>
 }
 
-/** It may run several times, so it must have no effects other than its calls. A RoundhouseError that it throws is its result. */
-export type Procedure = (trial: Trial) => Reply | Promise<Reply>
-
 export interface ProcedureRun extends StepScope {
   readonly procedure: Procedure
   /** The keys that the caller has declared (contention.ts). */
@@ -73,6 +72,8 @@ const catchUpMsMax = 20
 const pauseMsMax = 100
 /** The attempts of an interactive transaction before it locks its keys first. */
 const optimisticAttemptsMax = 2
+/** A larger one locks all its keys after its first attempt, because the next would probably fail too. */
+const optimisticArgumentsMax = 16_384
 /** Its attempts that lock only its first key. */
 const firstKeyAttemptsMax = 2
 
@@ -201,30 +202,38 @@ export class Coordinator {
    */
   runProcedure(run: ProcedureRun): Promise<CallOutcome> {
     const state = this.progressOf(run)
+    const scope = new TrialScope(this.steps, this.recent, state)
     const footprint: Footprint = new Map()
     const keys = queueKeysOf(run.keys ?? [])
     const [first] = keys
     let firstKeyAttempts = 0
     let isLocking = false
+    let trial: TrialRun | null = null
     return this.repeat(state, async count => {
+      for (const [shard, { operations }] of trial?.pieces ?? [])
+        if (operations.length > 0)
+          footprint.set(shard, addLocksOf(operations, this.steps.options.commands, footprint.get(shard)))
+      trial = null
+      const isLarge = scope.argumentCount > optimisticArgumentsMax
       let attempt: Attempt | null = null
       const start = (shards: Iterable<number>) => {
         attempt ??= new Attempt(this.steps, state, run.retried?.primary ?? Math.max(...shards))
         return attempt
       }
       try {
-        const isContended = isLocking || count >= optimisticAttemptsMax
+        const isContended = isLocking || isLarge || count >= optimisticAttemptsMax
         if (first !== undefined && isContended) this.contention.note(first)
         const locksFirstKey =
           first !== undefined &&
+          !isLarge &&
           (isContended || this.contention.has(first)) &&
           firstKeyAttempts++ < firstKeyAttemptsMax
         const holder = locksFirstKey || (isContended && footprint.size > 0)
         if (locksFirstKey) await this.lockFirstKey(keys, start)
         else if (holder) await this.lock(start(footprint.keys()), footprint)
         if (count > 0 || locksFirstKey) await this.catchUp(state)
-        const trial = new TrialRun(this.steps, this.recent, state, holder ? start([]).id : null)
-        const result = await this.tryProcedure(run.procedure, trial, footprint)
+        trial = new TrialRun(scope, holder ? start([]).id : null)
+        const result = await trial.run(run.procedure, run.keys ?? [])
         return await this.commitTrial(run, trial, result, state, start, holder)
       } catch (error) {
         // A locked key means that other nodes compete for these keys. Stale replies only mean that a replica lags.
@@ -269,24 +278,6 @@ export class Coordinator {
     while ([...revisions].some(isBehind) && clock.now() < untilMs) await sleep(clock, 1)
   }
 
-  private async tryProcedure(
-    procedure: Procedure,
-    trial: TrialRun,
-    footprint: Footprint,
-  ): Promise<Reply | RoundhouseError> {
-    let result: Reply | RoundhouseError
-    try {
-      result = await procedure(trial)
-    } catch (error) {
-      if (trial.failure === null && !isRejection(error)) throw error
-      result = error as RoundhouseError
-    }
-    for (const [shard, { operations }] of trial.pieces)
-      footprint.set(shard, addLocksOf(operations, this.steps.options.commands, footprint.get(shard)))
-    if (trial.failure !== null) throw trial.failure
-    return result
-  }
-
   /** An error is validated like a reply, because the trial may have read a state that never existed. */
   private async commitTrial(
     { retried, mayBePlanned }: ProcedureRun,
@@ -312,13 +303,13 @@ export class Coordinator {
       if (replies === null) throw conflict('what it read keeps changing')
       return isRepeated(replies)
     }
-    const isReadOnly = isDry || [...trial.pieces.values()].every(({ writes }) => writes.length === 0)
+    const isReadOnly = isDry || [...trial.pieces.values()].every(({ writtenKeys }) => writtenKeys.size === 0)
     if (isReadOnly && retried === null && !isLocked) {
       if (!(await isSnapshotRepeated(pieces, true))) return null
       if (isDry) throw result
       return { reply: result, revision: Math.max(0, ...state.revisions.values()), lagMs: 0 }
     }
-    const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writes.length > 0)
+    const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writtenKeys.size > 0)
     const attempt = start((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
     const reading = pieces.filter(each => each.shard !== attempt.primary && !writing.includes(each))
     const checked = isLocked || isDry || reading.length < transactionLimits.checkedPiecesMin ? [] : reading

@@ -390,7 +390,7 @@ function needsOf(command: Command, args: readonly Bytes[], table: CommandTable, 
   }
 }
 
-function mayTouchAnyKey({ name, rights, touchesAnyKey }: Command, args: readonly Bytes[]): boolean {
+export function mayTouchAnyKey({ name, rights, touchesAnyKey }: Command, args: readonly Bytes[]): boolean {
   // A geo write appends to the streams of fences.
   if (touchesAnyKey === true || name.startsWith('GEO.')) return true
   const declared = typeof rights === 'function' ? rights(args) : rights

@@ -15,9 +15,10 @@ import type { Call } from '../ports.ts'
 import { applied, type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
 import type { ShardContext } from '../routing/context.ts'
 import { SharedTrace } from '../slow-log/trace.ts'
-import type { Coordinator, Procedure, ProcedureRun, SplitResult, SplitRun } from './coordinator.ts'
+import type { Coordinator, ProcedureRun, SplitResult, SplitRun } from './coordinator.ts'
 import { type Queued, TransactionQueue } from './queue.ts'
 import type { Steps } from './steps.ts'
+import type { Procedure } from './trial/ports.ts'
 
 interface SplitJob extends Queued {
   readonly kind: 'split'

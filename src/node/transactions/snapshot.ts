@@ -4,7 +4,7 @@ import { hasCode } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { ShardPiece, TransactionState } from './attempt.ts'
 import { Rejected, type Steps } from './steps.ts'
-import { usableReplica } from './trial.ts'
+import { usableReplica } from './trial/local-shard.ts'
 
 const noId = '\0'.repeat(16)
 
@@ -14,7 +14,7 @@ const noId = '\0'.repeat(16)
  *
  * Each round gives every leader a revision that was committed before the round started. The leader waits for exclusive
  * locks, reads, and reports whether a key has changed since that revision. If none has, every reply was also valid at
- * the start of the round. The first round uses the revisions of the local replicas, so it is usually the only one.
+ * the start of the round. The first round uses the revisions that this node has seen, so it is usually the only one.
  *
  * A caller that holds locks must not wait for others, so it passes false for `mayWait`.
  */
@@ -26,7 +26,9 @@ export async function readSnapshot(
 ): Promise<Map<number, Bytes> | null> {
   const since = pieces.map(({ shard }) => {
     const replica = usableReplica(steps, shard)
-    return { sinceRevision: replica?.revision ?? 0, sinceMs: replica?.logClockMs ?? 0 }
+    const local = { sinceRevision: replica?.revision ?? 0, sinceMs: replica?.logClockMs ?? 0 }
+    const read = state.leaderStates?.get(shard)
+    return read !== undefined && read.sinceRevision > local.sinceRevision ? read : local
   })
   const rounds = since.some(({ sinceRevision }) => sinceRevision === 0) ? 3 : 2
   for (let round = 0; round < rounds; round++) {

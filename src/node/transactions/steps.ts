@@ -74,6 +74,8 @@ const unpausedBytesMax = 64 * 1024
 export class Steps {
   readonly options: TransactionOptions
   readonly leases: Leases
+  /** The memory of the procedures that wait in `pause`. */
+  pausedBytes = 0
   private readonly shards: ShardCalls
   private inFlight = 0
   private lastPause = Promise.resolve()

@@ -19,12 +19,13 @@ import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
 import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import { AppliedInPart } from './attempt.ts'
-import { Coordinator, type Procedure, type ProcedureRun, type SplitResult } from './coordinator.ts'
+import { Coordinator, type ProcedureRun, type SplitResult } from './coordinator.ts'
 import { isScatteredWrite, plannedShardOf, scatterPrimaryFirst } from './level-switch.ts'
 import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Scheduler } from './scheduler.ts'
 import { Steps, type TransactionOptions } from './steps.ts'
+import type { Procedure } from './trial/ports.ts'
 
 export interface Interaction {
   /** Supplies the session, the timeout and the abort signal. */

@@ -1,5 +1,6 @@
 /** What the main thread and a script thread exchange. */
 import type { Effects, Job, LongJob, ReadJob } from '../../commands/effects/job.ts'
+import type { KnownPositions } from '../../commands/scripts/cursors.ts'
 import type { FactsOf } from '../../errors.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
@@ -21,6 +22,8 @@ export interface ThreadData {
 export interface ThreadRequest {
   readonly view: ViewSource
   readonly job: PackedJob
+  /** A scan may continue in another thread. */
+  readonly positions: KnownPositions
 }
 
 export type RunOutcome =
@@ -32,7 +35,12 @@ export type RunOutcome =
 export type ThreadReply =
   | { readonly kind: 'started' }
   /** `isLarge` means that the run has left much garbage, which only the thread's exit returns to the system. */
-  | { readonly kind: 'ended'; readonly outcome: RunOutcome; readonly isLarge: boolean }
+  | {
+      readonly kind: 'ended'
+      readonly outcome: RunOutcome
+      readonly isLarge: boolean
+      readonly positions: KnownPositions
+    }
 
 /** Cloning would copy the whole buffer behind each argument, and would take seconds for a million of them. */
 export interface PackedJob {

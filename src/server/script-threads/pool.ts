@@ -8,6 +8,7 @@
  */
 import { type Effects, isReadJob } from '../../commands/effects/job.ts'
 import { nameOfWrite } from '../../commands/effects/packed-write.ts'
+import { recentPositions } from '../../commands/scripts/cursors.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
 import { atomic } from '../../commands/server/atomic.ts'
 import { exec } from '../../commands/server/exec.ts'
@@ -131,7 +132,7 @@ export class ThreadPool implements ScriptThreads {
     this.limitTime(task, poolLimits.startMsMax)
     const run = async (view: ViewSource, onOpen = () => {}): Promise<RunOutcome> => {
       if (!this.tasks.has(task)) return { kind: 'stopped' }
-      return await thread.run({ view, job: packJob(job) }, () => {
+      return await thread.run({ view, job: packJob(job), positions: recentPositions() }, () => {
         onOpen()
         this.limitTime(task, timeoutMs)
       })

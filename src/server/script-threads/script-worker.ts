@@ -3,6 +3,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { parentPort, workerData } from 'node:worker_threads'
 import { runLongJob } from '../../commands/effects/long-job.ts'
+import { recentPositions, rememberPositions } from '../../commands/scripts/cursors.ts'
 import { commands } from '../../commands/table.ts'
 import { isError } from '../../errors.ts'
 import { ViewReader } from '../../storage/state/lmdb/read-view.ts'
@@ -47,8 +48,12 @@ function run({ view, job }: ThreadRequest, supervisor: ThreadSupervisor): RunOut
 port.on('message', (request: ThreadRequest | null) => {
   if (request === null) return port.close()
   const supervisor = new ThreadSupervisor(data, controls, restingBytes)
+  rememberPositions(request.positions)
   const outcome = run(request, supervisor)
   const isLarge = supervisor.peakBytes > largeShare * data.memoryBytesMax
   const buffers = outcome.kind === 'done' ? transferable(outcome.effects.changes, outcome.effects.result) : []
-  port.postMessage({ kind: 'ended', outcome, isLarge } satisfies ThreadReply, buffers)
+  port.postMessage(
+    { kind: 'ended', outcome, isLarge, positions: recentPositions() } satisfies ThreadReply,
+    buffers,
+  )
 })

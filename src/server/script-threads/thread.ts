@@ -1,5 +1,6 @@
 /** The main thread's handle on one script thread. The thread starts with the first run, and exits when it has been idle. */
 import type { Worker } from 'node:worker_threads'
+import { rememberPositions } from '../../commands/scripts/cursors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { startThread } from '../../lib/thread.ts'
 import {
@@ -128,6 +129,7 @@ export class ScriptThread {
       onStart()
       return
     }
+    rememberPositions(reply.positions)
     // After a fault, nothing is known about the thread's state.
     if (reply.isLarge || reply.outcome.kind === 'fault') this.retire()
     resolve(reply.outcome)

@@ -48,8 +48,7 @@ export class ScriptedNode implements RedisTarget {
       shardCount: () => this.shards.length,
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
       execute: async (call, run) => run?.() ?? this.route(call),
-      // Transactions need a cluster: see test/wire/resp/scripts.integration.test.ts.
-      interact: (_: Interaction): Promise<CallResult> => Promise.reject(scriptError('ACROSS shards')),
+      interact: interaction => this.interact(interaction),
       noteBusy: () => {},
       kill: () => Promise.reject(scriptError('NOTBUSY No scripts in execution right now.')),
       channels: {
@@ -118,7 +117,12 @@ export class ScriptedNode implements RedisTarget {
     return { reply: step, revision: 0, lagMs: 0 }
   }
 
-  private runOn(shard: Shard, command: Command, call: Call): Reply {
+  /** test/node/scripts/coordinating-node.ts has transactions. */
+  protected interact(_: Interaction): Promise<CallResult> {
+    return Promise.reject(scriptError('ACROSS shards'))
+  }
+
+  protected runOn(shard: Shard, command: Command, call: Call): Reply {
     const { args, session, database = 0 } = call
     if (command.access === 'read') {
       const result = shard.machine.read(command, args, { wallNowMs: shard.nowMs, database })

@@ -229,7 +229,7 @@ describe('scripts on three nodes', () => {
     ])
     assert.match(String(endless.status === 'rejected' && endless.reason), /nothing was changed/)
     assert.deepEqual(next, { status: 'fulfilled', value: ['kept', 'kept'] })
-    await assert.rejects(nodes[0].eval("return redis.call('keys', '*')", 0), /select a database/)
+    await assert.rejects(nodes[0].eval("return redis.call('dbsize')", 0), /select a database/)
   })
 
   it('across shards take effect in the order of a pipeline, among scripts in one shard', async () => {
