@@ -17,6 +17,7 @@ interface Block {
   readonly view: DataView
   /** lmdb-js writes the range [start, end) of a value that has these fields. They count from the start of the buffer. */
   readonly value: Bytes & { start: number; end: number }
+  unwrittenRows: number
 }
 
 export class RowUpdate {
@@ -34,6 +35,7 @@ export class RowUpdate {
       bytes: new Uint8Array(buffer, byteOffset, length),
       view: new DataView(buffer, byteOffset, length),
       value: Object.assign(new Uint8Array(buffer), { start: 0, end: 0 }),
+      unwrittenRows: 0,
     }))
     const { blocks } = this
     for (const [number, { bytes, view }] of blocks.entries())
@@ -46,6 +48,7 @@ export class RowUpdate {
         if (keyEnd === keyAt || keyEnd - keyAt > keyBytesMax || at > bytes.length)
           throw fail('invalid row length')
         rows.push(number, keyAt, keyEnd)
+        blocks[number]!.unwrittenRows++
       }
     this.length = rows.length / 3
     this.order = new Uint32Array(this.length).map((_, i) => 3 * i)
@@ -69,8 +72,11 @@ export class RowUpdate {
     return latin1Of(this.blocks[rows[row]!]!.bytes, rows[row + 1]!, rows[row + 2]!)
   }
 
-  /** Must be called in a write transaction. It computes each checksum, and stores it in the block with the salt. */
-  write(root: Root, name: string, salt: number, digest: RowDigest): void {
+  /**
+   * Must be called in a write transaction. It computes each checksum, and stores it in the block with the salt. `onWritten` gets
+   * each block as soon as LMDB has copied its rows.
+   */
+  write(root: Root, name: string, salt: number, digest: RowDigest, onWritten?: (block: Bytes) => void): void {
     const { blocks, rows, order } = this
     const writeKey = (row: number, target: Bytes, position: number) => {
       const { bytes } = blocks[rows[row]!]!
@@ -84,7 +90,8 @@ export class RowUpdate {
     for (let position = 0; position < order.length; position++) {
       ahead.update(this, position)
       const row = order[position]!
-      const { view, value } = blocks[rows[row]!]!
+      const block = blocks[rows[row]!]!
+      const { view, value } = block
       const keyAt = rows[row + 1]!
       const keyEnd = rows[row + 2]!
       const valueLength = view.getUint32(keyAt - 4, true)
@@ -93,15 +100,16 @@ export class RowUpdate {
       if (old !== undefined) digest.remove((storedChecksum(old, 0) ^ salt) >>> 0)
       if (valueLength === tombstone) {
         if (old !== undefined) void database.remove(row)
-        continue
+      } else {
+        const end = keyEnd + checksumBytes + valueLength
+        const checksum = packedChecksum(view, keyAt, keyEnd, end)
+        view.setUint32(keyEnd, checksum ^ salt, true)
+        value.start = view.byteOffset + keyEnd
+        value.end = view.byteOffset + end
+        void database.put(row, value)
+        digest.add(checksum)
       }
-      const end = keyEnd + checksumBytes + valueLength
-      const checksum = packedChecksum(view, keyAt, keyEnd, end)
-      view.setUint32(keyEnd, checksum ^ salt, true)
-      value.start = view.byteOffset + keyEnd
-      value.end = view.byteOffset + end
-      void database.put(row, value)
-      digest.add(checksum)
+      if (--block.unwrittenRows === 0) onWritten?.(block.bytes)
     }
   }
 }

@@ -101,11 +101,11 @@ class Writer {
       const edition = before?.edition ?? 1
       const digest = new RowDigest(before)
       this.retained.save(replica, edition, packed)
-      update.write(this.root, rowsName(replica, edition), rowSalt(replica, edition), digest)
+      // This thread creates too little garbage to collect the blocks soon, and the transaction holds their rows again.
+      const free = (block: Uint8Array) => dispose(disposable(block))
+      update.write(this.root, rowsName(replica, edition), rowSalt(replica, edition), digest, free)
       this.flip(replica, meta, edition, digest)
     })
-    // This thread creates too little garbage to collect them soon.
-    for (const block of packed) dispose(disposable(block))
   }
 
   retain(replica: number, id: number): CheckpointRecord {
