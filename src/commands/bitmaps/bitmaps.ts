@@ -140,14 +140,20 @@ const bitop = write({
   run(keyspace, args) {
     const name = nameOf(args)
     const combine = operations[name]!
-    const [first, ...others] = args.slice(2).map(key => stringAt(keyspace, key))
-    const length = Math.max(first!.length, ...others.map(({ length }) => length))
-    const result = new Uint8Array(length)
-    for (let i = 0; i < length; i++) {
-      const byte = first![i] ?? 0
-      result[i] =
-        name === 'NOT' ? combine(byte, 0) : others.reduce((sum, other) => combine(sum, other[i] ?? 0), byte)
+    let result = new Uint8Array(stringAt(keyspace, args[2]!))
+    if (name === 'NOT') for (let i = 0; i < result.length; i++) result[i] = combine(result[i]!, 0)
+    // Only one source is in memory at a time.
+    for (const key of args.slice(3)) {
+      const source = stringAt(keyspace, key)
+      if (source.length > result.length) {
+        const longer = new Uint8Array(source.length)
+        longer.set(result)
+        result = longer
+      }
+      for (let i = 0; i < source.length; i++) result[i] = combine(result[i]!, source[i]!)
+      if (name === 'AND') result.fill(0, source.length)
     }
+    const { length } = result
     if (length === 0) keyspace.deleteKey(args[1]!)
     else keyspace.putString(args[1]!, result, null)
     return count(length)

@@ -1,13 +1,14 @@
 /** Commands for the expiry of hash fields. Each reply has one item per field argument, as in Redis. */
 import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { changedBytesMaxOf, WriteTooLarge } from '../../keyspace/rows/write-size.ts'
+import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Reply, read, write } from '../command.ts'
 import { removal, removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
 import { expiryUnits, readAbsoluteMs, type TimeUnit } from '../shared/expiry.ts'
 import { integerBytes } from '../shared/integer.ts'
-import { count, valueList } from '../shared/replies.ts'
+import { count, valueList, valuesFor } from '../shared/replies.ts'
 import {
   checkConditionalFields,
   type FieldArguments,
@@ -41,12 +42,19 @@ function setExpiries(
   const { hashes } = keyspace
   const isOver = keyspace.keys.isExpired(wantedMs)
   const changed = new Map<string, readonly [field: Bytes, value: Bytes]>()
-  const results = hashes.rows(key, fields).map((row, i) => {
-    const name = toLatin1(fields[i]!)
+  const rowOf = hashes.rowsIn(key)
+  const bytesMax = changedBytesMaxOf(keyspace.level)
+  let bytes = 0
+  const results = fields.map(field => {
+    const row = rowOf(field)
+    const name = toLatin1(field)
     const isRepeated = changed.has(name)
     if (row === undefined || (isRepeated && isOver)) return result.missing
     if (!isMet(isRepeated ? wantedMs : row.expiresAtMs)) return result.unmet
-    changed.set(name, [fields[i]!, row.value])
+    // The values are held here before they reach the write buffer and its limit.
+    if (!isOver && !isRepeated) bytes += row.value.length
+    if (bytesMax !== null && bytes > bytesMax) throw new WriteTooLarge(bytes, bytesMax)
+    changed.set(name, [field, isOver ? emptyBytes : row.value])
     return isOver ? result.deleted : result.changed
   })
   const pairs = [...changed.values()]
@@ -123,7 +131,10 @@ function expiryQuery(name: string, unit: TimeUnit): Command {
     since: 4,
     check: args => void onlyFields(args),
     run(keyspace, args) {
-      const times = keyspace.hashes.rows(args[0]!, onlyFields(args)).map(row => {
+      const fields = onlyFields(args)
+      const rowOf = keyspace.hashes.rowsIn(args[0]!)
+      const times = fields.map(field => {
+        const row = rowOf(field)
         if (row === undefined) return result.missing
         if (row.expiresAtMs === null) return result.noExpiry
         const ms = unit.isRelative ? Math.max(0, row.expiresAtMs - keyspace.nowMs) : row.expiresAtMs
@@ -154,8 +165,10 @@ const hpersist = write({
 /** Returns the values of fields that are about to be deleted. Only the first mention of a field gets its value. */
 function takenValues(keyspace: Keyspace, key: Bytes, fields: readonly Bytes[]): Reply {
   const seen = new Set<string>()
-  const values = keyspace.hashes.get(key, fields).map((value, i) => {
-    const name = toLatin1(fields[i]!)
+  const find = keyspace.hashes.valuesIn(key)
+  const values = valuesFor(fields, field => {
+    const value = find(field)
+    const name = toLatin1(field)
     if (seen.has(name)) return undefined
     seen.add(name)
     return value
@@ -219,7 +232,7 @@ const hgetex = write({
     const wantedMs = expiryIn(args, parsed)
     const reply = keyspace.keys.isExpired(wantedMs)
       ? takenValues(keyspace, key, fields)
-      : valueList(keyspace.hashes.get(key, fields), hint)
+      : valueList(valuesFor(fields, keyspace.hashes.valuesIn(key)), hint)
     if (wantedMs !== null) setExpiries(keyspace, key, fields, wantedMs, () => true)
     else if (options.has('PERSIST')) setExpiries(keyspace, key, fields, null, hasExpiry)
     return reply
@@ -253,7 +266,8 @@ const hsetex = write({
     const { options } = parsed
     const fields = parsed.fields.filter((_, i) => i % 2 === 0)
     if (options.has('FNX') || options.has('FXX')) {
-      const existing = hashes.get(key, fields).filter(value => value !== undefined).length
+      const rowOf = hashes.rowsIn(key)
+      const existing = fields.filter(field => rowOf(field) !== undefined).length
       if (existing !== (options.has('FNX') ? 0 : fields.length)) return count(0)
     }
     const wantedMs = expiryIn(args, parsed)

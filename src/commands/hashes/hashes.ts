@@ -10,7 +10,7 @@ import { addFloat, readFloat } from '../shared/float.ts'
 import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
 import { elementScan } from '../shared/paging.ts'
 import { checkChoice, readFittingChoice } from '../shared/random-choice.ts'
-import { count, done, listOf, rowList, valueList, valueOrNil } from '../shared/replies.ts'
+import { count, done, listOf, rowList, valueList, valueOrNil, valuesFor } from '../shared/replies.ts'
 import { fieldExpiryCommands } from './field-expiry.ts'
 import { hset } from './hset.ts'
 
@@ -39,7 +39,7 @@ const hget = read({
   run(keyspace, [key, ...fields]) {
     if (fields.length === 1) return valueOrNil(keyspace.hashes.get(key!, fields)[0])
     return listOf(
-      keyspace.hashes.get(key!, fields),
+      valuesFor(fields, keyspace.hashes.valuesIn(key!), keyspace.keys.limits),
       (value, i) => (value === undefined ? { key: fields[i]! } : { key: fields[i]!, value }),
       'ask for fewer fields at once',
       keyspace.keys.limits,
@@ -55,7 +55,11 @@ const hmget = read({
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'array' },
   names: args => args.slice(1),
   run: (keyspace, [key, ...fields]) =>
-    valueList(keyspace.hashes.get(key!, fields), 'ask for fewer fields at once', keyspace.keys.limits),
+    valueList(
+      valuesFor(fields, keyspace.hashes.valuesIn(key!), keyspace.keys.limits),
+      'ask for fewer fields at once',
+      keyspace.keys.limits,
+    ),
 })
 
 const hdel = write({

@@ -58,6 +58,24 @@ export function valueList(values: Iterable<Bytes | undefined>, hint: string, lim
   return listOf(values, value => (value === undefined ? {} : { value }), hint, limit)
 }
 
+/**
+ * Looks up the values for a list, and retains none after the one that makes it too long. The others are still looked up, because
+ * the result of an entry depends on the keys that it accesses.
+ */
+export function valuesFor(
+  names: readonly Bytes[],
+  find: (name: Bytes) => Bytes | undefined,
+  { replyBytesMax }: ReplyLimit = limits,
+): (Bytes | undefined)[] {
+  let bytes = 0
+  return names.map(name => {
+    const value = find(name)
+    if (value === undefined || bytes > replyBytesMax) return undefined
+    bytes += value.length
+    return value
+  })
+}
+
 /** A list of the keys, the values or both of a cursor. Throws REPLY_TOO_LARGE. */
 export function rowList(cursor: Cursor, holds: SlicedList['holds'], hint: string, limit?: ReplyLimit): Reply {
   const budget = new ReplyBudget(hint, limit)

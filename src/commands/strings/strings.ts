@@ -1,7 +1,7 @@
 /** String commands. SET and LCS have their own files. */
 
 import { RoundhouseError } from '../../errors.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, onHeapBytesMax, toLatin1, withoutExcess } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
 import { rejectFloat, rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/errors.ts'
@@ -17,7 +17,7 @@ import { addFloat, readFloat } from '../shared/float.ts'
 import { increment } from '../shared/increment.ts'
 import { int64Min, integerBytes, parseAmount } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
+import { count, done, nil, valueList, valueOrNil, valuesFor } from '../shared/replies.ts'
 import { mergeItems } from '../shared/scatter.ts'
 import { setWithExpiry } from '../shared/set-with-expiry.ts'
 import { lcs } from './lcs.ts'
@@ -84,7 +84,7 @@ const mget = read({
   gather: mergeItems,
   run: (keyspace, keys) =>
     valueList(
-      keys.map(key => keyspace.getIfString(key)),
+      valuesFor(keys, key => keyspace.getIfString(key), keyspace.keys.limits),
       'ask for fewer keys at once',
       keyspace.keys.limits,
     ),
@@ -250,7 +250,9 @@ const getrange = read({
     const from = Math.max(0, start < 0 ? length + start : start)
     // As in Redis, an end before the string means its first byte, unless both offsets are negative and reversed.
     const to = start < 0 && end < 0 && start > end ? 0 : Math.max(0, end < 0 ? length + end : end) + 1
-    return { kind: 'value', value: string.read(from, to) }
+    const value = string.read(from, to)
+    // A transaction holds its replies until it ends, so a part must not keep a long string in memory.
+    return { kind: 'value', value: value.length > onHeapBytesMax ? withoutExcess(value) : value }
   },
 })
 

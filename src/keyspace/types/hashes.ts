@@ -17,18 +17,24 @@ export class Hashes {
     this.forms = new Forms(keys, hashForms)
   }
 
-  /** Returns the values of `fields`, in the same order. Throws WRONG_TYPE. */
+  /** Returns the values of a few fields, in the same order. Throws WRONG_TYPE. */
   get(key: Bytes, fields: readonly Bytes[]): (Bytes | undefined)[] {
-    return this.rows(key, fields).map(row => row?.value)
+    return fields.map(this.valuesIn(key))
   }
 
-  /** Like `get`, but with each field's expiry. */
-  rows(key: Bytes, fields: readonly Bytes[]): (FieldRow | undefined)[] {
+  /** Returns a lookup of live fields, so that its caller need not hold all values. It is valid until a write. Throws WRONG_TYPE. */
+  valuesIn(key: Bytes): (field: Bytes) => Bytes | undefined {
+    const rowOf = this.rowsIn(key)
+    return field => rowOf(field)?.value
+  }
+
+  /** Like `valuesIn`, but with each field's expiry. */
+  rowsIn(key: Bytes): (field: Bytes) => FieldRow | undefined {
     const hash = this.forms.find(toLatin1(key))
-    return fields.map(field => {
+    return field => {
       const row = hash?.get(field)
       return row === undefined || this.keys.isExpired(row.expiresAtMs) ? undefined : row
-    })
+    }
   }
 
   /**
