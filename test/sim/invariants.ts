@@ -441,7 +441,8 @@ export class Invariants extends Ledgers {
       this.violated(
         `${node}: replica ${replica.id} applied ${appliedIndex}, durable are ${ledger.durableLast}`,
       )
-    const digest = replica.isInstalling || replica.isPartial ? undefined : rowsDigestOf(replica)
+    const digest =
+      replica.isInstalling || replica.isPartial || replica.isSplit ? undefined : rowsDigestOf(replica)
     if (digest === undefined) return
     if (ledger.seenApplied === -1 && appliedIndex < group.commit && appliedIndex > 1)
       this.coverage.see('replayed')

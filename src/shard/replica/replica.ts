@@ -231,6 +231,11 @@ export class Replica {
     return this.phase.kind === 'partlyApplied'
   }
 
+  /** Whether the rows also have the first writes of the entry after `appliedIndex` (commands/machine/split-batch.ts). */
+  get isSplit(): boolean {
+    return this.machine.isSplit
+  }
+
   /** Reads the local rows, however stale. For callers that must not wait for a leader. */
   peek(command: Command, args: readonly Uint8Array[]): Reply | null {
     if (this.rules.read !== 'go') return null
@@ -485,7 +490,7 @@ export class Replica {
       return
     }
     if (this.isPartial) this.advance({ kind: 'applyCompleted' })
-    if (entry.kind === 'normal' && this.machine.isSplit) {
+    if (entry.kind === 'normal' && this.isSplit) {
       this.sharingWrites += results.length
       this.writes.appliedFirst(entry, results)
       return
@@ -578,7 +583,7 @@ export class Replica {
     this.staleReads.applied(this.appliedIndex)
     // The snapshot covers these entries but does not reveal the outcome of their writes. It may have the first writes
     // of one more, whose callers would otherwise get the results of the others.
-    this.writes.abandonUpTo(meta.index + Number(this.machine.isSplit), 'a snapshot replaced the entry')
+    this.writes.abandonUpTo(meta.index + Number(this.isSplit), 'a snapshot replaced the entry')
   }
 
   /** Whether it has applied anything that its last checkpoint lacks. That may be only the start of a batch. */
@@ -596,7 +601,7 @@ export class Replica {
     assert(!this.machine.isPartial, 'a checkpoint of a partly applied entry')
     // Without its sessions, a checkpoint would let a retried write apply again after a restart or in a snapshot.
     this.machine.flush()
-    if (this.machine.isSplit) this.marks.overtake(this.appliedIndex)
+    if (this.isSplit) this.marks.overtake(this.appliedIndex)
     return this.checkpointMetaAt({ index: this.appliedIndex, term: this.appliedTerm })
   }
 
