@@ -168,4 +168,6 @@ export const featureLevels = {
   scriptCursors: 10,
   /** Size limits of databases, and eviction. */
   databaseLimits: 10,
+  /** A piece carries the elements that one replica has drawn for it (TXN.DRAW). */
+  givenDraws: 10,
 } as const

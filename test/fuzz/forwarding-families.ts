@@ -1,6 +1,8 @@
 /** Fuzzes the batches of calls that nodes forward to each other, and their outcomes. */
 import assert from 'node:assert/strict'
 import { type Outcome, withReport, writeCall } from '../../src/commands/machine/call-codec.ts'
+import { decodeDraw, decodeDrawn, drawnReply, encodeDraw } from '../../src/commands/transactions/messages.ts'
+import { emptyPiece } from '../../src/commands/transactions/piece.ts'
 import { type ErrorCode, RoundhouseError } from '../../src/errors.ts'
 import { ByteWriter } from '../../src/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
@@ -50,6 +52,21 @@ function packed(write: (message: PackedWriter) => void): Bytes {
 }
 
 export const forwardingFamilies: readonly Family[] = [
+  family(
+    'drawn-pieces',
+    () =>
+      encodeDraw({
+        ...emptyPiece,
+        level: 10,
+        operations: [{ command: 'SPOP', args: [key], position: 1, drawn: ['a', ''] }],
+      })[0]!,
+    bytes => decodeDraw([bytes]),
+  ),
+  family(
+    'drawn-names',
+    () => (drawnReply([['a', 'bc'], []]) as { value: Bytes }).value,
+    value => decodeDrawn({ kind: 'value', value }),
+  ),
   family(
     'forwarded-calls',
     () => packed(message => calls.map((call, id) => message.call(id, 5_000, call))),

@@ -5,6 +5,13 @@ const participant = 'src/commands/transactions/participant.ts'
 
 const all: readonly Mutation[] = [
   {
+    name: 'piece-samples',
+    reason: 'Each run of a piece draws for itself, so SPOP removes other members than it has returned.',
+    file: 'src/commands/transactions/piece.ts',
+    find: "{ kind: 'given', rowNames: operation.drawn ?? [] }",
+    replace: "{ kind: 'sample' }",
+  },
+  {
     name: 'read-ignores-locks',
     reason: 'A read does not wait for a locked key, and misses a transaction that was acknowledged.',
     file: 'src/keyspace/transactions/locks.ts',

@@ -7,6 +7,7 @@ import { runToEnd } from '../../lib/pausable.ts'
 import { type Command, read, write } from '../command.ts'
 import {
   decodeCommit,
+  decodeDraw,
   decodeFinish,
   decodeIds,
   decodePrepare,
@@ -75,6 +76,15 @@ export const readPiece = read({
   run: (keyspace, args) => participantOf(keyspace).read(decodeRead(args)),
 })
 
+export const draw = read({
+  ...step,
+  name: 'TXN.DRAW',
+  summary: 'Chooses the random elements for a piece of a transaction',
+  since: featureLevels.givenDraws,
+  mayBeAtomic: false,
+  run: (keyspace, args) => participantOf(keyspace).draw(decodeDraw(args)),
+})
+
 export const list = read({
   ...step,
   name: 'TXN.LIST',
@@ -83,7 +93,7 @@ export const list = read({
   run: keyspace => ({ kind: 'value', value: encodeIds(participantOf(keyspace).locks.holders.keys())[0]! }),
 })
 
-const steps: readonly Command[] = [prepare, commit, finish, resolve, forget, readPiece, list]
+const steps: readonly Command[] = [prepare, commit, finish, resolve, forget, readPiece, draw, list]
 
 export const stepsByName: ReadonlyMap<string, Command> = new Map(steps.map(each => [each.name, each]))
 

@@ -19,7 +19,7 @@ import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { rejectionIn } from '../server/exec.ts'
-import { decodeReplies, type Piece, readPiece, writePiece } from './piece.ts'
+import { decodeReplies, type Piece, readNames, readPiece, writeNames, writePiece } from './piece.ts'
 
 export interface PieceRequest {
   readonly id: string
@@ -172,6 +172,14 @@ export function decodeRead(args: readonly Bytes[]): Read {
   )
 }
 
+export function encodeDraw(piece: Piece): Bytes[] {
+  const writer = new ByteWriter()
+  writePiece(writer, piece)
+  return [writer.finish(transactionArena)]
+}
+
+export const decodeDraw = (args: readonly Bytes[]): Piece => decode(args, readPiece)
+
 export function encodeFinish({ id, verdict, revision }: Finish): Bytes[] {
   const writer = new ByteWriter()
   writer.latin1(id)
@@ -224,6 +232,20 @@ export function readResponse(
   const numbers = new Array<number>(count)
   for (let i = 0; i < count; i++) numbers[i] = reader.varint()
   return { numbers, bytes: reader.raw(reader.remaining) }
+}
+
+/** The reply of TXN.DRAW has a list of names for each operation. */
+export function drawnReply(lists: readonly (readonly string[])[]): Reply {
+  const writer = new ByteWriter()
+  writer.varint(lists.length)
+  for (const names of lists) writeNames(writer, names)
+  return { kind: 'value', value: writer.finish() }
+}
+
+export function decodeDrawn(reply: Reply): string[][] {
+  return decode(reply.kind === 'value' ? [reply.value] : [], reader =>
+    Array.from({ length: reader.count() }, () => readNames(reader)),
+  )
 }
 
 const committedMark = 'committed '

@@ -25,10 +25,19 @@ import type { CommandTable, Reply } from '../command.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { rejectedReply } from '../server/exec.ts'
 import { done } from '../shared/replies.ts'
-import { type Commit, committedReply, type Finish, type Prepare, type Read, responseOf } from './messages.ts'
+import {
+  type Commit,
+  committedReply,
+  drawnReply,
+  type Finish,
+  type Prepare,
+  type Read,
+  responseOf,
+} from './messages.ts'
 import {
   addLock,
   encodeReplies,
+  hasDrawn,
   isRejection,
   isWriting,
   type Piece,
@@ -226,6 +235,20 @@ export class Participant {
     } catch (error) {
       return replyOf(error)
     }
+  }
+
+  /** Responds with names for the draws that have none. It ignores locks, because no client sees them before a piece has checked them. */
+  draw(given: Piece): Reply {
+    const piece = { ...this.timed(given, 0), isIndependent: true }
+    const runner = this.dryRunner()
+    const lists = piece.operations.map(operation => {
+      const isOpen = this.table.get(operation.command)?.draws === true && !hasDrawn(operation)
+      const drawn = isOpen ? runner.draw(piece, operation) : []
+      if (operation !== piece.operations.at(-1))
+        runner.run(piece, isOpen ? { ...operation, drawn } : operation)
+      return drawn
+    })
+    return drawnReply(lists)
   }
 
   /** Returns the writes of a prepared piece that has some. */

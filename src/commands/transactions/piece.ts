@@ -1,5 +1,6 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
+import { bySeed, type DrawMethod } from '../../keyspace/draw-method.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits, limitsOf } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
@@ -32,9 +33,10 @@ import { partitionOf } from '../shared/stream-arguments.ts'
  *
  * ```
  *  varint time · varint seed · flags(1) · [varint level] · varint count · each: varint position · sized command ·
- *  varint count · each argument sized
+ *  varint count · each argument sized · [varint count · each drawn name sized]
  *
- *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial
+ *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial;
+ *         bit 3: the operations have drawn names
  * ```
  */
 export interface Piece {
@@ -54,6 +56,20 @@ export interface Piece {
 export interface PieceOperation extends Operation {
   /** The operation's index in the whole transaction. */
   readonly position: number
+  /** The row names of the elements that one replica has drawn for it (node/transactions/draws.ts). */
+  readonly drawn?: readonly string[]
+}
+
+/** Whether the command needs `drawn` in a piece of this level. */
+export const isDraw = ({ draws }: Command, level: number): boolean =>
+  draws === true && level >= featureLevels.givenDraws
+
+/** Approximate. */
+export function bytesOfOperation({ args, drawn }: Omit<PieceOperation, 'position'>): number {
+  let bytes = 0
+  for (const { length } of args) bytes += length + 2
+  if (drawn !== undefined) for (const { length } of drawn) bytes += length + 2
+  return bytes
 }
 
 export const emptyPiece: Piece = {
@@ -67,6 +83,7 @@ export const emptyPiece: Piece = {
 const flagIndependent = 1
 const flagLevel = 2
 const flagTried = 4
+const flagDrawn = 8
 
 export function writePiece(
   writer: ByteWriter,
@@ -75,15 +92,29 @@ export function writePiece(
   writer.varint(timeMs)
   writer.varint(seed)
   const levelFlags = level > featureLevels.transactions ? flagLevel | (isTried === true ? flagTried : 0) : 0
-  writer.byte((isIndependent ? flagIndependent : 0) | levelFlags)
+  const hasNames = operations.some(hasDrawn)
+  writer.byte((isIndependent ? flagIndependent : 0) | levelFlags | (hasNames ? flagDrawn : 0))
   if (levelFlags !== 0) writer.varint(level)
   writer.varint(operations.length)
-  for (const { position, command, args } of operations) {
+  for (const { position, command, args, drawn } of operations) {
     writer.varint(position)
     writer.sizedLatin1(command)
     writer.varint(args.length)
     for (const arg of args) writer.sized(arg)
+    if (hasNames) writeNames(writer, drawn ?? [])
   }
+}
+
+export const hasDrawn = ({ drawn }: PieceOperation): boolean => drawn !== undefined && drawn.length > 0
+
+export function writeNames(writer: ByteWriter, names: readonly string[]): void {
+  writer.varint(names.length)
+  for (const name of names) writer.sizedLatin1(name)
+}
+
+/** Throws Malformed. */
+export function readNames(reader: ByteReader): string[] {
+  return Array.from({ length: reader.count() }, () => toLatin1(reader.sized()))
 }
 
 /** Throws Malformed. */
@@ -98,7 +129,10 @@ export function readPiece(reader: ByteReader): Piece {
     const command = reader.name()
     const args = new Array<Bytes>(reader.count())
     for (let i = 0; i < args.length; i++) args[i] = reader.sized()
-    operations[at] = { position, command, args }
+    operations[at] =
+      (flags & flagDrawn) === 0
+        ? { position, command, args }
+        : { position, command, args, drawn: readNames(reader) }
   }
   const isIndependent = (flags & flagIndependent) !== 0
   return { timeMs, seed, level, isIndependent, isTried: (flags & flagTried) !== 0, operations }
@@ -227,12 +261,33 @@ export class PieceRunner {
     return true
   }
 
-  run(piece: Omit<Piece, 'operations'>, operation: PieceOperation, meter: RowMeter | null = null): Reply {
+  /** Samples the names for a draw, and changes nothing. The result differs between replicas, so no entry may call this. */
+  draw(piece: Omit<Piece, 'operations'>, operation: PieceOperation): readonly string[] {
+    let drawn: readonly string[] = []
+    const onDrawn = (names: readonly string[]) => {
+      drawn = names
+    }
+    const before = this.rows.savepoint()
+    try {
+      this.run(piece, operation, null, { kind: 'sample', onDrawn })
+      return drawn
+    } finally {
+      this.rows.rollBack(before)
+      this.rows.release(before)
+    }
+  }
+
+  run(
+    piece: Omit<Piece, 'operations'>,
+    operation: PieceOperation,
+    meter: RowMeter | null = null,
+    sampling: DrawMethod | null = null,
+  ): Reply {
     const command = this.table.get(operation.command)
     if (command === undefined)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
     const { keys } = this.keyspace
-    const { logNowMs, level, onAccess, limits: entryLimits } = keys
+    const { logNowMs, level, onAccess, drawMethod, limits: entryLimits } = keys
     const isExclusive = isWriting(command)
     // The timestamps of a partition's records must never decrease, and they are in no reply.
     if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
@@ -242,6 +297,9 @@ export class PieceRunner {
     // Each operation has its own seed, so that omitting the reads does not change the writes.
     const random = new Prng(piece.seed + operation.position)
     keys.useRandom(random)
+    keys.drawMethod = isDraw(command, piece.level)
+      ? (sampling ?? { kind: 'given', rowNames: operation.drawn ?? [] })
+      : bySeed
     keys.onAccess = key => this.access(key, isExclusive)
     const savepoint = this.rows.savepoint()
     this.rows.meter = meter
@@ -267,6 +325,7 @@ export class PieceRunner {
       this.rows.meter = this.rows.bytesMax = null
       keys.logNowMs = logNowMs
       keys.level = level
+      keys.drawMethod = drawMethod
       keys.limits = entryLimits
       keys.expiryObserver = null
       keys.onAccess = onAccess

@@ -26,6 +26,7 @@ import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '.
 import { Admission } from './admission.ts'
 import { AppliedInPart, Attempt, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
 import { Contention, queueKeysOf } from './contention.ts'
+import { withDraws } from './draws.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readRevisions, readSnapshot } from './snapshot.ts'
 import { Rejected, type StepScope, type Steps } from './steps.ts'
@@ -100,7 +101,9 @@ export class Coordinator {
     const { split, isIndependent } = run
     const state = this.progressOf(run)
     try {
-      const replies = await readSnapshot(this.steps, state, this.piecesOf(split, isIndependent))
+      const pieces = this.piecesOf(split, isIndependent)
+      const drawing = withDraws(this.steps, pieces, state)
+      const replies = await readSnapshot(this.steps, state, drawing === null ? pieces : await drawing)
       if (replies === null) {
         this.counters.lockingReads++
         return null
@@ -140,7 +143,9 @@ export class Coordinator {
 
   private async attemptSplit(run: SplitRun, attempt: Attempt): Promise<SplitResult | null> {
     const { split, session, takes } = run
-    const pieces = this.piecesOf(split, run.isIndependent)
+    const planned = this.piecesOf(split, run.isIndependent)
+    const drawing = withDraws(this.steps, planned, attempt.transactionState)
+    const pieces = drawing === null ? planned : await drawing
     const others = pieces.slice(0, -1)
     const frees = this.frees(pieces)
     const unless = run.mayBeScattered === true ? session! : undefined

@@ -4,6 +4,7 @@ import { hasGroup } from '../../commands/redis-streams/xread.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
 import {
   commit,
+  draw,
   finish,
   forget,
   prepare,
@@ -13,6 +14,7 @@ import {
 } from '../../commands/transactions/commands.ts'
 import {
   decodeCommit,
+  decodeDraw,
   decodeFinish,
   decodePrepare,
   decodeRead,
@@ -193,6 +195,8 @@ export class Steps {
     if (isLarge) await this.pause()
     if (command === prepare || command === commit || command === readPiece)
       for (const operation of decode(args).piece.operations) this.check(operation.command, operation.args)
+    if (command === draw)
+      for (const operation of decodeDraw(args).operations) this.check(operation.command, operation.args)
     if (isLarge) await this.pause()
     return this.shards.run({ shard, command, args }, call)
   }

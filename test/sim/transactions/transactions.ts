@@ -10,6 +10,7 @@ import { Calls, oneOf } from './calls.ts'
 import type { CoordinatorFaults } from './coordinators.ts'
 import { ListAppend } from './list-append.ts'
 import { MultiKey } from './multi-key.ts'
+import { Raffle } from './raffle.ts'
 
 /** Short limits let deadlines pass while coordinators are still at work. Safety must not depend on their order. */
 export const timeLimits = {
@@ -44,13 +45,13 @@ export class Transactions {
   constructor(cluster: SimCluster, coordinators: CoordinatorFaults, violated: (text: string) => void) {
     const { random } = cluster.world
     this.calls = new Calls(cluster, coordinators, 0, violated)
-    const [lists, bank, multiKey] = workloadsOf(this.calls)
-    this.inDatabase0 = [lists, bank, multiKey]
+    const [lists, bank, multiKey, raffle] = workloadsOf(this.calls)
+    this.inDatabase0 = [lists, bank, multiKey, raffle]
     // Other workloads use the databases below 3.
     this.inOtherDatabase = workloadsOf(new Calls(cluster, coordinators, 3 + random.below(4), violated))
     this.backups = new BankBackups(this.calls, bank)
     const all = [lists, lists, bank, multiKey, multiKey]
-    this.mix = [...all, ...Array(4).fill(oneOf(random, all))]
+    this.mix = [...all, ...Array(4).fill(oneOf(random, all)), raffle]
   }
 
   act(client: Client): Promise<void> {
@@ -95,4 +96,5 @@ export class Transactions {
   }
 }
 
-const workloadsOf = (calls: Calls) => [new ListAppend(calls), new Bank(calls), new MultiKey(calls)] as const
+const workloadsOf = (calls: Calls) =>
+  [new ListAppend(calls), new Bank(calls), new MultiKey(calls), new Raffle(calls)] as const

@@ -1,6 +1,6 @@
 /** Runs the commands of a trial on this node's replica of a shard, without applying them. */
 import type { Operation } from '../../../commands/machine/envelope.ts'
-import { encodeReplies, isWriting, PieceRunner } from '../../../commands/transactions/piece.ts'
+import { encodeReplies, isDraw, isWriting, PieceRunner } from '../../../commands/transactions/piece.ts'
 import { prefixes } from '../../../keyspace/rows/rows.ts'
 import { type Bytes, equalBytes, latin1Of } from '../../../lib/bytes.ts'
 import type { Replica } from '../../../shard/replica/replica.ts'
@@ -72,7 +72,11 @@ export class LocalShard {
   /** `repeat` must have returned null. */
   run(replica: Replica, { command, args, keys, pair }: ShardRequest, cost: Cost | null): Tried {
     if (this.view === null || !this.isValid(this.view, replica, keys)) this.view = this.viewOf(replica)
-    const operation = { command: command.name, args, position: this.position++ }
+    const call = { command: command.name, args, position: this.position++ }
+    // The cost is that of the run alone, because the work of a sample depends on the replica.
+    const operation = isDraw(command, this.header.level)
+      ? { ...call, drawn: this.view.runner.draw(this.header, call) }
+      : call
     const stepsBefore = cost?.steps ?? 0
     const bytesBefore = cost?.writtenBytes ?? 0
     const reply = this.view.runner.run(this.header, operation, cost?.rows)

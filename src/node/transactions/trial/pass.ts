@@ -9,6 +9,7 @@ import { count, done } from '../../../commands/shared/replies.ts'
 import { keysOf } from '../../../commands/shared/scatter.ts'
 import { parseSpanningCall } from '../../../commands/table.ts'
 import {
+  bytesOfOperation,
   encodeReplies,
   isRejection,
   isWriting,
@@ -51,9 +52,9 @@ export class TrialPiece {
   }
 
   /** Returns its size with a further operation. Throws TOO_LARGE. */
-  bytesWith(args: readonly Bytes[], replyBytes: number): number {
+  bytesWith(operation: Omit<PieceOperation, 'position'>, replyBytes: number): number {
     const { pieceBytesMax: max } = transactionLimits
-    const bytes = args.reduce((sum, { length }) => sum + length + 2, this.bytes + replyBytes + 24)
+    const bytes = this.bytes + bytesOfOperation(operation) + replyBytes + 24
     if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what: 'transaction in one shard', bytes, max })
     return bytes
   }
@@ -179,7 +180,7 @@ export class Pass implements Trial {
     const piece = this.pieces.get(shard) ?? new TrialPiece(sources.headerOf(shard))
     this.pieces.set(shard, piece)
     // A leader would not accept the request either.
-    piece.bytesWith(args, 0)
+    piece.bytesWith(request, 0)
     // If the trial fails, the next one locks the recorded keys. Those must not be keys that only a guess has led to.
     const { isExact } = sources
     // A guard could fail on a stale replica, so only the leader checks it.
@@ -214,7 +215,7 @@ export class Pass implements Trial {
     const { operationsMax } = transactionLimits
     if (++this.operationCount > operationsMax)
       throw invalid('number of commands in a transaction across shards', `at most ${operationsMax}`)
-    piece.bytes = piece.bytesWith(operation.args, reply.length)
+    piece.bytes = piece.bytesWith(operation, reply.length)
     piece.operations.push(operation)
     piece.replies.push(reply)
     this.argumentCount += operation.args.length

@@ -99,11 +99,11 @@ export class RemoteShard {
     return earlier.reverse().filter(isNeeded).reverse()
   }
 
-  /** A reply never changes, or the passes might not converge. */
-  store(lookups: readonly Lookup[], replies: readonly Reply[]): void {
+  /** A reply never changes, or the passes might not converge. `operations` are those that ran, with their drawn names. */
+  store(lookups: readonly Lookup[], operations: readonly PieceOperation[], replies: readonly Reply[]): void {
     for (const [i, lookup] of lookups.entries())
       lookup.tried ??= {
-        operation: lookup.operation,
+        operation: operations[i]!,
         reply: replies[i]!,
         encoded: encodeReplies([replies[i]!]),
         revisionMax: Number.POSITIVE_INFINITY,

@@ -9,6 +9,7 @@ import { decodeReplies, type PieceOperation } from '../../../commands/transactio
 import { hasCode } from '../../../errors.ts'
 import { type Bytes, emptyBytes } from '../../../lib/bytes.ts'
 import type { Replica } from '../../../shard/replica/replica.ts'
+import { drawInShard, hasDraw } from '../draws.ts'
 import { Guesses } from './guesses.ts'
 import type { KeyScan } from './key-scans.ts'
 import { trialLimits } from './limits.ts'
@@ -212,12 +213,19 @@ export class Sources {
     const { round } = this
     const read = async (countMax: number, mayWait: boolean) => {
       const lookups = source.missing(countMax)
-      const operations = lookups.map(({ operation }) => operation)
+      const { steps, state } = this.scope
+      const piece = {
+        ...source.header,
+        operations: lookups.map(({ tried, operation }) => tried?.operation ?? operation),
+      }
+      const operations = hasDraw(piece, steps.options.commands)
+        ? await drawInShard(steps, { shard, piece }, state)
+        : piece.operations
       const { timeMs, replies } = await this.readAtLeader(shard, operations, mayWait)
       // A late response could have a value that is older than a revision from a later round.
       if (round !== this.round) return
       source.header.timeMs = timeMs
-      source.store(lookups, replies)
+      source.store(lookups, operations, replies)
     }
     this.missing.set(shard, async isNeeded => {
       try {
