@@ -166,6 +166,8 @@ export const featureLevels = {
   boundedWrites: 10,
   /** A scan cursor in a script has 14 digits. */
   scriptCursors: 10,
+  /** A forwarded script carries its caller's deadline. */
+  scriptDeadlines: 10,
   /** Size limits of databases, and eviction. */
   databaseLimits: 10,
   /** A piece carries the elements that one replica has drawn for it (TXN.DRAW). */

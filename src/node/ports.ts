@@ -37,6 +37,10 @@ export interface Call {
   readonly kept?: KeptTicket
   /** How long the caller waits, capped by the node's `message_timeout`. */
   readonly timeoutMs: number
+  /** The time left until the caller's own deadline, if it has one. Unlike `timeoutMs`, a busy shard does not extend it. */
+  readonly callerTimeoutMs?: number | undefined
+  /** What is left of that time, on an attempt of a script. The attempt is dropped if it still waits in a queue after it. */
+  readonly startWithinMs?: number | undefined
   readonly signal?: AbortSignal
   /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
   readonly access?: ScriptAccess

@@ -48,6 +48,7 @@ function readFields(bytes: Bytes): CommandRequest | null {
     transfer: undefined,
     shard: undefined,
     database: undefined,
+    startWithinMs: undefined,
   }
   const source = new ByteSource(bytes)
   while (source.at < bytes.length) {

@@ -3,8 +3,8 @@
  *
  * ```
  *  call      flags 1 byte (bit 0: a session follows, bit 1: a shard follows, bit 2: a stale read,
- *            bit 3: a database follows, which needs feature level 4)
- *            [session 16 bytes · varint sequence · varint acked below] [varint shard] [database 1 byte]
+ *            bit 3: a database follows, which needs feature level 4, bit 4: a time to start within follows, which needs level 10)
+ *            [session 16 bytes · varint sequence · varint acked below] [varint shard] [database 1 byte] [varint ms]
  *            sized command · varint count · each argument sized
  *  outcome   0 · varint revision · varint lag ms · reply (reply-codec.ts)
  *            1 · sized code · sized text · sized address of the leader
@@ -31,6 +31,7 @@ export interface CallFields {
   readonly read: 'linearizable' | 'stale'
   readonly shard: number | null
   readonly database?: number | undefined
+  readonly startWithinMs?: number | undefined
 }
 
 export type Outcome =
@@ -65,14 +66,16 @@ const flagSession = 1
 const flagShard = 2
 const flagStale = 4
 const flagDatabase = 8
+const flagStartWithin = 16
 
 export function writeCall(writer: ByteWriter, call: CallFields): void {
-  const { command, args, session, read, shard, database = 0 } = call
+  const { command, args, session, read, shard, database = 0, startWithinMs } = call
   writer.byte(
     (session === null ? 0 : flagSession) |
       (shard === null ? 0 : flagShard) |
       (read === 'stale' ? flagStale : 0) |
-      (database === 0 ? 0 : flagDatabase),
+      (database === 0 ? 0 : flagDatabase) |
+      (startWithinMs === undefined ? 0 : flagStartWithin),
   )
   if (session !== null) {
     writer.raw(session.id)
@@ -81,6 +84,7 @@ export function writeCall(writer: ByteWriter, call: CallFields): void {
   }
   if (shard !== null) writer.varint(shard)
   if (database !== 0) writer.byte(database)
+  if (startWithinMs !== undefined) writer.varint(startWithinMs)
   writer.sizedLatin1(command)
   writer.varint(args.length)
   for (const arg of args) writer.sized(arg)
@@ -92,7 +96,8 @@ export function readCall(
   timeoutMs: number,
 ): CallFields & { readonly forward: false; readonly hops: 1; readonly timeoutMs: number } {
   const flags = reader.byte()
-  if (flags > (flagSession | flagShard | flagStale | flagDatabase)) throw new Malformed(`flags ${flags}`)
+  if (flags > (flagSession | flagShard | flagStale | flagDatabase | flagStartWithin))
+    throw new Malformed(`flags ${flags}`)
   const session =
     (flags & flagSession) === 0
       ? null
@@ -100,6 +105,7 @@ export function readCall(
   if (session?.sequence === 0) throw new Malformed('sequence 0')
   const shard = (flags & flagShard) === 0 ? null : reader.varint()
   const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
+  const startWithinMs = (flags & flagStartWithin) === 0 ? undefined : reader.varint()
   const command = reader.name()
   const count = reader.varint()
   if (count > commandLimits.framedArgumentsMax) throw new Malformed(`${count} arguments`)
@@ -107,6 +113,7 @@ export function readCall(
   while (args.length < count) args.push(reader.sized())
   const read = (flags & flagStale) === 0 ? 'linearizable' : 'stale'
   const call = { command, args, session, read, forward: false, hops: 1, shard, timeoutMs } as const
+  if (startWithinMs !== undefined) return extended(call, { database, startWithinMs })
   return database === 0 ? call : extended(call, { database })
 }
 

@@ -65,7 +65,11 @@ export interface CommandRequest {
    * The database of the keys, from 0 to 15. A node of an earlier release ignores this field, so first run the
    * command DATABASE.CHECK with it, which succeeds only if every node knows it.
    */
-  database?: number | undefined;
+  database?:
+    | number
+    | undefined;
+  /** A script is dropped if it has not started after this time. The deadline of the call has the same effect. */
+  startWithinMs?: number | undefined;
 }
 
 /** Requests bytes of a snapshot from the callee. Each response holds one chunk in `value` and its CRC-32 in `id`. */
@@ -275,6 +279,7 @@ function createBaseCommandRequest(): CommandRequest {
     transfer: undefined,
     shard: undefined,
     database: undefined,
+    startWithinMs: undefined,
   };
 }
 
@@ -330,6 +335,9 @@ export const CommandRequest: MessageFns<CommandRequest> = {
     }
     if (message.database !== undefined) {
       writer.uint32(208).uint32(message.database);
+    }
+    if (message.startWithinMs !== undefined) {
+      writer.uint32(216).uint32(message.startWithinMs);
     }
     return writer;
   },
@@ -459,6 +467,14 @@ export const CommandRequest: MessageFns<CommandRequest> = {
             message.database = reader.uint32();
             continue;
           }
+          case 27: {
+            if (tag !== 216) {
+              break;
+            }
+
+            message.startWithinMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -494,6 +510,7 @@ export const CommandRequest: MessageFns<CommandRequest> = {
       : undefined;
     message.shard = object.shard ?? undefined;
     message.database = object.database ?? undefined;
+    message.startWithinMs = object.startWithinMs ?? undefined;
     return message;
   },
 };

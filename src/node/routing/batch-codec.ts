@@ -29,7 +29,7 @@ export const responseBytesMax = 2 * batchLimits.replyBytes
 
 export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
   const writer = new ByteWriter()
-  for (const { command, args, call, shard, readSession } of batch)
+  for (const { command, args, call, shard, readSession, startLeftMs } of batch)
     writeCall(writer, {
       command: command.name,
       args,
@@ -37,6 +37,7 @@ export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
       session: readSession ?? call.session,
       read: call.read,
       shard,
+      startWithinMs: startLeftMs?.(),
     })
   return writer.finish()
 }

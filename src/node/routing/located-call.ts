@@ -23,6 +23,8 @@ export interface LocatedCall extends Part {
   readonly timeoutMs: number
   /** On the node's monotonic clock. It is renewed if it passes while the shard is busy (busy-shards.ts). */
   deadline: number
+  /** The time until the call must have started (`Call.startWithinMs`), or null if it has no such limit. */
+  readonly startLeftMs: (() => number) | null
   /** The next attempt is a read at the local follower. */
   isAtFollower: boolean
   /** The outcome of an attempt that was made early, as part of a batch. */
@@ -59,6 +61,7 @@ export function locate(
     call,
     timeoutMs,
     deadline: clock.now() + timeoutMs,
+    startLeftMs: call.startWithinMs === undefined ? null : countdown(clock, call.startWithinMs),
     isAtFollower: false,
     outcome: null,
     unknown: null,
@@ -70,6 +73,12 @@ export function locate(
     successor: null,
     trace,
   }
+}
+
+/** Returns a function that tells how much of `ms` is left, in whole milliseconds. */
+export function countdown(clock: ShardContext['clock'], ms: number): () => number {
+  const untilMs = clock.now() + ms
+  return () => Math.max(0, Math.ceil(untilMs - clock.now()))
 }
 
 /** Records an attempt that may have been applied, or may still be. */

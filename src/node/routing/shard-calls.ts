@@ -357,7 +357,9 @@ export class ShardCalls {
 
   /** True if the caller has gone or the deadline has passed. Such a call must not be started or forwarded. */
   private isOver(located: LocatedCall, afterMs = 0): boolean {
-    return located.call.signal?.aborted === true || this.isLate(located, afterMs)
+    return (
+      located.call.signal?.aborted === true || located.startLeftMs?.() === 0 || this.isLate(located, afterMs)
+    )
   }
 
   /** Whether the deadline passes within `afterMs`. If the shard is busy, the call gets a new one instead. */
@@ -499,7 +501,18 @@ export class ShardCalls {
     const { session, read, database } = located.call
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.counters.forwarded++
-    const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
+    const call: Call = {
+      command,
+      args,
+      database,
+      session,
+      read,
+      forward: false,
+      hops: 1,
+      shard,
+      timeoutMs,
+      startWithinMs: located.startLeftMs?.(),
+    }
     const sent = this.options.peers.execute(leader.address, call, forwardedGraceMs)
     return this.forwarded.waitFor(sent, batch, batch.every(isRepeatable), leader)
   }

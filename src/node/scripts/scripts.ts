@@ -37,6 +37,7 @@ import type { ChannelService } from '../pubsub/ports.ts'
 import { requireJoined } from '../require.ts'
 import { type CallOrder, KeptTicket, type Ticket } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { countdown } from '../routing/located-call.ts'
 import type { PublishTicket } from '../routing/publish-ticket.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import { SharedTrace } from '../slow-log/trace.ts'
@@ -77,6 +78,8 @@ interface ScriptQueue {
 interface Position {
   readonly kept: KeptTicket
   readonly publishing: PublishTicket | undefined
+  /** The call gives up its place in any queue when this returns 0. Null if its caller has no deadline. */
+  readonly startLeftMs: (() => number) | null
 }
 
 /** What the attempts of a call have found out so far. */
@@ -160,9 +163,10 @@ export class Scripts {
   /** Takes the call's position among those of its client at once. */
   private async start(scriptCall: ScriptCall): Promise<CallResult> {
     const { call, keys } = scriptCall
-    const { order } = call
+    const { order, callerTimeoutMs } = call
+    const startLeftMs = callerTimeoutMs === undefined ? null : countdown(this.options.clock, callerTimeoutMs)
     const shardCount = requireJoined(this.options.shardCount())
-    const position = { kept: new KeptTicket(), publishing: order?.enterPublish() }
+    const position = { kept: new KeptTicket(), publishing: order?.enterPublish(), startLeftMs }
     let tickets: Ticket[] = []
     try {
       if (order !== undefined && this.needsBarrier(scriptCall))
@@ -396,6 +400,7 @@ export class Scripts {
         args,
         forward,
         timeoutMs: this.timeLeft(state),
+        startWithinMs: level >= featureLevels.scriptDeadlines ? state.position.startLeftMs?.() : undefined,
       }),
     )
   }
@@ -487,7 +492,12 @@ export class Scripts {
     const fetching = this.sourcesOf(scripts, state)
     const queued = Promise.allSettled([fetching, queue?.queued]).then(async () => {
       const procedure = procedureOf(scriptCall, { ...state, sources: await fetching }, this.options)
-      const within = changedCall(call, { session, isSessionOwn, timeoutMs: this.timeLeft(state) })
+      const within = changedCall(call, {
+        session,
+        isSessionOwn,
+        timeoutMs: this.timeLeft(state),
+        startWithinMs: state.position.startLeftMs?.(),
+      })
       return {
         result: this.options.interact({
           call: within,

@@ -93,8 +93,9 @@ export class Scheduler {
     if (nowMs - queuedMs >= 1) call.trace?.add(spanOf('lock', null, queuedMs, nowMs))
   }
 
-  private failIfOver({ call, run, settle }: Job): boolean {
-    if (call.signal?.aborted !== true && this.options.clock.now() < run.deadline) return false
+  private failIfOver({ call, run, queuedMs, settle }: Job): boolean {
+    const untilMs = Math.min(run.deadline, queuedMs + (call.startWithinMs ?? Number.POSITIVE_INFINITY))
+    if (call.signal?.aborted !== true && this.options.clock.now() < untilMs) return false
     settle(
       notSent(
         new RoundhouseError('NOT_READY', { why: 'the transaction timed out waiting for earlier calls' }),

@@ -13,7 +13,7 @@ import { featureLevels } from '../../feature-levels.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
-import { type Write, withdraw } from '../writes/proposal.ts'
+import { mustWithdraw, type Write, withdraw } from '../writes/proposal.ts'
 import { batchedReplyBytesMax, type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { runShort } from './short-runs.ts'
 
@@ -121,7 +121,7 @@ export class BatchRunner {
   /** Returns null if the write was rejected and has left the queue. */
   private jobOf(write: Write, batch: ComputedBatch, isOutOfSpace: boolean): Job | null {
     try {
-      if (write.isWithdrawn?.() === true) {
+      if (mustWithdraw(write)) {
         withdraw(this.queue.queued().shift()!)
         return null
       }

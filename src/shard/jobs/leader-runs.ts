@@ -17,7 +17,14 @@ import { isError, RoundhouseError } from '../../errors.ts'
 import { type Delays, spanOf } from '../loop/delays.ts'
 import { batchPhaseOf, hasBatch, type Run } from '../replica/phases.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
-import { reject, type Settled, settledOf, type UncommittedBudget, type Write } from '../writes/proposal.ts'
+import {
+  latenessOf,
+  reject,
+  type Settled,
+  settledOf,
+  type UncommittedBudget,
+  type Write,
+} from '../writes/proposal.ts'
 import {
   BatchRunner,
   type BatchRunnerOptions,
@@ -132,11 +139,14 @@ export class LeaderRuns {
       endSpan()
       delays.end(write.trace, 'execution', group, sinceMs)
     }
-    const cancel = longRunner.start({ group, replica: id, rows, job }, outcome => {
+    let hasWaited = false
+    const checkRows = () => (hasWaited ? latenessOf(write) : null)
+    const cancel = longRunner.start({ group, replica: id, rows, job, checkRows }, outcome => {
       ended()
       const { phase } = replica
       if (phase.kind === 'running' && phase.run === run) this.endLong(write, job, appliedIndex, outcome)
     })
+    hasWaited = true
     run.cancel = () => {
       ended()
       cancel()
@@ -154,7 +164,10 @@ export class LeaderRuns {
     // The write is retried, so no session may store these, and no later write may overtake it.
     else if (isError(outcome, 'STORAGE_FAILED') || isError(outcome, 'OVERLOADED'))
       this.queue.rejectQueued(outcome)
-    else if (!effects.isFreeing && this.queue.isOutOfSpace()) {
+    else if (isError(outcome, 'NOT_READY')) {
+      replica.advance({ kind: 'ended' })
+      reject([write], outcome)
+    } else if (!effects.isFreeing && this.queue.isOutOfSpace()) {
       replica.advance({ kind: 'ended' })
       rejectForSpace(write, replica.group)
     } else {

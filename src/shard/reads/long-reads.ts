@@ -7,7 +7,7 @@ import { decodeResult } from '../../commands/shared/entry-result.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { LeaderRunsOptions } from '../jobs/leader-runs.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
-import { type Read, settledOf } from '../writes/proposal.ts'
+import { latenessOf, type Read, settledOf } from '../writes/proposal.ts'
 
 /** The most long reads of one replica, including those that wait for a thread. Beyond it, each client may still have one. */
 export const longReadsMax = 256
@@ -53,19 +53,23 @@ export class LongReads {
     const { command, args, database = 0, client } = read
     const job: ReadJob = { operations: [{ command: command.name, args }], database, wallNowMs }
     const why = `its replica of shard ${group} is applying a large write`
-    const checkRows = () => (replica.rules.read === 'go' ? null : new RoundhouseError('NOT_READY', { why }))
+    let hasWaited = false
+    const checkRows = () =>
+      (hasWaited ? latenessOf(read) : null) ??
+      (replica.rules.read === 'go' ? null : new RoundhouseError('NOT_READY', { why }))
     this.times.set(read, wallNowMs)
     const sinceMs = clock.now()
     const cancel = longRunner.start({ group, replica: id, rows, job, client, checkRows }, outcome => {
       running.delete(read)
       delays.end(read.trace, 'execution', group, sinceMs)
-      if (isError(outcome, 'NOT_READY')) serveAgain(read, false)
+      if (isError(outcome, 'NOT_READY') && latenessOf(read) === null) serveAgain(read, false)
       else if (outcome instanceof Error) {
         if (isError(outcome, 'CORRUPT')) replica.halt(outcome.message)
         read.settle({ ok: false, error: outcome, isDefinite: true })
       } else if (outcome.needsClock) serveAgain(read, true)
       else read.settle(settledOf(decodeResult(outcome.result)))
     })
+    hasWaited = true
     running.set(read, cancel)
   }
 

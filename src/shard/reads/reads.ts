@@ -11,7 +11,7 @@ import { spanOf } from '../loop/delays.ts'
 import { slowDiskError } from '../loop/prefetcher.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import type { ColdWritesOptions } from '../writes/cold-writes.ts'
-import type { Read } from '../writes/proposal.ts'
+import { latenessOf, type Read } from '../writes/proposal.ts'
 import { LongReads } from './long-reads.ts'
 
 /** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
@@ -282,8 +282,9 @@ export class Reads {
   }
 
   private serve(read: Read, wallNowMs: number | null): void {
-    if (wallNowMs === null) {
-      read.settle({ ok: false, error: this.replica.clockUnknown(), isDefinite: true })
+    const late = latenessOf(read)
+    if (wallNowMs === null || late !== null) {
+      read.settle({ ok: false, error: late ?? this.replica.clockUnknown(), isDefinite: true })
       return
     }
     const longMs = read.command.mayBeLarge === true ? this.long.timeOf(read) : undefined

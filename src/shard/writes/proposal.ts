@@ -32,14 +32,27 @@ export interface Write {
   readonly orderKey?: object | undefined
   /** On the node's monotonic clock. */
   readonly deadline: number
+  /** The request is dropped instead of being started once this returns 0, even while its shard suspends deadlines. */
+  readonly startLeftMs?: (() => number) | null
   readonly trace?: SpanSink | undefined
   settle(result: Settled): void
 }
 
-/** Rejects the write if it is withdrawn, and returns whether it was. */
+/** Returns the error of a request that must not start anymore, or null. */
+export function latenessOf({ startLeftMs }: Read | Write): RoundhouseError | null {
+  if (startLeftMs?.() !== 0) return null
+  return new RoundhouseError('NOT_READY', { why: "the script did not start before its caller's deadline" })
+}
+
+export function mustWithdraw(write: Write): boolean {
+  return write.isWithdrawn?.() === true || write.startLeftMs?.() === 0
+}
+
+/** Rejects the write if it is withdrawn or late, and returns whether it was. */
 export function withdraw(write: Write): boolean {
-  if (write.isWithdrawn?.() !== true) return false
-  const error = new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
+  if (!mustWithdraw(write)) return false
+  const error =
+    latenessOf(write) ?? new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
   write.settle({ ok: false, error, isDefinite: true })
   return true
 }
@@ -57,6 +70,7 @@ export interface Read {
   readonly mayFollow?: boolean
   /** The same object for all reads of one pipeline or stream. */
   readonly client?: object | undefined
+  readonly startLeftMs?: (() => number) | null
   readonly deadline: number
   readonly trace?: SpanSink | undefined
   settle(result: Settled): void

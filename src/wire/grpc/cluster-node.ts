@@ -118,6 +118,7 @@ export class ClusterNodeHandlers {
         const requested = readRequest(message, isKeyed)
         requireForwarder(caller, requested)
         const call = new UnaryCall(requested, this.timeoutMs(arrival.deadlineMs), arrival, end)
+        call.callerTimeoutMs = callerTimeoutOf(arrival.deadlineMs, message.startWithinMs)
         startCall(service, call, call)
       } catch (error) {
         end(error as Error)
@@ -175,6 +176,7 @@ export class ClusterNodeHandlers {
       hops: 0,
       shard: null,
       timeoutMs,
+      callerTimeoutMs: callerTimeoutOf(deadlineMs, message.timeoutMs),
       trace: new Trace('grpc', connection.from),
     }
     return writeAtomic(await service.execute(call), requested)
@@ -226,6 +228,7 @@ export class ClusterNodeHandlers {
         hops: requested.hops,
         shard: requested.shard,
         timeoutMs: this.timeoutMs(stream.deadlineMs),
+        callerTimeoutMs: callerTimeoutOf(stream.deadlineMs, message.startWithinMs),
         signal,
         order,
         trace: new Trace('grpc', stream.connection.from),
@@ -331,6 +334,7 @@ class UnaryCall implements Call, CallReceiver {
   readonly hops: number
   readonly shard: number | null
   readonly timeoutMs: number
+  callerTimeoutMs: number | undefined
   readonly trace: Trace
   /** Every call ends with a cancellation event, which means nothing after the response. */
   private hasResponded = false
@@ -374,4 +378,10 @@ class UnaryCall implements Call, CallReceiver {
     }
     return this.controller.signal
   }
+}
+
+/** `requestedMs` is the request's own limit. Zero means none. */
+function callerTimeoutOf(deadlineMs: number, requestedMs = 0): number | undefined {
+  const leftMs = timeLeftMs(deadlineMs, requestedMs || Number.POSITIVE_INFINITY)
+  return leftMs === Number.POSITIVE_INFINITY ? undefined : leftMs
 }

@@ -5,6 +5,8 @@ import { Outlasted } from '../../../src/commands/scripts/supervision.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { BrokenInvariant } from '../../../src/lib/assert.ts'
+import { countdown } from '../../../src/node/routing/located-call.ts'
+import { localLongRunner } from '../../../src/shard/jobs/local-long-runner.ts'
 import type { Settled } from '../../../src/shard/writes/proposal.ts'
 import { largeWrite, leader, op, script, slowMs } from '../leader.ts'
 import type { SingleHost } from '../single-host.ts'
@@ -80,6 +82,28 @@ describe('a command that fails', () => {
     it(`quarantines the replica if a long ${access} meets corruption`, async () =>
       assert.equal((await call(new Outlasted())).isQuarantined, true))
   }
+})
+
+describe("a script whose caller's deadline passes while it waits for a thread", () => {
+  for (const access of ['read', 'write'])
+    it(`is dropped if it is a ${access}, and the next write runs`, async () => {
+      const { host, replica, send, outcomeOf } = await leader(host => {
+        host.longRunner = localLongRunner(commands, run => void host.incarnation.clock.after(500, run))
+      })
+      const { args } = script("for i = 1, 6e6 do end redis.call('incr', 'n')")
+      const outcomes: Settled[] = []
+      const request = {
+        deadline: host.world.nowMs + 5_000,
+        startLeftMs: countdown(host.incarnation.clock, 200),
+        settle: (outcome: Settled) => void outcomes.push(outcome),
+      }
+      const operations = [{ command: 'SCRIPT.RUN', args }]
+      if (access === 'read')
+        replica().enqueueRead({ ...request, command: commands.get('SCRIPT.READ')!, args })
+      else replica().enqueueWrite({ ...request, operations, session: null, level: host.level })
+      const next = send([op('INCR', 'n')])
+      assert.deepEqual([await outcomeOf(outcomes), await outcomeOf(next)], ['NOT_READY', '1'])
+    })
 })
 
 describe('a write in chunks', () => {
