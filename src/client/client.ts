@@ -47,6 +47,7 @@ import {
   text,
   wordsOf,
 } from './core/options.ts'
+import type { Deadline } from './core/pending-call.ts'
 import { authorizationOf, securityOf, type TlsOptions } from './core/tls.ts'
 import { Geo } from './geo/geo.ts'
 import { acquire, type LockOptions, lockRequest, tryAcquire } from './locks/acquire.ts'
@@ -179,9 +180,7 @@ interface Log {
   readonly producer: Producer
 }
 
-interface ViewSettings<Data> {
-  readonly timeoutMs: number
-  readonly signal: AbortSignal | null
+interface ViewSettings<Data> extends Deadline {
   readonly isStale: boolean
   readonly decode: Decode<Data>
 }
@@ -295,15 +294,18 @@ class Base<Data> extends PubSubMethods<Data> {
     revision: number,
     options?: CompareAndSetOptions,
   ): Promise<number | null> {
-    const view = this.with({ read: 'linearizable' })
-    return compareAndSet((command, ...args) => view.execute(command, ...args), key, value, revision, options)
+    return this.with({ read: 'linearizable' }).operation(view =>
+      compareAndSet((command, ...args) => view.execute(command, ...args), key, value, revision, options),
+    )
   }
 
   /** Collects calls and sends them in order: `await client.pipeline().set('a', 1).incr('a').run()`. */
   pipeline(): Pipeline<Data, []> {
-    return new Pipeline(() => {
+    return new Pipeline(calls => {
       const stages = new PipelineStages(this.engine)
-      return (spec, args) => this.invoke(spec, args, stages)
+      return this.operation(view =>
+        Promise.allSettled(calls.map(({ spec, args }) => view.invoke(spec, args, stages))),
+      )
     })
   }
 
@@ -369,6 +371,7 @@ class Base<Data> extends PubSubMethods<Data> {
   get geo(): Geo<Data> {
     return new Geo(
       (command, ...args) => this.run(command, ...args),
+      work => this.operation(view => work(view.geo)),
       (namespace, area, from, signal) =>
         new Watcher({
           engine: this.engine,
@@ -464,7 +467,9 @@ class Base<Data> extends PubSubMethods<Data> {
    */
   atomic(operations: readonly (AtomicCommand | AtomicAppend)[]): Promise<AtomicResult<Data>> {
     const { timeoutMs, signal, decode } = this.settings
-    return atomic(this.engine, this.log.partitions, operations, decode, { timeoutMs, signal })
+    return this.engine.operation({ timeoutMs, signal }, deadline =>
+      atomic(this.engine, this.log.partitions, operations, decode, deadline),
+    )
   }
 
   /**
@@ -478,7 +483,7 @@ class Base<Data> extends PubSubMethods<Data> {
   ): Promise<Result> {
     const { timeoutMs, signal, decode } = this.settings
     const context = { engine: this.engine, partitions: this.log.partitions, timeoutMs, signal, decode }
-    return runTransaction(context, work, options)
+    return this.engine.operation(context, started => runTransaction(started, work, options))
   }
 
   /** Waits for a lock and keeps renewing it until it is released. Check its `signal`, and pass its `token` to other systems. */
@@ -499,7 +504,7 @@ class Base<Data> extends PubSubMethods<Data> {
     )
   }
 
-  /** Rejects new calls and resolves when the pending ones have settled. It closes all views. */
+  /** Rejects new calls and resolves when the pending ones have settled, including whole pipelines and transactions. It closes all views. */
   close(): Promise<void> {
     return this.engine.close()
   }
@@ -521,6 +526,11 @@ class Base<Data> extends PubSubMethods<Data> {
   ): Promise<unknown> {
     const { response } = await this.send(spec.name, spec, spec.args(...args), stages)
     return readReply(spec, response, this.settings.decode)
+  }
+
+  /** `close` waits for `work`, and still accepts the calls of its view. */
+  private operation<Result>(work: (view: Client<Data>) => Promise<Result>): Promise<Result> {
+    return this.engine.operation(this.settings, settings => work(new Client(this.engine, this.log, settings)))
   }
 
   private async *pages(
@@ -546,7 +556,7 @@ class Base<Data> extends PubSubMethods<Data> {
     args: readonly Input[],
     stages: PipelineStages | null,
   ): Promise<EngineReply> {
-    const { isStale, timeoutMs, signal } = this.settings
+    const { isStale, timeoutMs, signal, isContinuation } = this.settings
     const bytes = args.map((arg, index) => argumentBytes(arg, command, index))
     const call = {
       command,
@@ -557,6 +567,7 @@ class Base<Data> extends PubSubMethods<Data> {
       isOrdered: stages !== null,
       timeoutMs,
       signal,
+      isContinuation,
     }
     return stages === null ? executeCommand(this.engine, call) : stages.execute(call)
   }

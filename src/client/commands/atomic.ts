@@ -81,7 +81,7 @@ export function sendAtomic(
 function send(
   engine: Engine,
   encoded: readonly RoutedOperation[],
-  { timeoutMs, signal }: Deadline,
+  { timeoutMs, signal, isContinuation }: Deadline,
 ): Promise<AtomicResponse> {
   if (encoded.length === 0) throw new TypeError(`${name}: at least one operation is required`)
   const bytes = encoded.reduce((sum, each) => sum + each.bytes, 0)
@@ -91,7 +91,7 @@ function send(
     map.shardOf(each.key) < map.shardOf(found.key) ? each : found,
   )
   const { database } = engine
-  const facts = { name, key: database ?? lowest.key, bytes, timeoutMs, signal }
+  const facts = { name, key: database ?? lowest.key, bytes, timeoutMs, signal, isContinuation }
   return sendWrite(engine, facts, number => {
     const { session, sequence, ackedBelow } = carriedBy(number)
     const request = {

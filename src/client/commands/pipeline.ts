@@ -20,14 +20,19 @@ export type PipelineMethods<Data, Results extends readonly unknown[]> = {
     : Method<Table[Name], Data, Results>
 }
 
-type Invoke = (spec: AnyMethodSpec, args: readonly unknown[]) => Promise<unknown>
+interface AddedCall {
+  readonly spec: AnyMethodSpec
+  readonly args: readonly unknown[]
+}
+
+type Send = (calls: readonly AddedCall[]) => Promise<PromiseSettledResult<unknown>[]>
 
 class Base<Results extends readonly unknown[]> {
-  private readonly startRun: () => Invoke
-  private readonly calls: { readonly spec: AnyMethodSpec; readonly args: readonly unknown[] }[] = []
+  private readonly send: Send
+  private readonly calls: AddedCall[] = []
 
-  constructor(startRun: () => Invoke) {
-    this.startRun = startRun
+  constructor(send: Send) {
+    this.send = send
   }
 
   get length(): number {
@@ -43,9 +48,7 @@ class Base<Results extends readonly unknown[]> {
 
   /** Like `run`, but returns the outcome of each call. Never rejects. */
   async settle(): Promise<{ -readonly [Index in keyof Results]: PromiseSettledResult<Results[Index]> }> {
-    const calls = this.calls.splice(0)
-    const invoke = this.startRun()
-    const results = await Promise.allSettled(calls.map(({ spec, args }) => invoke(spec, args)))
+    const results = await this.send(this.calls.splice(0))
     return results as { -readonly [Index in keyof Results]: PromiseSettledResult<Results[Index]> }
   }
 

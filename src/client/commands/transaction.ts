@@ -215,10 +215,14 @@ class Attempt<Data> {
   }
 
   private async commit(): Promise<void> {
-    const { engine, timeoutMs, signal } = this.context
+    const { engine, timeoutMs, signal, isContinuation } = this.context
     const guards = (await this.guards()).map(({ key, token }): AtomicCommand => ['KEY.GUARD', key, token])
     const appends = await Promise.all(this.appends.map(append => this.partitioned(append)))
-    await sendAtomic(engine, [...guards, ...this.writes, ...appends.flat()], { timeoutMs, signal })
+    await sendAtomic(engine, [...guards, ...this.writes, ...appends.flat()], {
+      timeoutMs,
+      signal,
+      isContinuation,
+    })
   }
 
   /** Chooses partitions as `client.produce` does: by the record's key, and one for all records without a key. */
@@ -228,8 +232,9 @@ class Attempt<Data> {
     records,
   }: BufferedAppend): Promise<Required<AtomicAppend>[]> {
     if (partition !== undefined) return [{ stream, partition, records }]
-    const { partitions, timeoutMs, signal } = this.context
-    const partitioning = partitions.cached(stream) ?? (await partitions.lookUp(stream, { timeoutMs, signal }))
+    const { partitions, timeoutMs, signal, isContinuation } = this.context
+    const partitioning =
+      partitions.cached(stream) ?? (await partitions.lookUp(stream, { timeoutMs, signal, isContinuation }))
     const withoutKey = Math.floor(Math.random() * partitioning.partitions)
     const groups = groupBy(records, ({ key }) =>
       key === undefined ? withoutKey : partitions.ofKey(key, partitioning),
@@ -249,9 +254,19 @@ class Attempt<Data> {
     keys: readonly Buffer[],
     access: 'read' | 'write',
   ): Promise<CommandResponse> {
-    const { engine, timeoutMs, signal } = this.context
+    const { engine, timeoutMs, signal, isContinuation } = this.context
     try {
-      const spec = { command, args, keys, access, isStale: false, isOrdered: false, timeoutMs, signal }
+      const spec = {
+        command,
+        args,
+        keys,
+        access,
+        isStale: false,
+        isOrdered: false,
+        timeoutMs,
+        signal,
+        isContinuation,
+      }
       return (await engine.execute(spec)).response
     } catch (error) {
       if (!(error instanceof CallError) || error.outcome === 'refused') throw error

@@ -19,8 +19,8 @@ export interface CallSpec {
   readonly isOrdered: boolean
   readonly timeoutMs: number
   readonly signal: AbortSignal | null
-  /** True for a cleanup call, which is still sent while the client is closing. */
-  readonly isLast?: boolean
+  /** True if the call continues work that started earlier. It is still sent while the client is closing. */
+  readonly isContinuation?: boolean | undefined
 }
 
 export interface EngineReply {

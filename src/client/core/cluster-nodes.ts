@@ -23,8 +23,6 @@ export interface ClusterNodesOptions extends LinkOptions {
 interface Owner {
   /** Each map also carries the cluster's time. */
   readonly time: ClusterTime
-  /** Once this returns true, no more maps are requested. */
-  readonly isClosing: () => boolean
   /** The addresses that have calls in flight. */
   readonly addressesInUse: () => Iterable<string | null>
 }
@@ -43,6 +41,7 @@ export class ClusterNodes {
   private readonly owner: Owner
   private readonly links = new Map<string, NodeLink>()
   private readonly discovery = new Discovery(this)
+  private isClosed = false
   private turn = Math.floor(Math.random() * 1024)
   private mapRequestedMs = Number.NEGATIVE_INFINITY
   private mapRequest: Promise<void> | null = null
@@ -144,6 +143,7 @@ export class ClusterNodes {
   }
 
   close(): void {
+    this.isClosed = true
     this.discovery.close()
     if (this.mapTimer !== null) clearTimeout(this.mapTimer)
     for (const link of this.links.values()) link.close()
@@ -165,8 +165,7 @@ export class ClusterNodes {
   }
 
   refreshSoon(): void {
-    if (!this.isRouting || this.owner.isClosing() || this.mapTimer !== null || this.mapRequest !== null)
-      return
+    if (!this.isRouting || this.isClosed || this.mapTimer !== null || this.mapRequest !== null) return
     const dueMs = Math.max(0, this.mapRequestedMs + mapPauseMs - performance.now())
     this.mapTimer = setTimeout(() => {
       this.mapTimer = null
@@ -193,8 +192,9 @@ export class ClusterNodes {
       ...addresses.filter(isKnownHealthy),
       ...addresses.filter(each => !isKnownHealthy(each)),
     ]) {
+      if (this.isClosed) return
       const link = this.link(address)
-      if (this.owner.isClosing() || !(await link.ready())) continue
+      if (!(await link.ready())) continue
       const requestedAt = this.map.mark()
       const sentMs = performance.now()
       const found = await link.call(ShardsClient, shards => shards.map, {}, mapTimeoutMs)

@@ -22,11 +22,19 @@ export interface ActiveCall {
   destroy(): void
 }
 
+/** Work without an end of its own, such as a watch. */
+export interface Closer {
+  close(): unknown
+  /** True for a lock, which must outlast the pending calls that it protects. */
+  readonly isLast?: boolean
+}
+
 export interface ActiveCallFacts {
   /** The name in errors, in uppercase. */
   readonly name: string
   readonly bytes: number
   readonly signal: AbortSignal | null
+  readonly isContinuation?: boolean | undefined
 }
 
 export interface RetryPolicy {

@@ -36,6 +36,7 @@ import type { Listener } from './command-stream.ts'
 import {
   type ActiveCall,
   type ActiveCallFacts,
+  type Closer,
   type EngineOptions,
   overloadOf,
   type RetryPolicy,
@@ -66,13 +67,14 @@ export class Engine {
   readonly database: number | undefined
   private readonly sessions: Sessions
   private readonly calls = new Set<Call>()
-  private readonly watches = new Set<{ close(): unknown }>()
+  private readonly watches = new Set<Closer>()
   private readonly activeCalls = new Set<ActiveCall>()
   private readonly queue = new Fifo<Call>()
   private isAdmitting = false
   private inFlight = 0
   private readonly window = new ByteWindow()
   private bytes = 0
+  private operations = 0
   /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly queues = new Map<number, CallQueue<Call>>()
   private readonly aborts = new Aborts()
@@ -91,7 +93,6 @@ export class Engine {
     this.sessions = options.sessions ?? new Sessions()
     this.nodes = new ClusterNodes(options, {
       time: this.sessions.time,
-      isClosing: () => this.isClosing,
       addressesInUse: () => Array.from(this.calls, call => call.address),
     })
   }
@@ -115,13 +116,29 @@ export class Engine {
     })
   }
 
+  /** Runs an operation of several calls, for which `close` waits as a whole. Its calls must use the deadline that it is given. */
+  async operation<Given extends Pick<CallSpec, 'signal' | 'isContinuation'>, Result>(
+    deadline: Given,
+    work: (deadline: Given) => Promise<Result>,
+  ): Promise<Result> {
+    // Its first call is rejected, unless it is part of an earlier operation.
+    if (this.isClosing) return await work(deadline)
+    this.operations++
+    try {
+      return await work({ ...deadline, isContinuation: true })
+    } finally {
+      this.operations--
+      this.settled()
+    }
+  }
+
   /** Registers a watch that is closed and awaited when the client closes. Returns false if it is already closing. */
-  watching(watch: { close(): unknown }): boolean {
+  watching(watch: Closer): boolean {
     if (!this.isClosing) this.watches.add(watch)
     return !this.isClosing
   }
 
-  unwatch(watch: { close(): unknown }): void {
+  unwatch(watch: Closer): void {
     this.watches.delete(watch)
   }
 
@@ -129,8 +146,8 @@ export class Engine {
    * Registers pending work, which counts toward the limits and delays `close`. Returns the error if it is rejected.
    * Otherwise the caller must call `leave` when the work has settled.
    */
-  enter(call: ActiveCall, { name, bytes, signal }: ActiveCallFacts): CallError | null {
-    const rejection = this.rejectionOf({ command: name, signal }, bytes)
+  enter(call: ActiveCall, { name, bytes, signal, isContinuation }: ActiveCallFacts): CallError | null {
+    const rejection = this.rejectionOf({ command: name, signal, isContinuation }, bytes)
     if (rejection !== null) return rejection
     const { inFlightMax, queueMax } = this.options
     if (this.activeCalls.size >= inFlightMax + queueMax) {
@@ -197,11 +214,8 @@ export class Engine {
   close(): Promise<void> {
     this.isClosing = true
     this.closed ??= (async () => {
-      await Promise.all([...this.watches].map(watch => watch.close()))
-      if (!this.isIdle)
-        await new Promise<void>(resolve => {
-          this.onIdle = resolve
-        })
+      await this.drain([...this.watches].filter(({ isLast }) => !isLast || this.isDestroyed))
+      await this.drain([...this.watches].filter(({ isLast }) => isLast))
       this.nodes.close()
     })()
     return this.closed
@@ -213,7 +227,16 @@ export class Engine {
     const closed = this.close()
     for (const call of [...this.calls]) this.fail(call, destroyedError(call))
     for (const call of [...this.activeCalls]) call.destroy()
+    this.settled()
     return closed
+  }
+
+  private async drain(closers: readonly Closer[]): Promise<void> {
+    await Promise.all(closers.map(closer => closer.close()))
+    await new Promise<void>(resolve => {
+      this.onIdle = resolve
+      this.settled()
+    })
   }
 
   private get isIdle(): boolean {
@@ -223,10 +246,10 @@ export class Engine {
   // --- Admission ----------------------------------------------------------------------------------------------------
 
   private rejectionOf(
-    { command, signal, isLast = false }: Pick<CallSpec, 'command' | 'signal' | 'isLast'>,
+    { command, signal, isContinuation }: Pick<CallSpec, 'command' | 'signal' | 'isContinuation'>,
     bytes: number,
   ): CallError | null {
-    if (isLast ? this.isDestroyed : this.isClosing)
+    if (isContinuation ? this.isDestroyed : this.isClosing)
       return rejectionOf(command, 'CLOSED', 'the client is closed')
     if (signal?.aborted) return aborted(command, signal)
     const { inFlight, queue, activeCalls, isIdle } = this
@@ -552,7 +575,8 @@ export class Engine {
   }
 
   private settled(): void {
-    if (this.isIdle) this.onIdle?.()
+    // An operation may be waiting for the caller's own code, which `destroy` cannot end.
+    if (this.isIdle && (this.operations === 0 || this.isDestroyed)) this.onIdle?.()
   }
 }
 

@@ -100,6 +100,8 @@ export async function deliver<Response>(
 export interface Deadline {
   readonly timeoutMs: number
   readonly signal: AbortSignal | null
+  /** See `CallSpec`. */
+  readonly isContinuation?: boolean | undefined
 }
 
 export interface RequestOptions
@@ -129,6 +131,7 @@ export async function sendRequest<Response>(
     bytes = 0,
     timeoutMs,
     signal,
+    isContinuation,
   }: RequestOptions,
   send: Send<Response>,
 ): Promise<Response> {
@@ -140,7 +143,7 @@ export async function sendRequest<Response>(
       end.abort()
     },
   }
-  const rejection = engine.enter(call, { name, bytes, signal })
+  const rejection = engine.enter(call, { name, bytes, signal, isContinuation })
   if (rejection !== null) throw rejection
   const unlisten = signal === null ? null : aborts.listen(signal, () => end.abort())
   let taken: SequenceNumber | null = null

@@ -87,12 +87,16 @@ type Watch<Data> = (
   from: GeoWatchOptions['from'],
   signal: AbortSignal | undefined,
 ) => Watcher<Data>
+/** Runs several calls as one operation, which `close` does not interrupt. */
+type Operation<Data> = <Result>(work: (geo: Geo<Data>) => Promise<Result>) => Promise<Result>
 
 export class Geo<Data> {
   private readonly run: Run<Data>
   private readonly watchObjects: Watch<Data>
+  private readonly operation: Operation<Data>
 
-  constructor(run: Run<Data>, watch: Watch<Data>) {
+  constructor(run: Run<Data>, operation: Operation<Data>, watch: Watch<Data>) {
+    this.operation = operation
     this.run = run
     this.watchObjects = watch
   }
@@ -114,17 +118,25 @@ export class Geo<Data> {
     const left = (function* () {
       yield* objects
     })()
-    const work = async () => {
-      for (const object of left) await this.save(namespace, object.id, object)
+    const work = async (geo: Geo<Data>) => {
+      for (const object of left) await geo.save(namespace, object.id, object)
     }
-    await Promise.all(Array.from({ length: savesAtOnce }, work))
+    await this.operation(geo => Promise.all(Array.from({ length: savesAtOnce }, () => work(geo))))
   }
 
   /**
    * Saves the objects in a file's content: CSV, GeoJSON, a JSON array or JSON lines. If any row is invalid, nothing is saved and
    * a TypeError names the rows, unless `skipBad` is set.
    */
-  async import(
+  import(
+    namespace: Input,
+    content: string | Uint8Array,
+    options?: GeoImportOptions,
+  ): Promise<GeoImportResult> {
+    return this.operation(geo => geo.saveFile(namespace, content, options))
+  }
+
+  private async saveFile(
     namespace: Input,
     content: string | Uint8Array,
     options?: GeoImportOptions,

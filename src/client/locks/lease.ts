@@ -37,7 +37,7 @@ export class Lease {
 
   /** Resolves with the fencing token, or null if the key exists. */
   async acquire(): Promise<number | null> {
-    const response = await this.write('SET', [this.value, 'NX', 'PX', this.ttlMs], this.target.signal)
+    const response = await this.write('SET', [this.value, 'NX', 'PX', this.ttlMs], this.target.signal, false)
     return isDone(response) ? Number(response.revision) : null
   }
 
@@ -55,6 +55,7 @@ export class Lease {
     command: 'SET' | 'DELEX',
     rest: readonly (Buffer | string | number)[],
     signal: AbortSignal | null,
+    isContinuation = true,
   ): Promise<CommandResponse> {
     const { engine, key, timeoutMs } = this.target
     const { response } = await engine.execute({
@@ -67,7 +68,7 @@ export class Lease {
       // A reply that arrives after the lease would have ended is useless.
       timeoutMs: Math.min(timeoutMs, this.ttlMs),
       signal,
-      isLast: command === 'DELEX',
+      isContinuation,
     })
     return response
   }

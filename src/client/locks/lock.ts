@@ -30,7 +30,7 @@ export class Lock implements AsyncDisposable {
   readonly token: number
   private readonly lease: Lease
   private readonly ended = new AbortController()
-  private readonly closer = { close: () => this.release().catch(() => {}) }
+  private readonly closer = { close: () => this.release().catch(() => {}), isLast: true }
   /** When the last successful acquisition or renewal was sent. */
   private confirmed: Moment
   private lastError: unknown

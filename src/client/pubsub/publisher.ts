@@ -50,7 +50,11 @@ class Publisher {
     this.engine = engine
   }
 
-  publish(channel: Buffer, message: Buffer, { timeoutMs, signal }: Deadline): Promise<number> {
+  publish(
+    channel: Buffer,
+    message: Buffer,
+    { timeoutMs, signal, isContinuation }: Deadline,
+  ): Promise<number> {
     const { engine } = this
     const bytes = channel.length + message.length
     return new Promise((resolve, reject) => {
@@ -79,7 +83,7 @@ class Publisher {
         },
         destroy: () => queued.settle(destroyedError({ ...progress(), command: name })),
       }
-      const rejection = engine.enter(queued, { name, bytes, signal })
+      const rejection = engine.enter(queued, { name, bytes, signal, isContinuation })
       if (rejection !== null) throw rejection
       if (signal !== null)
         unlisten = aborts.listen(signal, () => queued.settle(aborted(name, signal, progress())))

@@ -127,7 +127,7 @@ class StreamProducer {
     let partitioning: Partitioning | null = null
     let failure: unknown = null
     try {
-      partitioning = await this.partitions.lookUp(this.name, options)
+      partitioning = await this.partitions.lookUp(this.name, { ...options, isContinuation: true })
     } catch (error) {
       failure = error
     }
