@@ -44,7 +44,7 @@ import {
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
 import { longReads } from './long-reads.ts'
 import type { NodeLink } from './node-link.ts'
-import { mayRetry, nextAttemptMs, recordFailure, retryPauseMs } from './retry.ts'
+import { isTooLateToWrite, mayRetry, nextAttemptMs, recordFailure, retryPauseMs } from './retry.ts'
 
 /** The number of redirects followed without a pause. More than this means that the nodes disagree. */
 const redirectsMax = 3
@@ -370,6 +370,11 @@ export class Engine {
   }
 
   private send(call: Call, link: NodeLink, settle: Listener): void {
+    if (call.access === 'write' && isTooLateToWrite(call, call.startedMs, call.deadlineMs)) {
+      // Failing here would start the next call of its queue recursively.
+      this.wait(call, 0, () => this.abandon(call))
+      return
+    }
     const request = requestOf(call, this.database)
     call.attempts++
     call.isSent = true

@@ -14,7 +14,14 @@ import type { Engine } from './engine.ts'
 import { type Attempt, type Failure, isOfSession, unreachable } from './failure.ts'
 import type { Stub, UnaryMethod } from './node-connection.ts'
 import type { NodeLink } from './node-link.ts'
-import { hasTimeForAttempt, mayRetry, nextAttemptMs, recordFailure, retryPauseMs } from './retry.ts'
+import {
+  hasTimeForAttempt,
+  isTooLateToWrite,
+  mayRetry,
+  nextAttemptMs,
+  recordFailure,
+  retryPauseMs,
+} from './retry.ts'
 
 type Send<Response> = (
   link: NodeLink,
@@ -72,6 +79,8 @@ export async function deliver<Response>(
     if (signal.aborted || (tries > 1 && !hasTimeForAttempt(deadlineMs))) return { ok: false, tried }
     let failure = unreachable('any node', 'no connection')
     if (link !== null) {
+      if (access === 'write' && isTooLateToWrite(tried, tried.startedMs, deadlineMs))
+        return { ok: false, tried }
       address = link.address
       tried.attempts++
       // A call that cannot be retried gets the whole timeout, because an election outlasts one attempt.

@@ -7,6 +7,8 @@ import type { Failure } from './failure.ts'
 
 /** No attempt starts with less than this left until the deadline. */
 const attemptMsMin = 5
+/** See `isTooLateToWrite`. A short timeout reserves only a share of itself. */
+const writeReserve = { msMax: 250, share: 0.2 }
 
 /** The failures of a call so far. */
 export interface Failures {
@@ -27,6 +29,15 @@ export function mayRetry({ last, undecided }: Failures, isRepeatable: boolean): 
 
 export function hasTimeForAttempt(deadlineMs: number, pauseMs = 0): boolean {
   return performance.now() + pauseMs + attemptMsMin < deadlineMs
+}
+
+/**
+ * True if a write that certainly has not been applied should fail now, because an attempt could time out and leave its outcome
+ * unknown. One whose outcome is already unknown has nothing to lose.
+ */
+export function isTooLateToWrite({ undecided }: Failures, startedMs: number, deadlineMs: number): boolean {
+  const reserveMs = Math.min(writeReserve.msMax, writeReserve.share * (deadlineMs - startedMs))
+  return undecided === null && performance.now() + reserveMs > deadlineMs
 }
 
 /**
