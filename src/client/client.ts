@@ -30,6 +30,7 @@ import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './
 import { agentOf } from './core/agent.ts'
 import type { EngineReply } from './core/call.ts'
 import { checkDatabase } from './core/check-database.ts'
+import { ClusterIdentity } from './core/cluster-identity.ts'
 import { unreachableMsDefault } from './core/discovery.ts'
 import { Engine } from './core/engine.ts'
 import { engineDefaults } from './core/engine-options.ts'
@@ -202,7 +203,10 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
     { timeoutMs: timeoutMsDefault, signal: null, isStale: false, decode: decodeText },
     { timeout: options.timeout, signal: options.signal, read: options.read },
   )
+  const identity = new ClusterIdentity()
+  identity.followsReplacement = true
   const engine = new Engine({
+    identity,
     addresses: parseAddresses(options.addresses ?? one ?? process.env.ROUNDHOUSE_NODE ?? defaultNodes),
     security: securityOf(tls, authorizationOf(process.env, options.user, options.password)),
     userAgent: [userAgent, agentOf('client')].filter(each => each !== undefined).join(' '),

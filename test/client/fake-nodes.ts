@@ -59,7 +59,7 @@ export class FakeNode extends FakeService {
       shardId,
       leader: leader === null ? null : this.cluster.nodes[leader]!.id,
     }))
-    return { ...someStatus, shardCount, nodes, shards }
+    return { ...someStatus, ...this.cluster.facts, shardCount, nodes, shards }
   }
 
   /** The commands received, as text. */
@@ -72,6 +72,8 @@ export class FakeNode extends FakeService {
 
 export class FakeNodes {
   readonly nodes: FakeNode[] = []
+  /** Overrides the status that the nodes report. */
+  facts: Partial<ClusterStatus> = {}
   /** For each shard, the index of the node that the map reports as leader, or null for none. */
   leaders: (number | null)[] = Array.from({ length: shardCount }, () => 0)
 

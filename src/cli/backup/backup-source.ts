@@ -21,8 +21,8 @@ const chunkMsMax = 7_000
 
 /** The caller must close the source. */
 export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<BackupSource & { close(): void }> {
-  const { clusterId, shards } = await fetchStatus(nodes)
-  const connections = new BulkConnections(nodes.security)
+  const { clusterId, shards } = await fetchStatus(nodes.bound())
+  const connections = new BulkConnections(nodes)
   const close = () => {
     nodes.signal.removeEventListener('abort', close)
     connections.close()

@@ -1,6 +1,6 @@
 import { Metadata, type ServiceError } from '@grpc/grpc-js'
+import { clusterHeader } from '../../api/cluster-header.ts'
 import { type Attempt, brokenOff, statusFailure } from '../../client/core/failure.ts'
-import type { Security } from '../../client/core/tls.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { deferred } from '../../lib/deferred.ts'
 import { dial } from '../../net/dial.ts'
@@ -11,24 +11,27 @@ import { ClientConnection } from '../../net/http2/client-connection.ts'
 import { errorCodes } from '../../net/http2/frame.ts'
 import { requestBlock, statusIn } from '../../net/http2/grpc-call.ts'
 import { type HeaderList, headerOf } from '../../net/http2/hpack.ts'
+import type { Nodes } from '../core/connection.ts'
 
 /** Holds the chunks of all shards that a backup reads at a time. */
 const receiveWindowBytes = 8 * 1024 * 1024
 const responseBytesMax = 4 * 1024 * 1024
 
+type Caller = Pick<Nodes, 'security' | 'identity'>
+
 /** One connection to each node that is called. */
 export class BulkConnections {
-  private readonly security: Security
+  private readonly caller: Caller
   private readonly connections = new Map<string, BulkConnection>()
 
-  constructor(security: Security) {
-    this.security = security
+  constructor(caller: Caller) {
+    this.caller = caller
   }
 
   /** Replaces a connection that has failed. */
   to(address: string): BulkConnection {
     if (this.connections.get(address)?.isClosed !== false)
-      this.connections.set(address, new BulkConnection(address, this.security))
+      this.connections.set(address, new BulkConnection(address, this.caller))
     return this.connections.get(address)!
   }
 
@@ -44,14 +47,14 @@ export class BulkConnections {
 class BulkConnection {
   isClosed = false
   private readonly address: string
-  private readonly security: Security
+  private readonly caller: Caller
   private readonly connection = deferred<ClientConnection | null>()
   private readonly abortDial: () => void
 
-  constructor(address: string, security: Security) {
+  constructor(address: string, caller: Caller) {
     this.address = address
-    this.security = security
-    this.abortDial = dial(address, security.credentials, (_, socket) => {
+    this.caller = caller
+    this.abortDial = dial(address, caller.security.credentials, (_, socket) => {
       const options = {
         receiveWindowBytes,
         isInputTransient: true,
@@ -66,12 +69,14 @@ class BulkConnection {
   /** `parts` make up the request. A timeout closes the connection. */
   async call(path: string, parts: readonly Bytes[], timeoutMs: number): Promise<Attempt<Buffer>> {
     const { address } = this
-    const { credentials, authorization } = this.security
+    const { credentials, authorization } = this.caller.security
+    const clusterId = this.caller.identity.id
     const timer = setTimeout(() => this.close(), timeoutMs)
     const result = deferred<Attempt<Buffer>>()
     const reader = new BulkReader(responseBytesMax, () => new RangeError())
     const broke = () => result.resolve({ ok: false, failure: brokenOff(address, 'the connection broke') })
     const more = authorization === null ? [] : ['authorization', authorization]
+    if (clusterId !== null) more.push(clusterHeader, clusterId)
     const stream = (await this.connection.promise)?.request(
       requestBlock(path, address, credentials._isSecure(), more),
       {

@@ -34,12 +34,13 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
       const { text, retry, isFromNode } = attempt.failure
       const code = isErrorCode(attempt.failure.code) ? attempt.failure.code : 'UNREACHABLE'
       if (retry === 'never') throw new RemoteError(code, text)
-      if (!isFromNode || code === 'SHUTTING_DOWN') throw new RemoteError('UNREACHABLE', text)
+      if (!isFromNode || code === 'SHUTTING_DOWN' || code === 'WRONG_CLUSTER')
+        throw new RemoteError('UNREACHABLE', text)
       if (performance.now() > untilMs) throw new RemoteError(code, text)
       await pause(retryMs)
     }
   }
-  const connections = new BulkConnections(nodes.security)
+  const connections = new BulkConnections(nodes)
   // The map lists every shard, so reading it for each would take quadratic time.
   let known: { readonly shardCount: number; readonly timeMs: number; readonly atMs: number } | undefined
   const describe = async () => {

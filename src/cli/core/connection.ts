@@ -20,6 +20,7 @@ import { decodeBytes } from '../../client/commands/reply.ts'
 import { defaultNodes, parseAddresses } from '../../client/core/addresses.ts'
 import { agentOf } from '../../client/core/agent.ts'
 import { checkDatabase } from '../../client/core/check-database.ts'
+import { ClusterIdentity } from '../../client/core/cluster-identity.ts'
 import { unreachableMsDefault } from '../../client/core/discovery.ts'
 import { Engine } from '../../client/core/engine.ts'
 import { engineDefaults } from '../../client/core/engine-options.ts'
@@ -128,6 +129,8 @@ export class Nodes {
   readonly engine: Engine
   /** The security settings, for opening additional connections. */
   readonly security: Security
+  /** The connections to all databases share it. */
+  readonly identity: ClusterIdentity
   readonly signal: AbortSignal
   /** Creates a connection to the same nodes for another database. */
   private readonly open: (database: number) => Nodes
@@ -142,14 +145,17 @@ export class Nodes {
     tls: Certificates | null = null,
     authorization: string | null = null,
     database = 0,
+    identity = new ClusterIdentity(),
   ) {
-    this.open = other => new Nodes(addresses, timeoutMs, signal, tls, authorization, other)
+    this.identity = identity
+    this.open = other => new Nodes(addresses, timeoutMs, signal, tls, authorization, other, identity)
     this.timeoutMs = timeoutMs
     this.signal = signal
     this.security = securityWith(() => tls, authorization)
     this.engine = new Engine({
       ...engineDefaults,
       addresses,
+      identity,
       security: this.security,
       userAgent: agentOf('cli'),
       database,
@@ -188,7 +194,13 @@ export class Nodes {
     timeoutMs: number,
   ): Nodes {
     const authorization = authorizationOf({}, env.ROUNDHOUSE_FROM_USER, env.ROUNDHOUSE_FROM_PASSWORD)
-    return new Nodes(addresses, timeoutMs, signal, sourceTlsOf(input), authorization)
+    return new Nodes(addresses, timeoutMs, signal, sourceTlsOf(input), authorization).bound()
+  }
+
+  /** From now on, calls go only to the first cluster that responds. `connected` implies this. */
+  bound(): this {
+    this.identity.isEnforced = true
+    return this
   }
 
   /** Returns a connection whose keys are in this database. It is closed along with this one. */
@@ -285,6 +297,7 @@ export class Nodes {
 
   /** Like `connected`, for a subcommand that only prints what arrives. It fails when the cluster stays unreachable. */
   listening(): Promise<Client<Buffer>> {
+    this.identity.followsReplacement = true
     return this.connected(Math.max(this.timeoutMs, unreachableMsDefault))
   }
 

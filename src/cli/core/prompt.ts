@@ -281,7 +281,9 @@ class Prompt {
   }
 
   private connect(): Nodes {
-    return Nodes.from(this.input, { ...this.shell, signal: new AbortController().signal })
+    const nodes = Nodes.from(this.input, { ...this.shell, signal: new AbortController().signal })
+    nodes.identity.followsReplacement = true
+    return nodes.bound()
   }
 
   /** The shell for a subcommand. It uses the same nodes and leaves stdin to the prompt. */

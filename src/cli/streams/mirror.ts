@@ -62,7 +62,7 @@ export const mirrorSubcommand: Subcommand = {
     const { from } = input.options
     if (from === undefined) throw new UsageError(['--from is missing: nodes of the cluster to copy from'])
     // Pending calls get some time to finish after an interrupt.
-    const target = Nodes.from(input, { ...shell, signal: delayedSignal(shell.signal, endingMsMax) })
+    const target = Nodes.from(input, { ...shell, signal: delayedSignal(shell.signal, endingMsMax) }).bound()
     const addresses = parseNodes([from].flat().join(','), '--from')
     const source = Nodes.ofSource(addresses, input, shell, target.timeoutMs)
     try {

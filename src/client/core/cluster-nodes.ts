@@ -9,14 +9,16 @@ import type { ClusterTime } from '../../api/cluster-time.ts'
 import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
 import { aborted, rejectionOf } from './call.ts'
+import type { ClusterIdentity } from './cluster-identity.ts'
 import { Discovery } from './discovery.ts'
-import { type Failure, unreachable } from './failure.ts'
+import { type Failure, failureOf, unreachable } from './failure.ts'
 import { type LinkOptions, NodeLink } from './node-link.ts'
 import { type ConnectFailure, probe } from './probe.ts'
 import { ShardMap } from './shard-map.ts'
 
 export interface ClusterNodesOptions extends LinkOptions {
   readonly addresses: readonly string[]
+  readonly identity: ClusterIdentity
 }
 
 /** What this class needs from the engine. */
@@ -41,6 +43,8 @@ export class ClusterNodes {
   private readonly owner: Owner
   private readonly links = new Map<string, NodeLink>()
   private readonly discovery = new Discovery(this)
+  /** Set while the cluster has a replacement that this client does not follow. */
+  private replaced: Failure | null = null
   private isClosed = false
   private turn = Math.floor(Math.random() * 1024)
   private mapRequestedMs = Number.NEGATIVE_INFINITY
@@ -58,6 +62,7 @@ export class ClusterNodes {
    * `unreachableMs`, see `loss`.
    */
   async connect(timeoutMs: number, signal: AbortSignal | null, unreachableMs: number): Promise<void> {
+    this.options.identity.isEnforced = true
     await this.reach(timeoutMs, signal)
     this.isRouting = true
     await this.refresh()
@@ -66,7 +71,7 @@ export class ClusterNodes {
 
   /** The failure that ends all work without a deadline once no node has been reachable for `unreachableMs`, or null. */
   get loss(): Failure | null {
-    const { loss } = this.discovery
+    const loss = this.replaced ?? this.discovery.loss
     return loss === null || [...this.links.values()].some(link => link.isReady) ? null : loss
   }
 
@@ -75,25 +80,56 @@ export class ClusterNodes {
     return this.loss ?? unreachable('any node', 'no connection')
   }
 
-  /** Resolves when one of the seed nodes responds. Each is tried at least once, and again until the timeout. */
+  /** Resolves when a node responds. Each is tried at least once, and again until the timeout. */
   async reach(timeoutMs: number, signal: AbortSignal | null): Promise<void> {
-    const { seeds } = this.map
+    const addresses = this.isRouting ? this.map.addresses() : this.map.seeds
     if (signal?.aborted) throw aborted('', signal)
-    if (seeds.some(address => this.links.get(address)?.isReady)) return
+    if (addresses.some(address => this.links.get(address)?.isReady)) return
     const deadline = performance.now() + timeoutMs
     for (;;) {
-      for (const address of seeds) {
+      for (const address of addresses) {
         const link = this.link(address)
         if (await link.ready()) return
         if (signal?.aborted) throw aborted('', signal)
         link.suspect()
       }
+      if (await this.checkReplacement()) return
+      if (this.replaced !== null) throw rejectionOf('', this.replaced.code, this.replaced.text)
       if (performance.now() + connectPauseMs >= deadline) break
       await new Promise(resolve => setTimeout(resolve, connectPauseMs))
     }
     const failures = await this.failures()
     const text = failures.map(each => `${each.address}: ${each.text}`).join('; ')
     throw rejectionOf('', 'UNREACHABLE', `no node responds: ${text}`, failures)
+  }
+
+  /** Returns true if the client has moved to a cluster that replaces its own. */
+  async checkReplacement(): Promise<boolean> {
+    const { map } = this
+    const { identity } = this.options
+    const find = () => {
+      const own = map.ownAddresses(seed => identity.wasOwn(seed))
+      const connected = own.filter(address => this.known(address)?.isConnected)
+      return identity.replacementAmong(
+        connected,
+        map.seeds.filter(seed => own.includes(seed)),
+      )
+    }
+    // Any node of the client's own cluster rules a replacement out, even one that was considered dead.
+    const probeAll = () =>
+      Promise.all([...map.addresses(), ...map.lastResorts()].map(address => this.link(address).ready()))
+    const id = find() === null || (await probeAll()).includes(true) ? null : find()
+    this.replaced = null
+    if (id === null) return false
+    if (identity.followsReplacement) {
+      identity.adopt(id)
+      // A request that is ending now must not count as the first for the new cluster.
+      void Promise.resolve(this.mapRequest).then(() => this.refreshSoon())
+    } else {
+      const text = `wrong cluster: ${identity.id} has been replaced by ${id} at ${map.seeds.join(', ')}`
+      this.replaced = failureOf('WRONG_CLUSTER', text, { retry: 'never' })
+    }
+    return identity.followsReplacement
   }
 
   /** Adds seed nodes. */
@@ -153,7 +189,7 @@ export class ClusterNodes {
   link(address: string): NodeLink {
     let link = this.links.get(address)
     if (link === undefined) {
-      link = new NodeLink(address, this.options)
+      link = new NodeLink(address, this.options, this.options.identity)
       this.links.set(address, link)
     }
     return link
@@ -200,16 +236,18 @@ export class ClusterNodes {
       const found = await link.call(ShardsClient, shards => shards.map, {}, mapTimeoutMs)
       if (found.ok) {
         link.noteContact()
-        if (this.take(found.response, requestedAt)) break
+        if (this.take(address, found.response, requestedAt)) break
       } else if (!found.failure.isFromNode) link.timedOut(sentMs)
       // The other nodes would deny the map too. The client learns the leaders from redirects instead.
       else if (found.failure.code === 'PERMISSION_DENIED' || !this.isRouting) break
     }
+    await this.checkReplacement()
     this.dropLinks()
   }
 
-  /** Returns false if the map is older than the current one. `requestedAt` is from `ShardMap.mark`. */
-  take(map: MapResponse, requestedAt: number): boolean {
+  /** Returns false if the map is older than the current one, or of another cluster. `requestedAt` is from `ShardMap.mark`. */
+  take(address: string, map: MapResponse, requestedAt: number): boolean {
+    if (!this.options.identity.note(address, map)) return false
     this.owner.time.set(Number(map.timeMs))
     this.discovery.noteMap(map)
     return this.map.take(map, requestedAt)

@@ -28,7 +28,8 @@ interface Nodes {
   readonly map: ShardMap
   link(address: string): NodeLink
   known(address: string): NodeLink | undefined
-  take(map: MapResponse, requestedAt: number): boolean
+  checkReplacement(): Promise<boolean>
+  take(address: string, map: MapResponse, requestedAt: number): boolean
   refresh(): Promise<void>
   dropLinks(): void
 }
@@ -73,6 +74,7 @@ export class Discovery {
       if (signal.aborted) return
       let roundMs = roundMsMin
       if (link === null) {
+        if (await this.nodes.checkReplacement()) continue
         failingSinceMs ??= performance.now()
         const failingMs = performance.now() - failingSinceMs
         const reason = `none of ${addresses.join(', ')} has responded for ${Math.round(failingMs / 1_000)} s`
@@ -126,7 +128,7 @@ export class Discovery {
       if (isUnsupported(found.failure)) await nodes.refresh()
       return found.failure
     }
-    nodes.take(found.response, requestedAt)
+    nodes.take(link.address, found.response, requestedAt)
     nodes.dropLinks()
     return null
   }

@@ -1,8 +1,10 @@
 import type { Sessions } from '../../api/sessions.ts'
+import type { ClusterIdentity } from './cluster-identity.ts'
 import type { Security } from './tls.ts'
 
 export interface EngineOptions {
   readonly addresses: readonly string[]
+  readonly identity: ClusterIdentity
   readonly security: Security
   readonly userAgent: string
   /** The database of all keys. The default is 0. With another one, call `checkDatabase` first. */

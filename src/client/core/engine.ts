@@ -340,7 +340,13 @@ export class Engine {
         if (isReady) this.send(call, link, settle)
         else {
           link.suspect()
-          settle({ ok: false, failure: unreachable(link.address, 'no connection') })
+          settle({
+            ok: false,
+            failure: unreachable(
+              link.address,
+              link.isConnected && link.isForeign ? 'it belongs to another cluster' : 'no connection',
+            ),
+          })
         }
       })
     }

@@ -113,6 +113,7 @@ function rejection(code: string, text: string, leader: string): Failure {
     case 'UNREACHABLE':
     case 'SHUTTING_DOWN':
     case 'QUARANTINED':
+    case 'WRONG_CLUSTER':
     case 'OVERLOADED':
       return { ...failure, outcome: 'refused', retry: 'later' }
     // The node failed or timed out, but the write may still commit. A retry with the same session and sequence number

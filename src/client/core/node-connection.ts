@@ -11,6 +11,7 @@ import {
   type Metadata,
   type ServiceError,
 } from '@grpc/grpc-js'
+import { clusterHeader } from '../../api/cluster-header.ts'
 import { headerInterceptor } from '../../net/grpc/call-header.ts'
 import { HandshakeLimit } from '../../net/grpc/handshake-limit.ts'
 import { proxyOptionFor } from '../../net/no-proxy.ts'
@@ -54,8 +55,14 @@ export class NodeConnection {
   private isLeft = false
   private readonly dialedMs = performance.now()
 
-  constructor(address: string, { credentials, authorization }: Security, userAgent: string) {
+  constructor(
+    address: string,
+    { credentials, authorization }: Security,
+    userAgent: string,
+    clusterId?: () => string | null,
+  ) {
     this.interceptors = authorization === null ? [] : [headerInterceptor('authorization', authorization)]
+    if (clusterId !== undefined) this.interceptors.push(headerInterceptor(clusterHeader, clusterId))
     this.address = address
     this.credentials = new SocketRefs(new HandshakeLimit(credentials))
     this.channel = new Channel(address, this.credentials, {
@@ -74,6 +81,11 @@ export class NodeConnection {
       'grpc.keepalive_timeout_ms': 5_000,
       'grpc.enable_channelz': 0,
     })
+  }
+
+  /** It changes whenever grpc-js reconnects, after which another process may be at the other end. */
+  get socketId(): number {
+    return this.credentials.connects
   }
 
   get isReady(): boolean {

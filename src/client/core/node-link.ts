@@ -14,7 +14,9 @@ import {
   CommandRequest,
   type CommandResponse,
 } from '../../gen/clusterpb/cluster.ts'
+import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
 import { AtomicStreams, failureIn } from './atomic-streams.ts'
+import { ClusterIdentity } from './cluster-identity.ts'
 import { CommandStream, type Listener } from './command-stream.ts'
 import { type Attempt, brokenOff, inBandFailure, statusFailure } from './failure.ts'
 import { NodeConnection, type StreamMethod, type Stub, type UnaryMethod } from './node-connection.ts'
@@ -39,6 +41,8 @@ const reconnectMarginMs = 100
 const openCallsMax = 500
 /** A connection that has pending requests and stays silent for this long is abandoned. */
 const silentMsMin = 1_000
+/** An address of another cluster is queried at most this often. */
+const foreignPauseMs = 200
 
 export interface LinkOptions {
   readonly security: Security
@@ -59,7 +63,12 @@ const attemptOf = <Response>(
 export class NodeLink {
   readonly address: string
   private readonly options: LinkOptions
+  private readonly identity: ClusterIdentity
   private connection: NodeConnection
+  /** The socket of `connection` whose cluster has been checked. */
+  private checkedSocketId: number | null = null
+  private checkedMs = Number.NEGATIVE_INFINITY
+  private checking: Promise<void> | null = null
   /** The connections for long-lived streams. */
   private followed: NodeConnection[] = []
   private ordered: (CommandStream | null)[] = []
@@ -78,15 +87,26 @@ export class NodeLink {
   private silentSinceMs = Number.POSITIVE_INFINITY
   private suspectUntil = Number.NEGATIVE_INFINITY
 
-  constructor(address: string, options: LinkOptions) {
+  constructor(address: string, options: LinkOptions, identity = new ClusterIdentity()) {
+    this.identity = identity
     this.address = address
     this.options = options
     this.connection = this.dial()
     this.atomicStreams = new AtomicStreams(address)
   }
 
-  get isReady(): boolean {
+  /** True if some process accepts calls at the address, whatever its cluster. */
+  get isConnected(): boolean {
     return this.connection.isReady
+  }
+
+  get isReady(): boolean {
+    const isChecked = this.checkedSocketId === this.connection.socketId
+    return this.isConnected && (!this.identity.isEnforced || (isChecked && !this.isForeign))
+  }
+
+  get isForeign(): boolean {
+    return this.identity.isForeign(this.address)
   }
 
   /** True if the node recently failed to respond or could not be reached. */
@@ -112,7 +132,7 @@ export class NodeLink {
     this.silentSinceMs = Math.min(this.silentSinceMs, Math.max(sentMs, this.lastContactMs))
     if (performance.now() - this.silentSinceMs < Math.min(silentMsMin, this.options.retry.attemptMs) - 2)
       return
-    if (this.isReady) this.redial()
+    if (this.isConnected) this.redial()
     this.suspect()
   }
 
@@ -124,9 +144,38 @@ export class NodeLink {
     this.connectMs = connectMsMax
   }
 
-  /** Returns false if the connection is refused or times out. */
+  /** Returns false if the connection is refused or times out, or if it leads to another cluster. */
   async ready(): Promise<boolean> {
     if (this.isReady) return true
+    if (!(await this.connect())) return false
+    if (!this.identity.isEnforced) return true
+    this.checking ??= this.checkCluster().finally(() => {
+      this.checking = null
+    })
+    await this.checking
+    return this.isConnected && !this.isForeign
+  }
+
+  /** A node that does not name its cluster still gets calls, which it checks itself. */
+  private async checkCluster(): Promise<void> {
+    const { connection, identity } = this
+    const { socketId } = connection
+    const sentMs = performance.now()
+    if (!this.isConnected || (this.isForeign && sentMs < this.checkedMs + foreignPauseMs)) return
+    this.checkedMs = sentMs
+    const found = await this.call(ShardsClient, shards => shards.map, {}, connectMsMax)
+    if (found.ok) identity.note(this.address, found.response)
+    // No other call would notice that this connection has gone silent.
+    else if (this.isForeign && !found.failure.isFromNode) this.timedOut(sentMs)
+    // A node that is starting is queried again. A slow one is not, which would delay every call.
+    const isChecked = found.ok
+      ? found.response.clusterId !== ''
+      : found.failure.retry === 'never' || (!found.failure.isFromNode && identity.id !== null)
+    if (isChecked && connection === this.connection) this.checkedSocketId = socketId
+  }
+
+  private async connect(): Promise<boolean> {
+    if (this.isConnected) return true
     if (this.connection.isOutdated) {
       this.redial()
       this.connectMs = Math.min(connectMsMax, this.longestConnectMs + reconnectMarginMs)
@@ -285,13 +334,19 @@ export class NodeLink {
   }
 
   private dial(): NodeConnection {
-    return new NodeConnection(this.address, this.options.security, this.options.userAgent)
+    return new NodeConnection(
+      this.address,
+      this.options.security,
+      this.options.userAgent,
+      () => this.identity.id,
+    )
   }
 
   /** Opens a new connection. The old ones close when their pending calls have ended. */
   private redial(): void {
     const [connection, ...others] = [this.connection, ...this.followed]
     this.connection = this.dial()
+    this.checkedSocketId = null
     this.followed = []
     for (const stream of [...this.ordered, ...this.reads]) stream?.retire()
     this.atomicStreams.retire()

@@ -28,7 +28,7 @@ export class ShardMap {
   seeds: readonly string[]
   /** The cluster's feature level, or 0 if no node has reported it. */
   level = 0
-  private readonly seen = { epoch: 0n, shardCount: 0, events: 0 }
+  private readonly seen = { clusterId: '', epoch: 0n, shardCount: 0, events: 0 }
   private members: readonly Member[] = []
   /** The members that are considered dead. A node that is cut off says that of all the others. */
   private dead: readonly Member[] = []
@@ -77,6 +77,12 @@ export class ShardMap {
     return [...this.dead.map(member => this.addressOf(member)), ...this.departed]
   }
 
+  /** The addresses of the members, dead or alive, and the seeds at which one has responded. */
+  ownAddresses(hasResponded: (seed: string) => boolean): string[] {
+    const seeds = this.seeds.filter(seed => hasResponded(seed) && !this.departed.includes(seed))
+    return [...[...this.members, ...this.dead].map(member => this.addressOf(member)), ...seeds]
+  }
+
   also(addresses: readonly string[]): void {
     this.seeds = [...new Set([...this.seeds, ...addresses])]
   }
@@ -105,8 +111,11 @@ export class ShardMap {
 
   /** Returns false if the map is older than the current one. */
   take(map: MapResponse, requestedAt: number): boolean {
-    const { epoch, shardCount, nodes, leaders } = map
-    if (!isShardCount(shardCount) || epoch < this.seen.epoch) return false
+    const { clusterId, epoch, shardCount, nodes, leaders } = map
+    // The epochs of a cluster that replaces a lost one start over.
+    if (!isShardCount(shardCount) || (clusterId === this.seen.clusterId && epoch < this.seen.epoch))
+      return false
+    this.seen.clusterId = clusterId
     if (shardCount !== this.seen.shardCount) this.hints.clear()
     this.seen.epoch = epoch
     this.level = map.featureLevel ?? 0

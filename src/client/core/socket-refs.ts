@@ -6,6 +6,8 @@ import { Socket } from 'node:net'
 import { type Connect, ConnectorCredentials } from '../../net/grpc/connector-credentials.ts'
 
 export class SocketRefs extends ConnectorCredentials {
+  /** The number of sockets that the channel has connected. */
+  connects = 0
   /** The sockets that grpc-js wants to keep the process alive. */
   private readonly referenced = new Set<Socket>()
   private isSuspended = false
@@ -20,6 +22,7 @@ export class SocketRefs extends ConnectorCredentials {
   protected override wrap(connect: Connect): Connect {
     return async socket => {
       const connected = await connect(socket)
+      this.connects++
       this.intercept(connected.socket)
       return connected
     }

@@ -12,6 +12,7 @@
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md)
  */
 import { Metadata, status } from '@grpc/grpc-js'
+import { clusterHeader } from '../../api/cluster-header.ts'
 import { sessionHeader } from '../../api/sessions.ts'
 import { peerHeader } from '../../auth/peer-proof.ts'
 import type { Need, Principal } from '../../auth/principal.ts'
@@ -27,6 +28,7 @@ import { peerMethods } from '../../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
 import { encodings, GrpcCall, type Handler, type Handlers, isEncoding } from './call.ts'
+import type { ClusterCheck } from './cluster-check.ts'
 import { DeferredReceiver } from './deferred-receiver.ts'
 import { grpcLimits } from './limits.ts'
 import type { Arrived } from './method.ts'
@@ -99,6 +101,11 @@ export class GrpcCalls implements RequestService {
   private readonly others = new Map<string, Served>()
   /** By path, the function that loads the method's service. */
   private readonly later = new Map<string, () => void>()
+  private readonly checkCluster: ClusterCheck
+
+  constructor(checkCluster: ClusterCheck = () => {}) {
+    this.checkCluster = checkCluster
+  }
 
   add<Message>(method: CommandMethod<Message>): void {
     this.unary.set(method.path, method as CommandMethod<unknown>)
@@ -155,6 +162,13 @@ export class GrpcCalls implements RequestService {
     const deadlineMs = deadlineOf(headerOf(headers, 'grpc-timeout'))
     if (deadlineMs === null)
       return reject(stream, memory, statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
+    // This precedes authentication: another cluster has other users, and a client would take a denial as final.
+    const clusterId = headerOf(headers, clusterHeader)
+    try {
+      if (clusterId !== undefined) this.checkCluster(clusterId, path)
+    } catch (error) {
+      return reject(stream, memory, statusOf(error))
+    }
 
     const { method, handler, need, description } = served
     const peerProof = headerOf(headers, peerHeader)

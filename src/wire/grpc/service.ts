@@ -12,6 +12,7 @@ import type { RequestService } from '../shared/http2.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { addAdmin } from './admin.ts'
 import { GrpcCalls } from './calls.ts'
+import { clusterCheckOf } from './cluster-check.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from './cluster-node.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
@@ -34,7 +35,7 @@ export class GrpcService implements RequestService {
 
   constructor(options: ProtocolOptions, connections: Connections) {
     const { node, clock, onUnexpected } = options
-    this.calls = new GrpcCalls()
+    this.calls = new GrpcCalls(clusterCheckOf(() => node.status().clusterId))
     this.health = new Health(() => node.isServing(), clock)
     const clusterNode = new ClusterNodeHandlers(options)
     const log = new LogHandlers(options)
