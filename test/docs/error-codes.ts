@@ -121,7 +121,7 @@ const descriptions: Record<ErrorCode, string> = {
   UNREACHABLE: 'A node could not be reached.',
   UNSUPPORTED_ENTRY: 'This release cannot apply a log entry. Upgrade the node.',
   WRONG_ARITY: 'The command has the wrong number of arguments.',
-  WRONG_CLUSTER: 'The two nodes belong to different clusters.',
+  WRONG_CLUSTER: 'The node and its caller belong to different clusters.',
   WRONG_IDENTITY: 'The certificate of the calling node does not match its ID.',
   WRONG_TYPE: 'The key holds a different data type.',
 }
