@@ -5,7 +5,8 @@ import { changeLimits } from '../../src/keyspace/watch/changes.ts'
 import { type Logger, silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
-import { packedLimitsOf, setPackedLimits, usualPackedLimits } from '../keyspace/packed-limits.ts'
+import { packedLimitsOf, setPackedLimits } from '../keyspace/packed-limits.ts'
+import { drawLimits, type LimitValues, setLimits } from '../lib/limits/shrink.ts'
 import { AbortedTransfers } from './aborted-transfers.ts'
 import { runAccident } from './accidents.ts'
 import { SimArchive } from './archive/archive.ts'
@@ -78,6 +79,8 @@ export interface RunOptions {
   readonly only?: readonly FaultKind[]
   /** Injects only the plan's faults with these IDs. A failure with fewer faults is easier to read. */
   readonly faults?: readonly number[]
+  /** Shrinks these limits instead of those that the seed draws. */
+  readonly limits?: LimitValues
   readonly logs?: (cluster: SimCluster) => (node: string) => Logger
 }
 
@@ -154,13 +157,9 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   const retained = options.faults
   const faults =
     retained === undefined ? swarm.faults : swarm.faults.filter(fault => retained.includes(fault.id))
-  const defaultLimits = { ...limits }
+  const restoreLimits = setLimits(options.limits ?? drawLimits(seed))
   const { sessionSequencesMax: sequences, sessionsMax: sessions } = swarm
-  const { changesMax } = changeLimits
-  const clocks = { ...clockLimits }
-  const usualTransactions = { ...transactionLimits }
   Object.assign(limits, { sessionSequencesMax: sequences, sessionsPerOriginMax: sessions })
-  const { steps } = shortRunLimits
   Object.assign(shortRunLimits, { steps: shortRunSteps })
   Object.assign(limits, largeWriteLimits)
   Object.assign(limits, { receiptsMax: Math.ceil(sessions / 12) })
@@ -184,12 +183,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
         : null
     if (wrong !== null) return { ...result, violations: [wrong] }
   } finally {
-    Object.assign(limits, defaultLimits)
-    Object.assign(shortRunLimits, { steps })
-    Object.assign(changeLimits, { changesMax })
-    Object.assign(clockLimits, clocks)
-    setPackedLimits(usualPackedLimits)
-    Object.assign(transactionLimits, usualTransactions)
+    restoreLimits()
   }
   if (isPlain(options, result) && seed % seedsPerCatchUp === firstCatchUpSeed) {
     const wrong = await runCatchUp(Math.floor(seed / seedsPerCatchUp))
@@ -211,9 +205,9 @@ async function runWithUsualLimits(seed: number): Promise<string | null> {
   return seed % seedsPerStall === firstStallSeed ? runStall(seed) : null
 }
 
-/** Whether a seed has passed with its own faults and duration, so that its separate scenarios run too. */
-function isPlain({ only, faults, chaosMs }: RunOptions, { violations }: RunResult): boolean {
-  return only === undefined && faults === undefined && chaosMs === undefined && violations.length === 0
+/** Whether a seed has passed with its own faults, limits and duration, so that its separate scenarios run too. */
+function isPlain({ only, faults, chaosMs, limits }: RunOptions, { violations }: RunResult): boolean {
+  return [only, faults, chaosMs, limits].every(given => given === undefined) && violations.length === 0
 }
 
 const pulledBytes = ({ machines }: SimCluster) =>

@@ -9,6 +9,7 @@ import { once } from 'node:events'
 import { availableParallelism } from 'node:os'
 import type { Logger } from '../../src/lib/logger.ts'
 import { parseCommandLine, usage } from '../command-line.ts'
+import { drawLimits, type LimitValues, smallestLimits } from '../lib/limits/shrink.ts'
 import { type RunOptions, type RunResult, runSeed } from './campaign.ts'
 import { engineFlags } from './engine-flags.ts'
 import { drawMix } from './mix.ts'
@@ -47,10 +48,11 @@ violates an invariant, or if a campaign of ${seedsForFullCoverage} seeds or more
   --only KIND[,KIND]   inject only these kinds of faults:
 ${kindLines}
   --faults ID[,ID]     inject only these faults of one seed, or "none"
+  --limits NAME=N[,…]  shrink only these limits, or "none", or "all" to their minimums
   --chaos MS           period in which faults start (default: chosen by the seed)
   --verbose            print all node logs, with simulated timestamps
   --brief              print only failing seeds and the totals
-  --no-shrink          do not search for the smallest failing set of faults
+  --no-shrink          do not search for the smallest failing set of faults and limits
   -h, --help`
 
 const values = parseCommandLine(help, {
@@ -59,6 +61,7 @@ const values = parseCommandLine(help, {
   minutes: { type: 'string' },
   from: { type: 'string', default: '1' },
   faults: { type: 'string' },
+  limits: { type: 'string' },
   only: { type: 'string' },
   chaos: { type: 'string' },
   verbose: { type: 'boolean', default: false },
@@ -81,6 +84,21 @@ for (const name of ['seed', 'seeds', 'from', 'jobs', 'chaos', 'minutes'] as cons
 }
 const outsider = values.only?.split(',').find(kind => !faultKinds.some(each => each === kind))
 if (outsider !== undefined) usage(`--only ${outsider}: accepted are ${faultKinds.join(', ')}`)
+
+const givenLimits = values.limits === undefined ? null : parseLimits(values.limits)
+
+function parseLimits(text: string): LimitValues {
+  const smallest = smallestLimits()
+  if (text === 'all' || text === 'none') return text === 'all' ? smallest : new Map()
+  return new Map(
+    text.split(',').map(pair => {
+      const [, name = '', value] = /^(.+)=(\d+)$/.exec(pair) ?? []
+      if (!smallest.has(name))
+        usage(`--limits ${pair}: expected NAME=N with one of\n${[...smallest.keys()].join('\n')}`)
+      return [name, Number(value)]
+    }),
+  )
+}
 
 const logs =
   (cluster: SimCluster) =>
@@ -123,15 +141,20 @@ async function report(options: RunOptions, result: RunResult): Promise<void> {
   console.log(
     `  at commit ${commit()}; parameters: ${JSON.stringify({ ...swarm, mix: drawMix(seed), faults: swarm.faults.length })}`,
   )
-  const faults =
-    values.shrink && options.faults === undefined
-      ? await shrink(options, result)
-      : swarm.faults.filter(({ id }) => options.faults?.includes(id) ?? true)
+  const all = {
+    limits: options.limits ?? drawLimits(seed),
+    faults: swarm.faults.filter(({ id }) => options.faults?.includes(id) ?? true),
+  }
+  const { limits, faults } =
+    values.shrink && options.faults === undefined ? await shrink(options, result, all) : all
   for (const { id, kind, atMs, forMs, pick, amount } of faults)
     console.log(`  fault ${id} ${kind} at ${atMs} for ${Math.round(forMs)} ms, ${pick} ${amount.toFixed(3)}`)
   const chaos = options.chaosMs === undefined ? '' : ` --chaos ${options.chaosMs}`
+  const pairs = [...limits].map(pair => pair.join('=')).join(',') || 'none'
+  const fewerLimits = limits.size < all.limits.size ? pairs : values.limits
+  const shrunk = fewerLimits === undefined ? '' : ` --limits ${fewerLimits}`
   console.log(
-    `  replay: npm run sim -- --seed ${seed}${chaos} --faults ${faults.map(({ id }) => id).join(',') || 'none'} --verbose`,
+    `  replay: npm run sim -- --seed ${seed}${chaos}${shrunk} --faults ${faults.map(({ id }) => id).join(',') || 'none'} --verbose`,
   )
 }
 
@@ -176,6 +199,7 @@ async function run(seed: number): Promise<void> {
   const options: RunOptions = {
     seed,
     ...(values.verbose ? { logs } : {}),
+    ...(givenLimits === null ? {} : { limits: givenLimits }),
     ...(values.chaos === undefined ? {} : { chaosMs: Number(values.chaos) }),
     ...(values.only === undefined ? {} : { only: values.only.split(',') as FaultKind[] }),
     ...(values.faults === undefined ? {} : { faults: values.faults.split(',').map(Number) }),
