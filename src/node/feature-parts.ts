@@ -131,6 +131,7 @@ export abstract class FeatureParts extends ClusterParts {
     this.scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })
     this.scripts = new Scripts({
       ...context,
+      evictor,
       slowLog,
       kill: () => this.scriptKill.killEverywhere(),
       channels: this.channels,

@@ -1,4 +1,5 @@
 /** A cluster as the source of a backup. */
+
 import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
 import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
@@ -6,6 +7,7 @@ import type { BackupSource } from '../../backup/dump/backup.ts'
 import { paced, type ReadCopy } from '../../backup/dump/pull.ts'
 import { kafkaConfigsField, type StreamEntry } from '../../backup/format/manifest.ts'
 import { isTransient } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { AdminService, ReadCopyRequest } from '../../gen/roundhouse/v1/admin.ts'
 import type { ListStreamsResponse } from '../../gen/roundhouse/v1/streams.ts'
 import { catalogOf } from '../../import/cluster/reads.ts'
@@ -55,6 +57,10 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
         }
       }),
     read: isFullSpeed ? read : paced(read),
+    databaseLimits: async () =>
+      (await fetchStatus(nodes)).featureLevel < featureLevels.databaseLimits
+        ? []
+        : (await nodes.admin('listDatabases', { limitsOnly: true })).databases,
     featureLevel: async () => (await fetchStatus(nodes)).featureLevel,
     revisionOf: async shard => {
       // Any key of the shard works, because the response carries the shard's revision.

@@ -1,5 +1,6 @@
 import { EvictionGuard, type EvictionsOf } from '../../backup/restore/evictions.ts'
 import type { KeyTarget } from '../../backup/restore/key-writer.ts'
+import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { CallError } from '../../client/core/call-error.ts'
 import type { Nodes } from '../core/connection.ts'
 
@@ -20,7 +21,7 @@ export function evictionsIn(nodes: Nodes): EvictionsOf {
 export const evictionGuardOf = (nodes: Nodes) => new EvictionGuard(evictionsIn(nodes))
 
 /** Admits each database when its first key is loaded. A line without a database goes to `database`. */
-export function guardedTarget<Target extends KeyTarget>(
+export function guardedTarget<Target extends KeyTarget & Pick<WriteTarget, 'inDatabase'>>(
   target: Target,
   guard: EvictionGuard,
   database: number,

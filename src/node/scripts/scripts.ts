@@ -7,6 +7,7 @@
  * attempt is recognized by the same shard, which is also the primary shard of the transaction. The script is therefore
  * applied at most once.
  */
+
 import { shardOfDatabase } from '../../api/databases.ts'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
@@ -32,6 +33,7 @@ import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
+import type { Evictor } from '../eviction/evictor.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { ChannelService } from '../pubsub/ports.ts'
 import { requireJoined } from '../require.ts'
@@ -60,6 +62,7 @@ export interface ScriptsOptions
   readonly kill: () => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
   readonly slowLog: Pick<SlowLog, 'follow'>
+  readonly evictor?: Pick<Evictor, 'noteUse'>
   readonly cacheBytes?: number | undefined
 }
 
@@ -132,6 +135,7 @@ export class Scripts {
       const isLogged = call.trace?.protocol != null
       const attempted = isLogged ? changedCall(call, { trace: new SharedTrace([call.trace]) }) : call
       const scriptCall = new ScriptCall(attempted, command, operations, commands)
+      this.options.evictor?.noteUse(call.database ?? 0, command, scriptCall.keys)
       // No leader checks the level of the other commands if the call runs across shards.
       if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.statements, commands)
       if (!isLogged) return this.start(scriptCall)
