@@ -2,7 +2,7 @@
  * A file system of a few megabytes: a private tmpfs, if this process may mount one. Full-disk behavior can be observed
  * only on a disk that is really full, and tests must not fill a shared one.
  */
-import { spawnSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -40,6 +40,10 @@ export class SmallDisk {
   get freeBytes(): number {
     const { bavail, bsize } = statfsSync(this.path)
     return bavail * bsize
+  }
+
+  resize(bytes: number): void {
+    execFileSync('mount', ['-o', `remount,size=${bytes}`, this.path])
   }
 
   private get ballast(): string {

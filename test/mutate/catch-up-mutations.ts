@@ -1,7 +1,22 @@
-/** Mutations of the rules that bring a lagging replica back in sync, and of the stop check. test/sim/catch-up.ts catches them. */
+/** Mutations of the rules that bring a lagging replica back in sync, and of the stop check. catch-up.ts and full-disks.ts in test/sim catch them. */
 import type { Mutation } from './mutations.ts'
 
 export const catchUpMutations: readonly Mutation[] = [
+  {
+    name: 'full-follower-blocks-deletes',
+    reason:
+      'A full follower drops a write although its shard needs it, so no deletion commits behind that write.',
+    file: 'src/shard/loop/full-disk.ts',
+    find: "spaceOf(configuration, freeSpace, nodeId) !== 'enough'",
+    replace: 'false',
+  },
+  {
+    name: 'full-sender-drops-log',
+    reason: 'A nearly full node drops the entries that follow its snapshot, so a move under load never ends.',
+    file: 'src/shard/upkeep/compactor.ts',
+    find: 'journal.bytesAfter(replica.id, index) < freeSpace!.freeBytes()',
+    replace: 'false',
+  },
   {
     name: 'nothing-retained-for-absent',
     reason:

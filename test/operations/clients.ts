@@ -254,7 +254,7 @@ function outcomeOfError(error: Error & { readonly code?: unknown; readonly type?
     throw new Fault('a client got an internal error', error.message)
   if (error instanceof CallError) return error.outcome === 'refused' ? 'rejected' : 'unknown'
   const isRejected =
-    /^(RESTORING|LOADING|EXECABORT)/.test(error.message) ||
+    /^(RESTORING|LOADING|EXECABORT|DISK_FULL)/.test(error.message) ||
     kafkaRejections.includes(error.type ?? '') ||
     error.code === 'ECONNREFUSED'
   return isRejected ? 'rejected' : 'unknown'

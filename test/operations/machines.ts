@@ -1,14 +1,16 @@
 /** The nodes of a cluster: in this process, or in one process each. */
 
-import { mkdirSync } from 'node:fs'
+import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { Cluster, type ClusterNode } from '../../src/testing.ts'
 import { freePort, NodeProcess } from '../lib/cluster-node.ts'
+import { SmallDisk } from '../lib/small-disk.ts'
 import { bucketEnv } from './bucket.ts'
 import { eventually } from './fault.ts'
 
 export interface Member extends ClusterNode {
   readonly process?: NodeProcess
+  readonly volume?: SmallDisk
 }
 
 export interface Machines {
@@ -18,6 +20,7 @@ export interface Machines {
 
 export interface MachinesOptions {
   readonly shardCount: number
+  readonly volumeBytes?: number
   readonly settings: Readonly<Record<string, string>>
   readonly onLog: (line: string) => void
 }
@@ -26,9 +29,26 @@ const logPollMs = 200
 
 export function machinesIn(directory: string, hasProcesses: boolean, options: MachinesOptions): Machines {
   mkdirSync(directory)
-  return hasProcesses
+  const machines = hasProcesses
     ? new Processes(directory, options)
     : new Cluster(directory, { ...options, logLevel: 'info' })
+  return options.volumeBytes === undefined ? machines : onVolumes(machines, directory, options.volumeBytes)
+}
+
+function onVolumes(machines: Machines, directory: string, bytes: number): Machines {
+  const volumes: SmallDisk[] = []
+  return {
+    async add() {
+      const volume = SmallDisk.create(bytes)
+      if (volume === null) throw new Error('this process may not mount a small file system')
+      symlinkSync(volume.path, join(directory, `node${volumes.push(volume)}`))
+      return Object.assign(await machines.add(), { volume })
+    },
+    async stop() {
+      await machines.stop()
+      for (const volume of volumes) volume.remove()
+    },
+  }
 }
 
 class Processes implements Machines {

@@ -4,6 +4,7 @@ import { Dice } from './dice.ts'
 import { backupOperations } from './operations/backups.ts'
 import { clusterOperations, replaceNodes } from './operations/cluster.ts'
 import { dataOperations } from './operations/data.ts'
+import { diskOperations, smallVolumes } from './operations/disks.ts'
 import { setupOperations } from './operations/setups.ts'
 import { streamOperations } from './operations/streams.ts'
 import { type Setup, someSetup } from './setup.ts'
@@ -19,6 +20,7 @@ const usualOperations = {
 export const operations: Readonly<Record<string, Pick<Operation, 'run'>>> = {
   ...usualOperations,
   ...setupOperations,
+  ...diskOperations,
   'replace-nodes': replaceNodes,
 }
 
@@ -46,7 +48,34 @@ const replacingStep = 9
 /** The share of the other steps that a setup replaces with operations of its own. */
 const setupShare = 0.25
 
+/** From this seed on, each one fills all disks and tries one remedy. That needs the right to mount file systems. */
+export const firstDiskSeed = 4_000_000_000
+
+function diskPlanOf(seed: number): Plan {
+  const dice = new Dice(seed)
+  const remedies = Object.keys(diskOperations)
+  const names = ['create', 'write', remedies[(seed - firstDiskSeed) % remedies.length]!]
+  return {
+    seed,
+    shape: smallVolumes,
+    setup: {
+      ...someSetup(dice),
+      forbidden: [],
+      hasAudit: false,
+      hasProcesses: false,
+      hasLittleMemory: false,
+    },
+    steps: names.map((operation, index) => ({
+      index,
+      operation,
+      seed: dice.uint32(),
+      hasClients: index > 1,
+    })),
+  }
+}
+
 export function planOf(seed: number): Plan {
+  if (seed >= firstDiskSeed) return diskPlanOf(seed)
   const dice = new Dice(seed)
   // A seed omits some operations and favors others, so that rare combinations are common in some seeds (swarm testing).
   const weighted = Object.entries(usualOperations).map(([name, { weight }]) => ({

@@ -56,8 +56,9 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
   let fault: Fault | null = null
   try {
     print(`setup: ${JSON.stringify(plan.setup)}`)
-    world.site = await world.startSite(plan.shape)
-    await archived(world.site, 0)
+    // Full disks leave a gap in an archive.
+    world.site = await world.startSite(plan.shape, plan.shape.volumeBytes === undefined)
+    if (world.site.archive !== undefined) await archived(world.site, 0)
     for (const { index, operation, seed, hasClients } of plan.steps) {
       started++
       print(`step ${index}: ${operation}${hasClients ? ', with clients' : ''}`)

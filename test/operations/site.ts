@@ -18,6 +18,8 @@ import { passwordOf, type Setup, settingsOf, type User } from './setup.ts'
 export interface Shape {
   readonly nodes: number
   readonly shardCount: number
+  /** Gives each node a file system of this size. */
+  readonly volumeBytes?: number
   readonly settings?: Readonly<Record<string, string>>
 }
 

@@ -19,6 +19,7 @@ import { checkEffects } from './effects/races.ts'
 import { wrongEventLog } from './event-log.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
+import { runFullDisks } from './full-disks.ts'
 import { runImages } from './images.ts'
 import { InstallFaults, wrongOffers } from './installs.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
@@ -124,6 +125,9 @@ const seedsPerAccident = 4
 /** Every fourth seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
 const seedsPerOutage = 32
 const firstOutageSeed = 9
+/** One seed in this many also fills all disks of a cluster (full-disks.ts). */
+const seedsPerFullDisks = 24
+const firstFullDisksSeed = 5
 /** One seed in this many also stalls a shard of a cluster without faults (stall/stall.ts). */
 const seedsPerStall = 8
 const firstStallSeed = 3
@@ -196,6 +200,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
 /** Runs the seed's scenarios on clusters with the usual limits, if it has any. Returns what went wrong, or null. */
 async function runWithUsualLimits(seed: number): Promise<string | null> {
   if (seed % seedsPerOutage === firstOutageSeed) return runOutage(seed)
+  if (seed % seedsPerFullDisks === firstFullDisksSeed)
+    return runFullDisks(Math.floor(seed / seedsPerFullDisks))
   if (seed % seedsPerRareState === firstRareStateSeed) {
     const name = rareStateNames[Math.floor(seed / seedsPerRareState) % rareStateNames.length]!
     const wrong = await runRareState(name, seed)

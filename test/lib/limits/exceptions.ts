@@ -100,6 +100,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
     'restore-keys:ratioMax',
     'progress:samplesMax',
     'disk-space:reusableFactorMax',
+    '(retained-rows:freeShareMax|snapshot-maker:copiesShareMax|segmented-log:segmentLimits.trimmedShare)',
     'state-repack:readerLagMax',
     'tracking:trackingLimits.itemBytes',
     'call-batch:*.readOverheadBytes',

@@ -34,7 +34,7 @@ export function settled(site: Site): Promise<void> {
 const follow = (world: World, line: string, ifRepeated = /^$/) =>
   world.run(line, { resume: () => line, ifRepeated })
 
-async function addNode({ site, note }: World): Promise<void> {
+export async function addNode({ site, note }: World): Promise<void> {
   const node = await site.cluster.add()
   note(`start ${node.id}`)
   await eventually('a node does not join', async () => {
