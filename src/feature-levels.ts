@@ -172,4 +172,6 @@ export const featureLevels = {
   databaseLimits: 10,
   /** A piece carries the elements that one replica has drawn for it (TXN.DRAW). */
   givenDraws: 10,
+  /** EXPIRE, compaction and consumer groups on nearly full disks. A full follower of an earlier release would drop them. */
+  laterFreeing: 10,
 } as const

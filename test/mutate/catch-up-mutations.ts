@@ -7,7 +7,7 @@ export const catchUpMutations: readonly Mutation[] = [
     reason:
       'A full follower drops a write although its shard needs it, so no deletion commits behind that write.',
     file: 'src/shard/loop/full-disk.ts',
-    find: "spaceOf(configuration, freeSpace, nodeId) !== 'enough'",
+    find: '!hasQuorumWithout(configuration, freeSpace, node => freeSpace.isNearlyFull(node))',
     replace: 'false',
   },
   {

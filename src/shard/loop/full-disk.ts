@@ -11,6 +11,7 @@ import { decodeEntry } from '../../commands/machine/envelope.ts'
 import { clock } from '../../commands/server/clock.ts'
 import { sweep } from '../../commands/server/sweep.ts'
 import { verify } from '../../commands/server/verify.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Entry, Message } from '../../raft/types.ts'
 import type { FreeSpace } from '../ports.ts'
@@ -22,8 +23,14 @@ export type ShardSpace = 'enough' | 'short' | 'exhausted'
 /** A snapshot is staged, and then installed in pages that are not full. */
 const snapshotSpaceFactor = 2.5
 
-export function spaceOf(configuration: Configuration, space: FreeSpace, ownNode: string): ShardSpace {
+export function spaceOf(
+  configuration: Configuration,
+  space: FreeSpace,
+  ownNode: string,
+  level: number,
+): ShardSpace {
   if (hasQuorumWithout(configuration, space, node => space.isNearlyFull(node))) return 'enough'
+  if (level < featureLevels.laterFreeing) return 'exhausted'
   // The report of this node is the most recent one, and its disk fills at the same rate as the others.
   if (space.isExhausted(ownNode)) return 'exhausted'
   return hasQuorumWithout(configuration, space, node => space.isExhausted(node)) ? 'short' : 'exhausted'
@@ -59,7 +66,7 @@ export function acceptsAppend(
   { freeSpace, nodeId }: { readonly freeSpace: FreeSpace; readonly nodeId: string },
   table: CommandTable,
 ): boolean {
-  const isNeeded = spaceOf(configuration, freeSpace, nodeId) !== 'enough'
+  const isNeeded = !hasQuorumWithout(configuration, freeSpace, node => freeSpace.isNearlyFull(node))
   if (isNeeded && !freeSpace.isExhausted(nodeId)) return true
   // Uncommitted entries are few, but a long backlog would leave no space for the node's other shards.
   return entries.every(entry => (isNeeded && entry.index > commit) || !storesData(entry, table))

@@ -143,7 +143,7 @@ export class Replicas {
       clusterMs,
       level: host.level,
       ...(freeSpace?.isOfUsers(configuration.group)
-        ? { spaceOf: current => spaceOf(current, freeSpace, host.nodeId) }
+        ? { spaceOf: current => spaceOf(current, freeSpace, host.nodeId, host.level()) }
         : {}),
     })
     this.byId.set(id, replica)
