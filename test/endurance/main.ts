@@ -12,7 +12,7 @@ import { runSoak } from './run.ts'
 
 const help = `Usage: npm run soak -- [options]
 
-Runs three real nodes with continuous backup under a steady load of every kind, and restarts, adds and removes nodes.
+Runs real nodes with continuous backup under a steady load of every kind, and restarts, adds and removes nodes.
 It checks every acknowledged write, and ends by restoring the archive into a new cluster and comparing the two. A run
 of at least ${formatDuration(judgedMsMin)} also fails if memory, descriptors, timers, disk use or latency still grow in its second half.
 It needs Linux. The directory that it prints holds the report, the samples and the logs, and after a failure the backups.
@@ -22,6 +22,7 @@ It needs Linux. The directory that it prints holds the report, the samples and t
   --sample-interval TIME   time between samples, each of which pauses node1 to collect garbage (default 30s)
   --load N                 factor for all rates; 1 is about 300 operations per second (default 1).
                            With less, caches and files take longer to fill, and can look like leaks
+  --nodes N                3 or 5; with five, no node has every shard (default 3)
   --shards N               number of shards (default 16)
   --bucket                 back up to a bucket of MinIO on this machine, with a key, instead of to a directory
   -h, --help
@@ -33,6 +34,7 @@ const values = parseCommandLine(help, {
   'fault-interval': { type: 'string', default: '3m' },
   'sample-interval': { type: 'string', default: '30s' },
   load: { type: 'string', default: '1' },
+  nodes: { type: 'string', default: '3' },
   shards: { type: 'string', default: '16' },
   bucket: { type: 'boolean', default: false },
 })
@@ -54,6 +56,8 @@ const options = {
   faultIntervalMs: durationOf('fault-interval'),
   sampleIntervalMs: durationOf('sample-interval'),
   load: positive('load'),
+  nodes:
+    [3, 5].find(each => String(each) === values.nodes) ?? usage(`--nodes ${values.nodes}: expected 3 or 5`),
   shardCount: positive('shards'),
   usesBucket: values.bucket,
 }

@@ -2,6 +2,7 @@
  * The endurance run: steady load and faults, then the loss of all nodes and a restore from the archive. Faults and
  * samples take turns, so every sample describes a settled cluster.
  */
+
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -13,6 +14,7 @@ import { connect } from '../../src/client/entry.ts'
 import { Cluster } from '../lib/cluster-harness.ts'
 import { programPath } from '../lib/cluster-program.ts'
 import { bucket, type Env, S3Server, s3Env } from '../lib/s3-server.ts'
+import { cache } from './cache.ts'
 import { type Contents, contentsOf, differences } from './contents.ts'
 import { Faults } from './faults.ts'
 import { jobs } from './jobs.ts'
@@ -29,6 +31,7 @@ export interface SoakOptions {
   readonly sampleIntervalMs: number
   /** A factor for the rates of all workloads. */
   readonly load: number
+  readonly nodes: number
   readonly shardCount: number
   readonly usesBucket: boolean
   /** Receives the backups, the samples and the nodes' logs. */
@@ -36,7 +39,6 @@ export interface SoakOptions {
   readonly print: (line: string) => void
 }
 
-const nodes = 3
 const startMsMax = 300_000
 const downMsMax = 10_000
 /** The archive promises to hold all writes but those of the last 5 s. */
@@ -62,7 +64,7 @@ async function startBucket(directory: string): Promise<Backups> {
 
 /** Adds to `findings` as it goes, so that a failed run has a report too. Rejects at the first failed check. */
 export async function runSoak(options: SoakOptions, findings: Findings): Promise<void> {
-  const { durationMs, shardCount, directory, print } = options
+  const { durationMs, nodes, shardCount, directory, print } = options
   const path = join(directory, 'backups')
   const backups = options.usesBucket ? await startBucket(directory) : { location: path, files: path, env: {} }
   const { location, env } = backups
@@ -119,7 +121,7 @@ async function endure(cluster: Cluster, backups: string, options: SoakOptions, f
   const traffic = new Traffic(client, first.address)
   findings.traffic = traffic
   const workloads: Workload[] = []
-  for (const start of [registers, expiringKeys, largeCollections, scripts, jobs, topics, visitors])
+  for (const start of [registers, expiringKeys, largeCollections, scripts, jobs, cache, topics, visitors])
     workloads.push(await start(traffic))
   const faults = new Faults(cluster, Math.min(downMsMax, faultIntervalMs / 10))
   const startMs = performance.now()
@@ -147,8 +149,8 @@ async function endure(cluster: Cluster, backups: string, options: SoakOptions, f
       traffic.takeLatencies()
       await traffic.hold(Math.min(sampleIntervalMs, durationMs - elapsedMs()))
       faults.assertAlive()
-      // With a fourth node, each holds fewer replicas, so its figures are not comparable.
-      if (cluster.awake.length === nodes) await sample()
+      // With a further node, each holds fewer replicas, so its figures are not comparable.
+      if (cluster.awake.length === options.nodes) await sample()
       if (elapsedMs() < faultDueMs || elapsedMs() >= durationMs) continue
       const faultStartMs = elapsedMs()
       const description = await faults.next()

@@ -1,6 +1,7 @@
 import { archiveMutations } from './archive-mutations.ts'
 import { catchUpMutations } from './catch-up-mutations.ts'
 import { effectsMutations } from './effects-mutations.ts'
+import { evictionMutations } from './eviction-mutations.ts'
 import { imageMutations } from './image-mutations.ts'
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
 import { mixMutations } from './mix-mutations.ts'
@@ -31,6 +32,7 @@ export const mutations: readonly Mutation[] = [
   ...catchUpMutations,
   ...imageMutations,
   ...rowMutations,
+  ...evictionMutations,
   ...effectsMutations,
   ...pipelineMutations,
   ...kafkaGroupMutations,

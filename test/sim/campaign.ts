@@ -17,6 +17,7 @@ import type { CallCounters } from './client.ts'
 import { checkMixedBatches } from './effects/mixed-batches.ts'
 import { checkEffects } from './effects/races.ts'
 import { wrongEventLog } from './event-log.ts'
+import { runEviction } from './eviction/eviction.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { runFullDisks } from './full-disks.ts'
@@ -137,6 +138,9 @@ const firstCatchUpSeed = 2
 /** One seed in this many also restores a new cluster from images (images.ts). */
 const seedsPerRestore = 8
 const firstRestoreSeed = 6
+/** One seed in this many also runs a cache at its limit (eviction/eviction.ts). */
+const seedsPerCache = 7
+const firstCacheSeed = 4
 /** One seed in this many also builds one of the rare states (rare-states.ts). */
 const seedsPerRareState = 8
 const firstRareStateSeed = 6
@@ -199,6 +203,10 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
 
 /** Runs the seed's scenarios on clusters with the usual limits, if it has any. Returns what went wrong, or null. */
 async function runWithUsualLimits(seed: number): Promise<string | null> {
+  if (seed % seedsPerCache === firstCacheSeed) {
+    const wrong = await runEviction(seed)
+    if (wrong !== null) return wrong
+  }
   if (seed % seedsPerOutage === firstOutageSeed) return runOutage(seed)
   if (seed % seedsPerFullDisks === firstFullDisksSeed)
     return runFullDisks(Math.floor(seed / seedsPerFullDisks))

@@ -54,14 +54,10 @@ async function measure(load: Load, capacity: number): Promise<Record<string, Cel
   const write = (count: number) => load.run(count, call => call('SET', keyOf('w', written++), value))
   const read = () =>
     load.run(5 * capacity, (call, i) => call('GET', keyOf('w', written - 1 - (i % (capacity >> 1)))))
-  // The first round lets the nodes compile.
-  await write(3 * capacity)
-  await read()
-  const [plainSetUs, plainGetUs] = [await write(3 * capacity), await read()]
-
-  const maxBytes = capacity * itemBytes
-  await load.client.admin.changeDatabase({ database, maxBytes: BigInt(maxBytes), eviction: 'allkeys-lru' })
-  while ((await load.keys()) > capacity) await pause(200, load.signal)
+  const limitTo = (bytes: number) =>
+    load.client.admin.changeDatabase({ database, maxBytes: BigInt(bytes), eviction: 'allkeys-lru' })
+  await limitTo(capacity * itemBytes)
+  await write(capacity)
   const diskMiB: number[] = []
   const keyCounts = await load.keysDuring(async () => {
     for (let half = 0; half < 2; half++) {
@@ -69,19 +65,24 @@ async function measure(load: Load, capacity: number): Promise<Record<string, Cel
       diskMiB.push(load.stateBytes() / 2 ** 20)
     }
   })
+  const misses = await missRatio(load, capacity)
+  // The baseline comes last, so that any remaining warm-up counts against the cache.
   const [setUs, getUs] = [await write(3 * capacity), await read()]
+  diskMiB.push(load.stateBytes() / 2 ** 20)
+  await limitTo(0)
+  const [plainGetUs, plainSetUs] = [await read(), await write(3 * capacity)]
   return {
     database,
     'largest size / limit': Math.max(...keyCounts) / capacity,
     'smallest size / limit': Math.min(...keyCounts) / capacity,
     'rows on one disk after 5 × the limit, MiB': diskMiB[0]!,
     'after 10 × the limit': diskMiB[1]!,
-    'after 13 × the limit': load.stateBytes() / 2 ** 20,
+    'after the other loads': diskMiB[2]!,
     'SET without a limit, CPU µs': plainSetUs,
     'SET when full / without': setUs / plainSetUs,
     'GET without a limit, CPU µs': plainGetUs,
     'GET when full / without': getUs / plainGetUs,
-    'misses / exact LRU': await missRatio(load, capacity),
+    'misses / exact LRU': misses,
   }
 }
 
