@@ -252,12 +252,21 @@ export class ResultChecks {
         if (effects === 'outdated') outdated.add(`${entry.index} ${entry.term} ${at}`)
       applied(entry, results)
     }
+    let splitEntry = ''
+    const appliedFirst = replica.writes.appliedFirst.bind(replica.writes)
+    replica.writes.appliedFirst = (entry, results) => {
+      splitEntry = `${entry.index} ${entry.term}`
+      appliedFirst(entry, results)
+      splitEntry = ''
+    }
     const watched = (index: number, term: number, at: number, write: Write): Write => ({
       ...write,
       settle: result => {
         if (outdated.has(`${index} ${term} ${at}`)) return write.settle(result)
         // An entry that the state machine rejects is committed but changes nothing.
-        const isApplied = replica.appliedIndex === index && replica.appliedTerm === term
+        const isApplied =
+          (replica.appliedIndex === index && replica.appliedTerm === term) ||
+          splitEntry === `${index} ${term}`
         if (!result.ok && result.isDefinite && !isApplied) {
           group.rejected.add(group.entryHash(index, term))
           if (group.committedTerms[index] === term)

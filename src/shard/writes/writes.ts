@@ -387,6 +387,7 @@ export class Writes {
     if (waiting?.term !== entry.term) return
     const writes = waiting.writes.splice(0, results.length)
     this.explain({ ...waiting, writes })
+    if (this.options.clock.now() - waiting.times.proposedMs >= backlogMsMin) this.replica.noteBusy()
     for (const [i, result] of results.entries()) writes[i]?.settle(settledOf(result))
   }
 
