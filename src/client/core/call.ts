@@ -160,6 +160,10 @@ export function requestOf(call: Call, database?: number): CommandRequest {
     ackedBelow: carried.ackedBelow,
     read: call.isStale ? 1 : 0,
     noForward: call.isToLeader,
+    // A stream has no deadline for each call, and a script can wait long for its turn.
+    startWithinMs: /^eval/i.test(command)
+      ? Math.max(1, Math.ceil(call.deadlineMs - performance.now()))
+      : undefined,
     hops: 0,
     transfer: undefined,
     database,

@@ -7,6 +7,7 @@ import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
+import { connect } from '../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { until } from '../grpc/harness.ts'
 
@@ -175,6 +176,28 @@ describe('scripts on three nodes', () => {
       await killed
       assert.equal(await waiting, i + 1)
     }
+  })
+
+  it("are dropped if they still wait at their caller's deadline, in one shard or several", async t => {
+    const [key, other] = inTwoShards('late')
+    const client = await connect(cluster.addresses)
+    t.after(() => client.close())
+    const keyless = "return redis.call('incr', ARGV[1])"
+    // The client sends the first to the leader, and the others to any node.
+    const callAll = (caller: Pick<typeof client, 'eval'>) => [
+      caller.eval(increment, [key]),
+      caller.eval(increment, [key, other]),
+      ...nodes.map(() => caller.eval(keyless, [], [key])),
+    ]
+    const { length } = await Promise.all(callAll(client.with({ timeout: 30_000 })))
+    const killed = assert.rejects(open(0).eval('while true do end', 1, key), /killed by user/)
+    await until('the script leaves the main thread', async () => (await longRuns()) === 1, 30_000)
+    await Promise.all(callAll(client.with({ timeout: 500 })).map(call => assert.rejects(call)))
+    // The nodes' deadlines are later by the time that the calls took to arrive.
+    await assert.rejects(client.with({ timeout: 1_500 }).eval('return 1', [key]))
+    await nodes[0].script('KILL')
+    await killed
+    assert.equal(await nodes[0].incr(key), length + 1)
   })
 
   it('and commands finish however many elements they visit', async () => {
