@@ -100,6 +100,8 @@ export class Attempt {
   private state: State = { name: 'open' }
   /** The most shards that prepare or finish at a time. */
   private width = Number.POSITIVE_INFINITY
+  /** Its pieces are encoded in separate turns, however small each is. */
+  private hasManyOperations = false
   /** The pieces that a commit applies. */
   private participants: Participants = new Map()
   /** The latest result from the primary shard. */
@@ -140,6 +142,8 @@ export class Attempt {
     const { inFlightArgumentsMax } = transactionLimits
     const count = pieces.reduce((sum, { piece }) => sum + argumentsOf(piece), 0)
     if (count > inFlightArgumentsMax) this.width = Math.ceil((shards.length * inFlightArgumentsMax) / count)
+    this.hasManyOperations =
+      pieces.reduce((sum, { piece }) => sum + piece.operations.length, 0) > unpausedArgumentsMax
     const first = startPreparing(shards, options.mayWait, Math.min(this.width, shards.length))
     const state = await this.run(first, facts, state => {
       if (state.name === 'releasing') return state.shards.map(shard => this.release(shard))
@@ -215,7 +219,7 @@ export class Attempt {
     replies: Map<number, Bytes>,
   ): Promise<CallOutcome<Verdict>> {
     const { id, primary: primaryShard, transactionState } = this
-    if (argumentsOf(piece) > unpausedArgumentsMax) await this.steps.pause()
+    if (this.hasManyOperations || argumentsOf(piece) > unpausedArgumentsMax) await this.steps.pause()
     const args = encodePrepare({
       id,
       mayWait,

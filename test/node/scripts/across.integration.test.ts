@@ -73,6 +73,16 @@ describe('the round trips of a script on a node without its shards', () => {
     assert.deepEqual([node.readRounds, node.readOperations], [9 + 1, 9 + 9])
   })
 
+  it('end when its replicas have caught up', async () => {
+    const node: CoordinatingNode = nodeWith(
+      () => node.readRounds > 0,
+      named('link', 8),
+      i => `link${i + 1}`,
+    )
+    await node.eval("local at = 'link0' while at do at = redis.call('get', at) end", spread)
+    assert.equal(node.readRounds, 1 + 1)
+  })
+
   it('carry few needless commands for a loop that no guess ends', async () => {
     const node = nodeWith(placements.no)
     await node.call(['RPUSH', 'list', 'a', 'b', 'c'])
@@ -168,8 +178,11 @@ describe('a script across shards', () => {
     assert.equal(node.conflicts, 0)
   })
 
-  it('may exceed the steps of one turn if it can pause, but not the limit on written bytes', async () => {
+  it('may exceed its timeout and the steps of one turn if it can pause, but not the limit on written bytes', async () => {
     const node = nodeWith(placements.all)
+    node.onWait = () => {
+      node.nowMs += 400
+    }
     const long = "for i = 1, 11 do for j = 1, 5e6 do end redis.call('incr', KEYS[1]) end return 1"
     assert.equal(await node.eval(long, spread), 1)
     assert.ok(node.pauses >= 11)

@@ -18,6 +18,7 @@ export class CoordinatingNode extends ScriptedNode {
   readRounds = 0
   readOperations = 0
   pauses = 0
+  nowMs = 0
   unavailable: number | null = null
   /** Called when a round of requests has been served, and in each pause. */
   onWait = () => {}
@@ -31,7 +32,7 @@ export class CoordinatingNode extends ScriptedNode {
       const { revision, logClockMs, locks } = machine
       return isLocal(group) ? { group, state, isFresh: true, revision, logClockMs, locks } : null
     }
-    // No time passes, so only pauses end.
+    // Only pauses end. Timeouts never fire.
     const after = (ms: number, run: () => void) => {
       if (ms <= 100)
         setImmediate(() => {
@@ -43,7 +44,7 @@ export class CoordinatingNode extends ScriptedNode {
     }
     const options = {
       commands,
-      clock: { now: () => 0, wall: () => this.shards[0]!.nowMs, after },
+      clock: { now: () => this.nowMs, wall: () => this.shards[0]!.nowMs, after },
       random: new Prng(1),
       host: { group: (shard: number) => replicaOf(shard) ?? undefined, readable: replicaOf },
       shardCount: () => shardCount,

@@ -25,15 +25,16 @@ const readAheadFactor = 16
 const shardsAtOnce = 16
 
 export class Listings {
-  pageCount = 0
   private readonly steps: Steps
+  private readonly onPage: () => void
   /** By shard and pattern. */
   private readonly pages = new Map<string, NamePage[]>()
   private readonly readAhead = new Map<string, number>()
   private bytes = 0
 
-  constructor(steps: Steps) {
+  constructor(steps: Steps, onPage: () => void) {
     this.steps = steps
+    this.onPage = onPage
   }
 
   pageAt(pattern: string, shard: number, after: string): NamePage | undefined {
@@ -76,7 +77,7 @@ export class Listings {
     const page = { after, last: last && toLatin1(last), names: reply.items.map(({ key }) => toLatin1(key!)) }
     const id = `${shard} ${pattern}`
     this.pages.set(id, [...(this.pages.get(id) ?? []), page])
-    this.pageCount++
+    this.onPage()
     for (const { length } of [id, after, ...page.names]) this.bytes += length + nameOverheadBytes
     return page
   }

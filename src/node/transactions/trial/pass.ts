@@ -135,6 +135,7 @@ export class Pass implements Trial {
     steps.pausedBytes += bytes
     await steps.pause()
     steps.pausedBytes -= bytes
+    this.scope.noteProgress()
     try {
       this.scope.checkTime()
     } catch (error) {

@@ -87,6 +87,7 @@ export class RemoteShard {
       if (lookup.tried === null) count++
       earlier.push(lookup)
     }
+    if (count === 0) return []
     const wanted = new Set<string>()
     let wantsAll = false
     const isNeeded = ({ tried, isWrite, keys }: Lookup) => {

@@ -41,6 +41,8 @@ export class Sources {
   /** The ID under which this transaction holds locks, if it does. */
   private readonly holder: string | null
   private readonly shards = new Map<number, LocalShard | RemoteShard>()
+  /** The shards whose replica has become unusable. The trial does not return to it, so that its passes converge. */
+  private readonly abandoned = new Set<number>()
   private readonly guesses: Guesses
   /** In the order in which this pass has met them. */
   private readonly missing = new Map<number | string, Fetch>()
@@ -123,7 +125,7 @@ export class Sources {
     if (this.isExact)
       this.missing.set(id, async () => {
         let next = pages.next()
-        for (; next.done !== true; this.scope.searchedPages++) next = pages.next(await read(next.value))
+        for (; next.done !== true; this.scope.noteProgress()) next = pages.next(await read(next.value))
         positions.set(id, next.value)
       })
     throw new Interruption()
@@ -147,7 +149,18 @@ export class Sources {
     this.firstGuessed = null
     this.missing.clear()
     this.guessCounts.clear()
-    for (const source of this.shards.values()) source.rewind()
+    for (const [shard, source] of this.shards) {
+      source.rewind()
+      // A replica that was behind has usually caught up during the round trip.
+      if (
+        source instanceof LocalShard ||
+        this.abandoned.has(shard) ||
+        usableReplica(this.scope.steps, shard) === null
+      )
+        continue
+      if (this.replicaOf(shard) !== null)
+        this.shards.set(shard, new LocalShard(source.header, this.scope.steps, this.scope.recent))
+    }
   }
 
   private sourceOf(shard: number): LocalShard | RemoteShard {
@@ -173,7 +186,8 @@ export class Sources {
   private runLocally(shard: number, source: LocalShard, request: ShardRequest, cost: Cost | null): Tried {
     const replica = this.replicaOf(shard)
     if (replica === null) {
-      // The trial never returns to the replica, which may be behind a revision that the leader has given.
+      // A pass has one source for each shard, because the replica may be behind a revision that the leader has given.
+      this.abandoned.add(shard)
       this.shards.set(shard, new RemoteShard(source.header))
       this.missing.set(shard, async () => {})
       throw new Interruption()
@@ -211,8 +225,10 @@ export class Sources {
   private miss(shard: number, source: RemoteShard): void {
     if (this.missing.has(shard)) return
     const { round } = this
+    /** Returns whether more may be missing. */
     const read = async (countMax: number, mayWait: boolean) => {
       const lookups = source.missing(countMax)
+      if (lookups.length === 0 || round !== this.round) return false
       const { steps, state } = this.scope
       const piece = {
         ...source.header,
@@ -223,14 +239,17 @@ export class Sources {
         : piece.operations
       const { timeMs, replies } = await this.readAtLeader(shard, operations, mayWait)
       // A late response could have a value that is older than a revision from a later round.
-      if (round !== this.round) return
+      if (round !== this.round) return false
       source.header.timeMs = timeMs
       source.store(lookups, operations, replies)
+      return true
     }
     this.missing.set(shard, async isNeeded => {
+      let hasFirst = false
       try {
-        await read(trialLimits.fetchedOperationsMax, false)
+        while (await read(trialLimits.fetchedOperationsMax, false)) hasFirst = true
       } catch (error) {
+        if (hasFirst && hasCode(error)) return
         if (!isNeeded || !hasCode(error) || (error.kind === 'unavailable' && error.code !== 'CONFLICT'))
           throw error
         // The lock or the limit may concern a command that only a guess has led to.

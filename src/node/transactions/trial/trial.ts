@@ -38,6 +38,7 @@ export class TrialRun {
   /** Returns the procedure's reply or error. Throws if a shard cannot be read or the time is up. */
   async run(procedure: Procedure, declared: readonly Bytes[]): Promise<Reply | RoundhouseError> {
     const { scope, sources } = this
+    scope.startTrial()
     for (; ; this.pass = new Pass(scope, sources)) {
       try {
         const reply = await procedure(this.pass)
