@@ -109,6 +109,18 @@ const seededProperties = {
   },
 }
 
+/** With TEST_REMOTE_SHARDS=1, gives tests the clusters of lib/remote-shards.ts. */
+const remoteShards = {
+  name: 'remote shards',
+  setup(build) {
+    const path = join(root, 'test', 'lib', 'remote-shards.ts')
+    if (process.env.TEST_REMOTE_SHARDS === '1')
+      build.onResolve({ filter: /\.\.\/src\/testing\.ts$/ }, ({ importer }) =>
+        importer === path ? null : { path },
+      )
+  },
+}
+
 /**
  * Compiles the program and these test files into `directory`, which is removed when the process exits. `sources` maps each
  * compiled file to its source. On a compile error, prints it to stderr and rejects.
@@ -148,7 +160,7 @@ export async function bundle(files) {
   const beside = threads.map(file => ({ in: file, out: file.replace(/^.*\/|\.ts$/g, '') }))
   const ofProgram = { external: installed, banner: { js: banner } }
   const ofTest = {
-    plugins: [sourcePaths, seededProperties, changeableLimits],
+    plugins: [sourcePaths, seededProperties, remoteShards, changeableLimits],
     external: [...installed, ...ofTests],
     banner: { js: banner },
   }

@@ -10,7 +10,7 @@ import { FlowProducer, type Job, Queue, QueueEvents, Worker } from 'bullmq'
 import { Redis } from 'ioredis'
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible'
 import { shardOfDatabase } from '../../src/api/databases.ts'
-import { Cluster, eventually } from '../lib/cluster-harness.ts'
+import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
 import type { NodeProcess } from '../lib/cluster-node.ts'
 import { failoverOptions, portOfAddress } from '../lib/redis-failover.ts'
 
@@ -56,7 +56,9 @@ const isAllowed = (limiter: RateLimiterRedis, key: string): Promise<boolean> =>
   )
 
 describe('Redis libraries on three nodes', () => {
-  const shared = Cluster.shared({ shardCount })
+  const hasOneReplica = process.env.TEST_REMOTE_SHARDS === '1'
+  const flags = [...fastFlags, '--replication-factor', hasOneReplica ? '1' : '3']
+  const shared = Cluster.shared({ shardCount, flags })
   // BullMQ's default key names have no hash tag, so its scripts cross shards in database 0.
   const databases = [1, 0]
 
@@ -153,6 +155,7 @@ describe('Redis libraries on three nodes', () => {
 
   it(
     'acknowledged jobs, a held lock and a used limit survive kill -9 of their leader',
+    { skip: hasOneReplica },
     shared(async (cluster, t) => {
       const { shards } = await cluster.settled()
       const { leader } = shards.find(({ shardId }) => shardId === shardOfDatabase(1, shardCount))!
