@@ -195,7 +195,9 @@ describe('stream keys on three nodes', () => {
     }
   })
 
-  it('keep readers blocked while leaders change', async () => {
+  it('keep readers blocked while leaders change', {
+    skip: process.env.TEST_REMOTE_SHARDS === '1',
+  }, async () => {
     const keys = spread('g')
     await write(...keys.map(key => `XGROUP CREATE ${key} g $ MKSTREAM`))
     const readers = await Promise.all(keys.map(key => block(`XREADGROUP GROUP g c BLOCK 0 STREAMS ${key} >`)))
