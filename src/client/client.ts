@@ -508,7 +508,10 @@ class Base<Data> extends PubSubMethods<Data> {
     )
   }
 
-  /** Rejects new calls and resolves when the pending ones have settled, including whole pipelines and transactions. It closes all views. */
+  /**
+   * Rejects new calls and resolves when the pending ones have settled. It closes all views. Running pipelines and transactions get
+   * 30 seconds, at most 3 of them in the caller's own code. Their later calls fail with CLOSED.
+   */
   close(): Promise<void> {
     return this.engine.close()
   }

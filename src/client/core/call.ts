@@ -19,8 +19,10 @@ export interface CallSpec {
   readonly isOrdered: boolean
   readonly timeoutMs: number
   readonly signal: AbortSignal | null
-  /** True if the call continues work that started earlier. It is still sent while the client is closing. */
+  /** True if the call continues work that started earlier. It is still sent while `close` waits (operations.ts). */
   readonly isContinuation?: boolean | undefined
+  /** True for a call that keeps or ends a lock or a membership. It is sent until the client has closed. */
+  readonly isCleanup?: boolean
 }
 
 export interface EngineReply {

@@ -44,6 +44,7 @@ import {
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
 import { longReads } from './long-reads.ts'
 import type { NodeLink } from './node-link.ts'
+import { Operations } from './operations.ts'
 import { isTooLateToWrite, mayRetry, nextAttemptMs, recordFailure, retryPauseMs } from './retry.ts'
 
 /** The number of redirects followed without a pause. More than this means that the nodes disagree. */
@@ -74,7 +75,7 @@ export class Engine {
   private inFlight = 0
   private readonly window = new ByteWindow()
   private bytes = 0
-  private operations = 0
+  private readonly operations = new Operations()
   /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly queues = new Map<number, CallQueue<Call>>()
   private readonly aborts = new Aborts()
@@ -123,13 +124,7 @@ export class Engine {
   ): Promise<Result> {
     // Its first call is rejected, unless it is part of an earlier operation.
     if (this.isClosing) return await work(deadline)
-    this.operations++
-    try {
-      return await work({ ...deadline, isContinuation: true })
-    } finally {
-      this.operations--
-      this.settled()
-    }
+    return await this.operations.run(() => work({ ...deadline, isContinuation: true }))
   }
 
   /** Registers a watch that is closed and awaited when the client closes. Returns false if it is already closing. */
@@ -214,7 +209,11 @@ export class Engine {
   close(): Promise<void> {
     this.isClosing = true
     this.closed ??= (async () => {
-      await this.drain([...this.watches].filter(({ isLast }) => !isLast || this.isDestroyed))
+      await this.drain([
+        ...[...this.watches].filter(({ isLast }) => !isLast || this.isDestroyed),
+        { close: () => this.operations.finish(() => this.isIdle) },
+      ])
+      // No operation can write after this, so the locks that protect them can be released.
       await this.drain([...this.watches].filter(({ isLast }) => isLast))
       this.nodes.close()
     })()
@@ -227,7 +226,7 @@ export class Engine {
     const closed = this.close()
     for (const call of [...this.calls]) this.fail(call, destroyedError(call))
     for (const call of [...this.activeCalls]) call.destroy()
-    this.settled()
+    this.operations.stop()
     return closed
   }
 
@@ -246,10 +245,16 @@ export class Engine {
   // --- Admission ----------------------------------------------------------------------------------------------------
 
   private rejectionOf(
-    { command, signal, isContinuation }: Pick<CallSpec, 'command' | 'signal' | 'isContinuation'>,
+    {
+      command,
+      signal,
+      isContinuation,
+      isCleanup,
+    }: Pick<CallSpec, 'command' | 'signal' | 'isContinuation' | 'isCleanup'>,
     bytes: number,
   ): CallError | null {
-    if (isContinuation ? this.isDestroyed : this.isClosing)
+    const mayContinue = isCleanup || (isContinuation && !this.operations.isStopped)
+    if (mayContinue ? this.isDestroyed : this.isClosing)
       return rejectionOf(command, 'CLOSED', 'the client is closed')
     if (signal?.aborted) return aborted(command, signal)
     const { inFlight, queue, activeCalls, isIdle } = this
@@ -586,8 +591,7 @@ export class Engine {
   }
 
   private settled(): void {
-    // An operation may be waiting for the caller's own code, which `destroy` cannot end.
-    if (this.isIdle && (this.operations === 0 || this.isDestroyed)) this.onIdle?.()
+    if (this.isIdle) this.onIdle?.()
   }
 }
 

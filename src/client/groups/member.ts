@@ -163,7 +163,7 @@ export class GroupMember {
       isOrdered: false,
       signal: name === 'LEAVE' || name === 'COMMIT' ? null : signal,
       // The final commit and LEAVE are sent while the client closes.
-      isContinuation: true,
+      isCleanup: true,
     })
     return response
   }

@@ -55,7 +55,7 @@ export class Lease {
     command: 'SET' | 'DELEX',
     rest: readonly (Buffer | string | number)[],
     signal: AbortSignal | null,
-    isContinuation = true,
+    isCleanup = true,
   ): Promise<CommandResponse> {
     const { engine, key, timeoutMs } = this.target
     const { response } = await engine.execute({
@@ -68,7 +68,7 @@ export class Lease {
       // A reply that arrives after the lease would have ended is useless.
       timeoutMs: Math.min(timeoutMs, this.ttlMs),
       signal,
-      isContinuation,
+      isCleanup,
     })
     return response
   }
