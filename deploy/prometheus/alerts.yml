@@ -106,7 +106,7 @@ groups:
           action: 'Enlarge the disk, add a node, or shorten the retention of streams.'
 
       - alert: RoundhouseDatabaseFull
-        expr: roundhouse_database_full == 1
+        expr: roundhouse_cluster_database_full == 1
         for: 1m
         labels: { severity: critical }
         annotations:

@@ -175,12 +175,16 @@ export function keysOf(nodes: Nodes, signal = nodes.signal): KeyReader {
 /** The caller must close its `keys`. */
 export function destinationOf(nodes: Nodes, ledger: Ledger | null, existing: Existing): Destination {
   const evictions = evictionGuardOf(nodes)
+  const confirm = async () => {
+    for (const database of (await ledger?.databases()) ?? []) await evictions.admit(database)
+    await evictions.confirm()
+  }
   const targetIn = async (database: number) => {
     const client = await (await nodes.inDatabase(database)).connected()
     const { load, staging } = guardedTarget(targetOf(nodes, client, true), evictions, database)
     return { load, staging: staging!, client }
   }
-  return { ledger, existing, keys: keysOf(nodes), targetOf: targetIn, confirm: () => evictions.confirm() }
+  return { ledger, existing, keys: keysOf(nodes), targetOf: targetIn, confirm }
 }
 
 /** Returns the number of keys that the import could replace. A user without DBSIZE sees only the keys that it may read. */

@@ -11,7 +11,7 @@
  * The ID comes from the source's address, which proves nothing about the server behind it: see continuation.ts.
  */
 import { createHash, randomBytes } from 'node:crypto'
-import { databaseCount } from '../../api/databases.ts'
+import { databaseCount, isDatabase } from '../../api/databases.ts'
 import { batchesOf } from '../../backup/restore/streams/restore-streams.ts'
 import type { Client } from '../../client/client.ts'
 import type { Page } from '../../client/commands/reply.ts'
@@ -103,6 +103,12 @@ export class Ledger {
         ? `the import's state was deleted from database ${ledgerDatabase} of the destination; start the import again`
         : 'another process has taken over this import'
     throw new RoundhouseError('IMPORT', { source: this.source, why })
+  }
+
+  /** The databases that any run has copied keys into. */
+  async databases(): Promise<number[]> {
+    const keys = await this.keysWith(`${this.key}:`)
+    return keys.map(key => Number(String(key).slice(this.key.length + 1))).filter(isDatabase)
   }
 
   async markDrained(): Promise<void> {
