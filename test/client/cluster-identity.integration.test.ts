@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
 import { sourceOf } from '../../src/cli/backup/backup-source.ts'
 import { Nodes } from '../../src/cli/core/connection.ts'
-import { ClusterIdentity } from '../../src/client/core/cluster-identity.ts'
+import { ClusterIdentity, sightingsMin } from '../../src/client/core/cluster-identity.ts'
 import { engineDefaults } from '../../src/client/core/engine-options.ts'
 import { NodeLink } from '../../src/client/core/node-link.ts'
 import { securityOf } from '../../src/client/core/tls.ts'
@@ -59,6 +61,32 @@ describe('a client', { timeout: 6 * waitMsMax }, () => {
     await own.close()
     await assert.rejects(client.with({ timeout: 1_000 }).set('k', 2))
     assert.deepEqual(foreign.commands, [])
+  })
+
+  it('stays when its only address, such as a balancer or a name, leads to another cluster at times', async t => {
+    const { own, other, add, open } = await start(t, 1)
+    const nodes = [own.nodes[0]!, await add()]
+    const ports = nodes.map(({ address }) => Number(address.split(':')[1]))
+    const sockets: Socket[] = []
+    let strays = 0
+    const balancer = createServer(socket => {
+      const target = connect(ports[strays-- > 0 ? 1 : 0]!, '127.0.0.1')
+      sockets.push(
+        socket.on('error', () => {}),
+        target.on('error', () => {}),
+      )
+      socket.pipe(target).pipe(socket)
+    }).listen(0, '127.0.0.1')
+    t.after(() => void balancer.close())
+    await once(balancer, 'listening')
+    for (const node of nodes) node.address = `127.0.0.1:${(balancer.address() as AddressInfo).port}`
+    const client = await open(own.nodes)
+    // The second time would be long enough for a replacement, but the client has seen both clusters by then.
+    for (const count of [2, sightingsMin + 1]) {
+      strays = count
+      for (const socket of sockets.splice(0)) socket.destroy()
+      assert.deepEqual([await client.set('k', 1), other.nodes[0]!.commands], [true, []])
+    }
   })
 
   for (const sign of ['awaits a restore', 'has all its seeds'])

@@ -9,19 +9,21 @@ import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
 
 /** Beyond this, the address that has been silent for longest is forgotten. */
 const addressesMax = 4_096
+/** A seed may be a balancer with one wrong target, so it has passed to another cluster only after this many maps in a row. */
+export const sightingsMin = 10
 
 interface OtherCluster {
   readonly id: string
   /** It was seen awaiting or running a restore. */
   isRestored: boolean
-  /** It has run beside a majority of the client's cluster, so it is no replacement for that. */
-  isUnrelated: boolean
 }
 
 interface Occupant {
   /** Whether the client's cluster has ever responded at the address. */
   readonly wasOwn: boolean
   readonly other: OtherCluster | null
+  /** The number of maps in a row that this cluster has sent from the address. */
+  readonly sightings: number
 }
 
 export class ClusterIdentity {
@@ -32,26 +34,29 @@ export class ClusterIdentity {
   /** An application continues with a replacement. A tool that copies data must not, because its positions are void there. */
   followsReplacement = false
   private readonly occupants = new Map<string, Occupant>()
+  /** These clusters have run beside a majority of the client's, so they are no replacement for it. */
+  private readonly unrelatedIds = new Set<string>()
 
   /** Records a map that `address` has sent, and returns whether it is of the client's cluster. */
   note(address: string, { clusterId, nodes, restore }: MapResponse): boolean {
     if (!this.isEnforced) return true
     if (clusterId === '') return this.id === null
     this.id ??= clusterId
-    const { occupants } = this
+    const { occupants, unrelatedIds } = this
     const others = [...occupants.values()].flatMap(({ other }) => other ?? [])
     let other: OtherCluster | null = null
     if (clusterId !== this.id) {
       other = others.find(({ id }) => id === clusterId) ?? {
         id: clusterId,
         isRestored: false,
-        isUnrelated: false,
       }
       other.isRestored ||= restore !== undefined
-    } else if (hasMajority(nodes)) for (const each of others) each.isUnrelated = true
+    } else if (hasMajority(nodes)) for (const each of others) unrelatedIds.add(each.id)
+    while (unrelatedIds.size > addressesMax) unrelatedIds.delete(unrelatedIds.keys().next().value!)
+    const last = occupants.get(address)
     const wasOwn = other === null || this.wasOwn(address)
     occupants.delete(address)
-    occupants.set(address, { wasOwn, other })
+    occupants.set(address, { wasOwn, other, sightings: last?.other === other ? last.sightings + 1 : 1 })
     if (occupants.size > addressesMax) occupants.delete(occupants.keys().next().value!)
     return other === null
   }
@@ -71,9 +76,13 @@ export class ClusterIdentity {
    */
   replacementAmong(connected: readonly string[], seeds: readonly string[]): string | null {
     const at = (address: string) => (connected.includes(address) ? this.occupants.get(address)?.other : null)
-    const hasSeeds = (other: OtherCluster) => seeds.length > 0 && seeds.every(seed => at(seed) === other)
+    const hasSeeds = (other: OtherCluster) =>
+      seeds.length > 0 &&
+      seeds.every(seed => at(seed) === other && this.occupants.get(seed)!.sightings >= sightingsMin)
     return (
-      connected.map(at).find(other => other && !other.isUnrelated && (other.isRestored || hasSeeds(other)))
+      connected
+        .map(at)
+        .find(other => other && !this.unrelatedIds.has(other.id) && (other.isRestored || hasSeeds(other)))
         ?.id ?? null
     )
   }
@@ -81,7 +90,12 @@ export class ClusterIdentity {
   adopt(id: string): void {
     this.id = id
     for (const [address, { other }] of this.occupants)
-      this.occupants.set(address, other?.id === id ? { wasOwn: true, other: null } : { wasOwn: false, other })
+      this.occupants.set(
+        address,
+        other?.id === id
+          ? { wasOwn: true, other: null, sightings: 0 }
+          : { wasOwn: false, other, sightings: 0 },
+      )
   }
 }
 

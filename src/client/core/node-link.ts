@@ -68,6 +68,7 @@ export class NodeLink {
   /** The socket of `connection` whose cluster has been checked. */
   private checkedSocketId: number | null = null
   private checkedMs = Number.NEGATIVE_INFINITY
+  private isClosed = false
   private checking: Promise<void> | null = null
   /** The connections for long-lived streams. */
   private followed: NodeConnection[] = []
@@ -147,6 +148,10 @@ export class NodeLink {
   /** Returns false if the connection is refused or times out, or if it leads to another cluster. */
   async ready(): Promise<boolean> {
     if (this.isReady) return true
+    // A name or a balancer may lead to the client's cluster again, which only a new connection can show.
+    const isDue = this.checking === null && performance.now() >= this.checkedMs + foreignPauseMs
+    if (isDue && this.isForeign && this.isConnected && this.checkedSocketId !== null && !this.isClosed)
+      this.redial()
     if (!(await this.connect())) return false
     if (!this.identity.isEnforced) return true
     this.checking ??= this.checkCluster().finally(() => {
@@ -327,6 +332,7 @@ export class NodeLink {
   }
 
   close(): void {
+    this.isClosed = true
     for (const stream of [...this.streams]) stream.close()
     this.streams.clear()
     this.atomicStreams.close()
