@@ -20,7 +20,7 @@ export function toolsOf(t: TestContext, address: string) {
       return `${code} ${shell.stdout.text()}${shell.stderr.text()}`
     },
     redisIn(db: number) {
-      const redis = new Redis(`redis://${address}/${db}`, { maxRetriesPerRequest: null }).on(
+      const redis = new Redis(`redis://${address}/${db}`, { maxRetriesPerRequest: null, protocol: 2 }).on(
         'error',
         () => {},
       )
