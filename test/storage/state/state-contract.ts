@@ -17,7 +17,7 @@ import { BrokenInvariant } from '../../../src/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../../src/shard/ports.ts'
-import { longRowLimits } from '../../../src/storage/state/caches/long-rows.ts'
+import { longRowLimits, truncatedBytesMin } from '../../../src/storage/state/caches/long-rows.ts'
 
 /** A state store on a medium that outlives it. */
 export interface StateHarness {
@@ -213,7 +213,7 @@ export function stateContract(name: string, create: () => StateHarness): void {
 
     it('returns the current prefix of a long string for a glance, whatever replaced it', async () => {
       const key = `${prefixes.header}long`
-      const long = (head: string) => fromUtf8(head.padEnd(longRowLimits.bytesMin, '.'))
+      const long = (head: string) => fromUtf8(head.padEnd(truncatedBytesMin, '.'))
       const state = store.open(1)
       const readHeader = () => text(state.get(key, true))?.slice(0, 5)
       let index = 0
@@ -250,11 +250,11 @@ export function stateContract(name: string, create: () => StateHarness): void {
 
     it('evicts the cached prefixes of the oldest long strings, and rereads them', async () => {
       const state = store.open(1)
-      const { rowsMax, bytesMin } = longRowLimits
-      for (let i = 0; i <= rowsMax; i++) state.put(`${prefixes.header}${i}`, new Uint8Array(bytesMin))
+      const { rowsMax } = longRowLimits
+      for (let i = 0; i <= rowsMax; i++) state.put(`${prefixes.header}${i}`, new Uint8Array(truncatedBytesMin))
       await state.checkpoint(meta(1))
       const lengths = [0, 1].map(i => state.get(`${prefixes.header}${i}`, true)?.length)
-      assert.deepEqual(lengths, [bytesMin, headerPrefixBytes])
+      assert.deepEqual(lengths, [truncatedBytesMin, headerPrefixBytes])
     })
 
     it('leaves no trace of a session’s reply, whether it is deleted before, during or after a checkpoint', async () => {

@@ -6,7 +6,9 @@ import type { Bytes } from '../../../lib/bytes.ts'
 import type { CacheBudget, Evictable } from './cache-budget.ts'
 
 /** A row that was only read is held from `readBytesMin`, because reading a shorter one again costs little. */
-export const longRowLimits = { bytesMin: 8 * 1024, rowsMax: 128, readBytesMin: 32 * 1024 } as const
+export const longRowLimits = { rowsMax: 128, readBytesMin: 32 * 1024 } as const
+/** Only the header of a string may be truncated, and no other is this long (keyspace/rows/packed-items.ts). */
+export const truncatedBytesMin = 8 * 1024
 
 /**
  * Caches long strings, because the base reads and verifies a whole value even for one byte of it. It has the first bytes of those
@@ -43,7 +45,7 @@ export class LongRows {
     const { heads } = this
     if (heads.size > 0) heads.delete(key)
     if (this.wholes.size > 0) this.drop(key)
-    if (value === null || value.length < longRowLimits.bytesMin || !isHeader(key)) return
+    if (value === null || value.length < truncatedBytesMin || !isHeader(key)) return
     if (value instanceof LongRow) {
       this.hold(key, value)
       return
