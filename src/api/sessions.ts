@@ -13,7 +13,7 @@ import { hostname } from 'node:os'
 import { ClusterTime } from './cluster-time.ts'
 
 /** Limit on the distance from `ackedBelow` to the newest sequence number. It is below the shards' limit of 1,024. */
-const spanMax = 1_000
+const windowMax = 1_000
 /** Shards reject an unknown session once it is 55 minutes old, and a write is retried for at most five minutes. */
 const ageMsMax = 45 * 60_000
 /** Default limit on sessions that are open at the same time. */
@@ -53,7 +53,7 @@ export class Sessions {
   /** Returns null if all sessions are full, until one of their writes settles. For `isOwn`, see ProcessSessions. */
   take(_isOwn = false): SequenceNumber | null {
     const { current } = this
-    if (current === null || current.span >= spanMax || !this.isFresh(current)) this.current = this.next()
+    if (current === null || current.window >= windowMax || !this.isFresh(current)) this.current = this.next()
     const session = this.current
     if (session === null) return null
     return new TakenSequence(session, session.take())
@@ -61,7 +61,7 @@ export class Sessions {
 
   private next(): Session | null {
     for (const session of this.open) {
-      if (session.span <= spanMax / 2 && this.isFresh(session)) return session
+      if (session.window <= windowMax / 2 && this.isFresh(session)) return session
       if (session.isIdle) this.open.delete(session)
     }
     if (this.open.size >= this.sessionsMax) return null
@@ -145,15 +145,15 @@ class Session {
   private next = 1
   /** All sequence numbers below this one are settled. */
   low = 1
-  /** A ring with a 1 for each settled sequence number above `low`. `Sessions` keeps the span within its size. */
-  private readonly settled = new Uint8Array(spanMax)
+  /** A ring with a 1 for each settled sequence number above `low`. `Sessions` keeps the window within its size. */
+  private readonly settled = new Uint8Array(windowMax)
 
   constructor(wallMs: number, id: Buffer) {
     this.createdMs = wallMs
     this.id = id
   }
 
-  get span(): number {
+  get window(): number {
     return this.next - this.low
   }
 
@@ -168,7 +168,7 @@ class Session {
   settle(sequence: number): void {
     if (sequence < this.low) return
     const { settled } = this
-    settled[sequence % spanMax] = 1
-    while (settled[this.low % spanMax] === 1) settled[this.low++ % spanMax] = 0
+    settled[sequence % windowMax] = 1
+    while (settled[this.low % windowMax] === 1) settled[this.low++ % windowMax] = 0
   }
 }

@@ -10,7 +10,7 @@ import { hasCode, isTransient, RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
-import { decodeSlices, type LogPosition, type ReadSlice } from '../shard/archive/slices.ts'
+import { decodeExcerpts, type LogPosition, type ReadExcerpt } from '../shard/archive/excerpts.ts'
 import { archiveFormat } from './format.ts'
 import { ImageCopies } from './image-copies.ts'
 import { paceOf } from './pace.ts'
@@ -269,27 +269,27 @@ export class Archiver {
       while (this.isWanted) {
         const isLast = this.isStopped
         // The rounds that were not stored had no entries, so the archive is complete through their time too.
-        const slices = await this.read(tail.positions, Math.min(...throughMs))
+        const excerpts = await this.read(tail.positions, Math.min(...throughMs))
         if (this.isOvertaken) throw new Overtaken()
-        const diverged = slices.find(({ state }) => state === 'diverged')
+        const diverged = excerpts.find(({ state }) => state === 'diverged')
         if (diverged !== undefined) return this.gapIn(diverged)
-        const taken: ReadSlice[] = []
-        for (const slice of slices) {
-          const { log, state } = slice
+        const taken: ReadExcerpt[] = []
+        for (const excerpt of excerpts) {
+          const { log, state } = excerpt
           if (state !== 'missing') missingSinceMs.delete(log)
           else if (!missingSinceMs.has(log)) missingSinceMs.set(log, clock.now())
           if (state === 'lost' || clock.now() - (missingSinceMs.get(log) ?? Number.NaN) > missingMsMax)
-            return this.gapIn(slice)
+            return this.gapIn(excerpt)
           // An entry is stored only after its image.
-          const image = state === 'image' ? images.request(slice) : 'copied'
+          const image = state === 'image' ? images.request(excerpt) : 'copied'
           if (image === 'lost')
-            return { why: `the data of a restore could not be read from ${slice.node}`, isFork: false }
+            return { why: `the data of a restore could not be read from ${excerpt.node}`, isFork: false }
           if (image === 'pending') continue
-          throughMs[log] = Math.max(throughMs[log]!, slice.throughMs)
-          if (slice.entries.length > 0) taken.push(slice)
+          throughMs[log] = Math.max(throughMs[log]!, excerpt.throughMs)
+          if (excerpt.entries.length > 0) taken.push(excerpt)
         }
-        const block = { throughMs: Math.min(...throughMs), slices: taken }
-        const confirmed = slices.filter(slice => slice.state === 'current' && slice.throughMs > 0)
+        const block = { throughMs: Math.min(...throughMs), excerpts: taken }
+        const confirmed = excerpts.filter(excerpt => excerpt.state === 'current' && excerpt.throughMs > 0)
         // `latest` leaves out the entries that are stamped after the last block's time.
         const hasLater = tail.positions.some(({ clockMs = 0 }) => clockMs > tail.throughMs)
         const completes = (hasLater || isLast) && block.throughMs > tail.throughMs
@@ -303,12 +303,12 @@ export class Archiver {
         }
         this.error = ''
         this.failures = 0
-        if (this.run === null && slices.length > 0 && tail.isOwn) {
+        if (this.run === null && excerpts.length > 0 && tail.isOwn) {
           this.run = tail.run
           onRun()
         }
         const hasMore =
-          slices.some(({ state }) => state === 'more') || taken.some(({ state }) => state === 'image')
+          excerpts.some(({ state }) => state === 'more') || taken.some(({ state }) => state === 'image')
         if (isLast && confirmed.length === throughMs.length) {
           this.isDrained = true
           this.drains = false
@@ -322,7 +322,7 @@ export class Archiver {
     }
   }
 
-  private gapIn({ log, state }: ReadSlice): Gap {
+  private gapIn({ log, state }: ReadExcerpt): Gap {
     const shard = log === this.options.source.shardCount ? 'the meta shard' : `shard ${log}`
     const isFork = state === 'diverged'
     const why = isFork
@@ -343,7 +343,7 @@ export class Archiver {
     try {
       const { id, writer } = this.writer!
       const request = { id, writer, positions: [...positions], throughMs, error }
-      return decodeSlices(await this.options.source.read(request))
+      return decodeExcerpts(await this.options.source.read(request))
     } catch (failure) {
       if (isTransient(failure)) return []
       throw failure
@@ -374,8 +374,8 @@ export class Archiver {
     const { writer, tail } = this
     if (writer === null) return
     try {
-      const slices = await this.read(tail?.positions ?? [], tail?.throughMs ?? 0, this.error)
-      const lost = slices.find(({ state }) => state === 'lost' || state === 'diverged')
+      const excerpts = await this.read(tail?.positions ?? [], tail?.throughMs ?? 0, this.error)
+      const lost = excerpts.find(({ state }) => state === 'lost' || state === 'diverged')
       // The storage may have recovered meanwhile, and the rounds then decide.
       if (lost !== undefined && this.error !== '') await this.noteGap(this.gapIn(lost).why)
     } catch {

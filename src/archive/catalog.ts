@@ -34,7 +34,7 @@ export async function readArchive(
     problems.push(...damaged.values())
   }
   const found = await survey(storage, clusterId, { ...options, bases: basesAmong(listed.backups) })
-  const ranges = rangesOf(found.spans, basesAmong(backups))
+  const ranges = rangesOf(found.chains, basesAmong(backups))
   return {
     ...found,
     clusterId,

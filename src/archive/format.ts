@@ -5,7 +5,7 @@
  * ```
  *  file of one round = header in JSON · block
  *  merged file       = header in JSON · blocks · an empty item
- *  block             = varint through · slices (shard/archive/slices.ts)
+ *  block             = varint through · excerpts (shard/archive/excerpts.ts)
  * ```
  * A *run* is a sequence of files between which no entry is missing. A gap starts the next run.
  */
@@ -18,13 +18,13 @@ import { type Bytes, fromUtf8 } from '../lib/bytes.ts'
 import { fits, isCount } from '../lib/shape.ts'
 import type { Storage } from '../objects/storage.ts'
 import {
-  bytesOfSlices,
+  bytesOfExcerpts,
+  type Excerpt,
   type LogPosition,
   positionAfter,
-  readSlice,
-  type Slice,
-  writeSlice,
-} from '../shard/archive/slices.ts'
+  readExcerpt,
+  writeExcerpt,
+} from '../shard/archive/excerpts.ts'
 import { corruptFile, type FileLength, readItems } from './items.ts'
 import { isOpen, type ListedFile } from './names.ts'
 
@@ -57,7 +57,7 @@ export interface Header {
 export interface Block {
   /** Every write that was acknowledged by this time is in this block or before it, or before the run. */
   readonly throughMs: number
-  readonly slices: readonly Slice[]
+  readonly excerpts: readonly Excerpt[]
 }
 
 export interface ArchiveFile extends ListedFile {
@@ -128,10 +128,10 @@ function parseJson(bytes: Buffer): unknown {
   }
 }
 
-export function encodeBlock({ throughMs, slices }: Block): Bytes {
-  const writer = new ByteWriter(8 + bytesOfSlices(slices))
+export function encodeBlock({ throughMs, excerpts }: Block): Bytes {
+  const writer = new ByteWriter(8 + bytesOfExcerpts(excerpts))
   writer.varint(throughMs)
-  for (const slice of slices) writeSlice(writer, slice)
+  for (const excerpt of excerpts) writeExcerpt(writer, excerpt)
   return writer.finish()
 }
 
@@ -139,10 +139,10 @@ export function encodeBlock({ throughMs, slices }: Block): Bytes {
 export function decodeBlock(bytes: Bytes, logCount: number): Block {
   const reader = new ByteReader(bytes)
   const throughMs = reader.varint()
-  const slices: Slice[] = []
-  while (!reader.isAtEnd) slices.push(readSlice(reader))
-  if (slices.some(({ log }) => log >= logCount)) throw new Malformed('a slice of an unknown log')
-  return { throughMs, slices }
+  const excerpts: Excerpt[] = []
+  while (!reader.isAtEnd) excerpts.push(readExcerpt(reader))
+  if (excerpts.some(({ log }) => log >= logCount)) throw new Malformed('an excerpt of an unknown log')
+  return { throughMs, excerpts }
 }
 
 /** Where a file ends, as far as it has been read. */
@@ -162,8 +162,8 @@ export const startOf = ({ through_ms, positions, clocks, fingerprints }: Header)
 })
 
 /** Moves `end` past the block. Throws Malformed. */
-export function advance(end: FileEnd, { throughMs, slices }: Block): void {
-  for (const slice of slices) end.positions[slice.log] = positionAfter(slice)
+export function advance(end: FileEnd, { throughMs, excerpts }: Block): void {
+  for (const excerpt of excerpts) end.positions[excerpt.log] = positionAfter(excerpt)
   end.throughMs = throughMs
 }
 

@@ -1,7 +1,7 @@
 import type { Image } from '../keyspace/rows/image.ts'
 import { StorageError } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
-import { entriesOf, imageOf, type ReadSlice } from '../shard/archive/slices.ts'
+import { entriesOf, imageOf, type ReadExcerpt } from '../shard/archive/excerpts.ts'
 import { imageTransfer } from '../shard/catch-up/images.ts'
 import { damagedPart, downloadPart, type Source } from '../transfer/download.ts'
 import { itemWriter } from './items.ts'
@@ -35,16 +35,16 @@ export class ImageCopies {
     this.onCopied = onCopied
   }
 
-  /** Says whether the image of the slice's entry is durable, and starts copying it otherwise. Throws a failure of the storage. */
-  request(slice: ReadSlice): 'copied' | 'pending' | 'lost' {
+  /** Says whether the image of the excerpt's entry is durable, and starts copying it otherwise. Throws a failure of the storage. */
+  request(excerpt: ReadExcerpt): 'copied' | 'pending' | 'lost' {
     if (this.failure !== null) throw this.failure
-    const { log, last } = slice
+    const { log, last } = excerpt
     if (this.latest.get(log)?.index !== last.index)
       this.latest.set(log, { index: last.index, failures: 0, isCopied: false })
     const state = this.latest.get(log)!
     if (state.isCopied) return 'copied'
     if (state.failures >= attemptsMax) return 'lost'
-    this.copying ??= this.copy(slice, imageOf(entriesOf(slice)[0]!)!).then(
+    this.copying ??= this.copy(excerpt, imageOf(entriesOf(excerpt)[0]!)!).then(
       () => {
         state.isCopied = true
         this.copying = null
@@ -64,7 +64,7 @@ export class ImageCopies {
     await this.copying
   }
 
-  private async copy({ log, last, node }: ReadSlice, image: Image): Promise<void> {
+  private async copy({ log, last, node }: ReadExcerpt, image: Image): Promise<void> {
     const { storage, compresses } = this.options
     const source: Source = {
       description: `of an image on ${node}`,

@@ -78,7 +78,7 @@ export class Merger {
     this.known.set(name, {
       run,
       start: checksumOf(header),
-      ...(block.slices.length === 0 && { idle: block }),
+      ...(block.excerpts.length === 0 && { idle: block }),
     })
   }
 
@@ -171,8 +171,8 @@ export class Merger {
             ? [known]
             : readBlocks(storage, withHeader(current, header), read(unread.indexOf(current)))
           for await (const block of blocks) {
-            for (const { log, last } of block.slices) end.positions[log] = last
-            const isIdle: boolean = block.slices.length === 0
+            for (const { log, last } of block.excerpts) end.positions[log] = last
+            const isIdle: boolean = block.excerpts.length === 0
             if (!isIdle)
               for (const each of idle === null ? [block] : [idle, block]) await append(encodeBlock(each))
             idle = isIdle ? block : null

@@ -31,13 +31,13 @@ export const isEmpty = ({ streams, shards }: Manifest) =>
 export function chooseMoment(archives: readonly ClusterArchive[], request: MomentRequest): Moment {
   const { directory, at } = request
   const archive = chooseArchive(archives, request)
-  const { ranges, spans, problems } = archive
+  const { ranges, chains, problems } = archive
   const rejection = (why: string, atMs: number) =>
     new RoundhouseError('BACKUP', {
       directory,
       why: [why, ...problems, nearestText(ranges, atMs)].join('; '),
     })
-  const atMs = at === 'latest' ? (spans.at(-1)?.throughMs ?? 0) : at
+  const atMs = at === 'latest' ? (chains.at(-1)?.throughMs ?? 0) : at
   const range = rangeAt(ranges, atMs)
   if (at !== 'latest') {
     if (range !== undefined) return { atMs, archive, range }

@@ -1,6 +1,6 @@
 /** What the archive needs from the cluster. */
 import type { Bytes } from '../lib/bytes.ts'
-import type { LogPosition } from '../shard/archive/slices.ts'
+import type { LogPosition } from '../shard/archive/excerpts.ts'
 import type { Chunk } from '../transfer/parts.ts'
 
 export interface ArchiveWriterId {
@@ -13,7 +13,7 @@ export interface ArchiveSource {
   readonly clusterId: string
   readonly shardCount: number
   open(request: { readonly id: string; readonly location: string; readonly nonce: number }): Promise<number>
-  /** Returns encoded slices. */
+  /** Returns encoded excerpts. */
   read(
     request: ArchiveWriterId & {
       readonly positions: readonly LogPosition[]

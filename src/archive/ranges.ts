@@ -1,5 +1,5 @@
 /** Finds the times that an archive and its backups can restore, and the files that they need. */
-import type { LogPosition } from '../shard/archive/slices.ts'
+import type { LogPosition } from '../shard/archive/excerpts.ts'
 import type { ArchiveFile, Header } from './format.ts'
 import type { ListedFile } from './names.ts'
 
@@ -13,12 +13,12 @@ export interface Base {
 }
 
 /** Files that follow each other without a missing entry. */
-export interface Span {
+export interface Chain {
   readonly files: readonly ArchiveFile[]
   readonly throughMs: number
 }
 
-export interface Range<Backup extends Base> extends Span {
+export interface Range<Backup extends Base> extends Chain {
   readonly fromMs: number
   readonly base: Backup
 }
@@ -31,11 +31,11 @@ export const startsBefore = ({ run, positions }: Header, base: Omit<Base, 'lates
 
 /** One range for each backup that can be rolled forward, with the files that it needs. Oldest first. */
 export function rangesOf<Backup extends Base>(
-  spans: readonly Span[],
+  chains: readonly Chain[],
   bases: readonly Backup[],
 ): Range<Backup>[] {
   const ranges = bases.flatMap(base =>
-    spans.flatMap(({ files, throughMs }) => {
+    chains.flatMap(({ files, throughMs }) => {
       const first = files.findLastIndex(({ header }) => startsBefore(header, base))
       if (first === -1 || throughMs < base.latestMs) return []
       return [{ base, fromMs: base.latestMs, throughMs, files: files.slice(first) }]

@@ -20,7 +20,7 @@ import { MetadataReader, metaCommands } from '../metadata/commands.ts'
 import type { ClusterMetadata } from '../metadata/metadata.ts'
 import type { Storage } from '../objects/storage.ts'
 import type { Entry } from '../raft/types.ts'
-import { entriesOf, type LogPosition, type Slice, timestampOf } from '../shard/archive/slices.ts'
+import { type Excerpt, entriesOf, type LogPosition, timestampOf } from '../shard/archive/excerpts.ts'
 import type { ImageStore, ReplicaState } from '../shard/ports.ts'
 import { Causality, mayDepend } from './causality.ts'
 import { type ArchiveFile, errorIn, readImage } from './format.ts'
@@ -66,7 +66,7 @@ class Shard {
   read: LogPosition
   readonly waiting: Waiting[] = []
   waitingBytes = 0
-  /** While too much waits, its slices are passed over, from this one of the files on. */
+  /** While too much waits, its excerpts are passed over, from this one of the files on. */
   skipsFrom: number | null = null
   /** It has reached an entry after the moment. */
   isComplete = false
@@ -150,7 +150,7 @@ export class RollForward {
     for await (const { position, file, block } of readFiles(storage, files, first)) {
       signal?.throwIfAborted()
       try {
-        for (const slice of block.slices) this.enqueue(slice, position)
+        for (const excerpt of block.excerpts) this.enqueue(excerpt, position)
         while (await this.advanceAll(file.header.run));
       } catch (error) {
         throw errorIn(storage, file, error)
@@ -166,30 +166,30 @@ export class RollForward {
   }
 
   /** Throws Malformed. */
-  private enqueue(slice: Slice, file: number): void {
+  private enqueue(excerpt: Excerpt, file: number): void {
     const { atMs, waitingBytesMax = waitingBytesDefault } = this.options
-    const shard = this.shards[slice.log]!
+    const shard = this.shards[excerpt.log]!
     const { index, term } = shard.read
-    if (shard.isComplete || slice.last.index < index) return
-    if (slice.last.index > index && shard.waitingBytes > waitingBytesMax / this.shards.length)
+    if (shard.isComplete || excerpt.last.index < index) return
+    if (excerpt.last.index > index && shard.waitingBytes > waitingBytesMax / this.shards.length)
       shard.skipsFrom ??= file
     if (shard.skipsFrom !== null) return
     // A view would keep the whole block in memory.
-    const entries = entriesOf({ ...slice, entries: new Uint8Array(slice.entries) })
+    const entries = entriesOf({ ...excerpt, entries: new Uint8Array(excerpt.entries) })
     const next = index + 1 - (entries[0]?.index ?? Number.POSITIVE_INFINITY)
-    if (next < 0) throw new Malformed(`entry ${index + 1} of log ${slice.log} is missing`)
+    if (next < 0) throw new Malformed(`entry ${index + 1} of log ${excerpt.log} is missing`)
     if (next > 0 && entries[next - 1]!.term !== term)
-      throw new Malformed(`entry ${index} of log ${slice.log} differs from that of the backup`)
+      throw new Malformed(`entry ${index} of log ${excerpt.log} differs from that of the backup`)
     if (next === entries.length) return
-    const bytes = slice.entries.length + entryOverheadBytes * entries.length
-    shard.read = slice.last
+    const bytes = excerpt.entries.length + entryOverheadBytes * entries.length
+    shard.read = excerpt.last
     shard.waitingBytes += bytes
     shard.waiting.push({
       entries,
       bytes,
       next,
-      mayBeLate: slice.clockMs > atMs,
-      mayDepend: mayDepend(slice.entries),
+      mayBeLate: excerpt.clockMs > atMs,
+      mayDepend: mayDepend(excerpt.entries),
     })
   }
 

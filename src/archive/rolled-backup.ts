@@ -99,8 +99,8 @@ async function findMoment(request: RolledRequest, isThorough: boolean): Promise<
     const archives = await Promise.all(
       ids.map((id, i) => readArchive(storage, id, { isThorough, signal, headers: headers[i]! })),
     )
-    const mayReach = archives.some(({ spans }) => {
-      const endMs = spans.at(-1)?.throughMs ?? 0
+    const mayReach = archives.some(({ chains }) => {
+      const endMs = chains.at(-1)?.throughMs ?? 0
       return at !== 'latest' && at > endMs && at < untilMs && Date.now() - endMs < catchUpMsMax
     })
     if (!mayReach || isThorough || Date.now() > untilMs)

@@ -4,7 +4,7 @@ import { inParallel } from '../lib/in-parallel.ts'
 import { isUnreadable, MissingKey } from '../objects/encryption.ts'
 import { isLostFile } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
-import { entriesOf, imageOf, type LogPosition } from '../shard/archive/slices.ts'
+import { entriesOf, imageOf, type LogPosition } from '../shard/archive/excerpts.ts'
 import {
   type ArchiveFile,
   advance,
@@ -21,12 +21,12 @@ import {
 } from './format.ts'
 import { corruptFile } from './items.ts'
 import { fileName, filesIn, imageName, isOpen, type ListedFile } from './names.ts'
-import { type Base, firstNeeded, isBefore, type Span } from './ranges.ts'
+import { type Base, type Chain, firstNeeded, isBefore } from './ranges.ts'
 import { readingAhead } from './read-files.ts'
 
 export interface Survey {
   /** Oldest first. */
-  readonly spans: readonly Span[]
+  readonly chains: readonly Chain[]
   /** The files that are missing or damaged. */
   readonly problems: readonly string[]
   /** Whether the last file is intact. */
@@ -36,7 +36,7 @@ export interface Survey {
 }
 
 export interface SurveyOptions {
-  /** Checks every byte. Otherwise it reads the header of each file, and the last file of each span. */
+  /** Checks every byte. Otherwise it reads the header of each file, and the last file of each chain. */
   readonly isThorough?: boolean
   /** Problems in front of the files that these backups need are not reported. */
   readonly bases?: readonly Base[]
@@ -112,7 +112,7 @@ async function surveyOf(
   const { isThorough = false, bases = [] } = options
   const neededFrom = firstNeeded(listed, headers, bases) ?? 0
   const read = readingAhead(storage, listed)
-  const [spans, problems, forksMs] = [[] as Span[], [] as string[], [] as number[]]
+  const [chains, problems, forksMs] = [[] as Chain[], [] as string[], [] as number[]]
   let [files, hasEnd] = [[] as ArchiveFile[], true]
   for (const [position, each] of listed.entries()) {
     options.signal?.throwIfAborted()
@@ -131,8 +131,8 @@ async function surveyOf(
     if (header.fork_ms !== undefined) {
       const forkMs = header.fork_ms
       forksMs.push(forkMs)
-      for (const [i, span] of spans.entries())
-        spans[i] = { ...span, throughMs: Math.min(span.throughMs, forkMs) }
+      for (const [i, chain] of chains.entries())
+        chains[i] = { ...chain, throughMs: Math.min(chain.throughMs, forkMs) }
     }
     const following = listed[position + 1]
     const isFollowed = following !== undefined && following.sequence <= each.last + 1
@@ -153,10 +153,10 @@ async function surveyOf(
     if (following !== undefined && !isFollowed ? true : !found && isAppended(header) && !isOpen(file))
       problem ??= new MissingObject(storage.pathOf(fileName(file.last + 1)))
     if (problem !== null) report(problem)
-    spans.push({ files, throughMs: end.throughMs })
+    chains.push({ files, throughMs: end.throughMs })
     files = []
   }
-  return { spans, problems, hasEnd, forksMs }
+  return { chains, problems, hasEnd, forksMs }
 }
 
 function continues(start: readonly LogPosition[], end: readonly LogPosition[]): boolean {
@@ -183,13 +183,14 @@ async function check(
   }
 }
 
-async function checkBlock(storage: Storage, run: string, { slices }: Block, { positions }: FileEnd) {
-  for (const slice of slices) {
-    const [first] = entriesOf(slice)
-    const expected = positions[slice.log]!.index + 1
-    if (first?.index !== expected) throw new Malformed(`entry ${expected} of log ${slice.log} is missing`)
-    // The entry of an image has a slice of its own.
+async function checkBlock(storage: Storage, run: string, { excerpts }: Block, { positions }: FileEnd) {
+  for (const excerpt of excerpts) {
+    const [first] = entriesOf(excerpt)
+    const expected = positions[excerpt.log]!.index + 1
+    if (first?.index !== expected) throw new Malformed(`entry ${expected} of log ${excerpt.log} is missing`)
+    // The entry of an image has an excerpt of its own.
     const image = imageOf(first)
-    if (image !== null) for await (const _ of readImage(storage, imageName(run, slice.log, expected), image));
+    if (image !== null)
+      for await (const _ of readImage(storage, imageName(run, excerpt.log, expected), image));
   }
 }

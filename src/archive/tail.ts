@@ -1,7 +1,7 @@
 /** The end of an archive, to which its writer adds one file per round. */
 import { isError } from '../errors.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
-import type { LogPosition } from '../shard/archive/slices.ts'
+import type { LogPosition } from '../shard/archive/excerpts.ts'
 import {
   advance,
   type Block,
@@ -90,7 +90,7 @@ export class Tail {
 
   async startRun(run: string, positions: readonly LogPosition[], forkMs: number | null): Promise<void> {
     const start = { throughMs: 0, positions: [...positions] }
-    await this.store(run, start, { throughMs: 0, slices: [] }, forkMs === null ? {} : { fork_ms: forkMs })
+    await this.store(run, start, { throughMs: 0, excerpts: [] }, forkMs === null ? {} : { fork_ms: forkMs })
   }
 
   /** Resolves once the block is durable. Throws Overtaken. */

@@ -42,7 +42,7 @@ export const indexEntryBytes = 4
 export const positionMax = 0xffff_ffff
 
 const magic = new Uint8Array([0x52, 0x48, 0x49, 0x4e, 0x44, 0x45, 0x58, 0x0a]) // "RHINDEX\n"
-const versions = { dense: 2, withSpans: 3 } as const
+const versions = { dense: 2, withWidths: 3 } as const
 const heapEntriesMin = 64
 
 /** Used instead of `assert` so that the hot path does not build a message. */
@@ -55,7 +55,7 @@ export abstract class OffsetIndex {
   abstract readonly times: TimeIndex
   /** The number of records. */
   abstract readonly count: number
-  abstract readonly hasSpans: boolean
+  abstract readonly hasWidths: boolean
   /** The start position of a record. For `count`, the end of the last one. */
   abstract positionAt(number: number): number
   /** The first offset of a record. For `count`, the offset after the last one. */
@@ -68,7 +68,7 @@ export abstract class OffsetIndex {
   /** The number of the record that holds `offset`. For `nextOffset`, the count. */
   numberOf(offset: number): number {
     if (!(offset >= this.baseOffset && offset <= this.nextOffset)) notInIndex(offset)
-    if (!this.hasSpans) return offset - this.baseOffset
+    if (!this.hasWidths) return offset - this.baseOffset
     // The header of a file vouches for its end, but not for the entries that a search would pass.
     if (offset === this.nextOffset) return this.count
     return firstWhere(0, this.count, number => this.offsetAt(number + 1) > offset)
@@ -91,7 +91,7 @@ export class HeapIndex extends OffsetIndex {
   count = 0
   private readonly timeOf: TimeOf
   private positions: Uint32Array = new Uint32Array(heapEntriesMin)
-  /** Per record, the offset after it, counted from `baseOffset`. Null until a record has a span. */
+  /** Per record, the offset after it, counted from `baseOffset`. Null until a record has a width. */
   private offsetEnds: Uint32Array | null = null
   private end: number
 
@@ -110,12 +110,12 @@ export class HeapIndex extends OffsetIndex {
     copy.positions = new Uint32Array(Math.max(heapEntriesMin, count + count / 4))
     copy.count = count
     for (let i = 0; i < count; i++) copy.positions[i] = index.positionAt(i)
-    if (index.hasSpans)
+    if (index.hasWidths)
       copy.offsetEnds = copy.positions.map((_, i) => (i < count ? index.offsetAt(i + 1) - baseOffset : 0))
     return copy
   }
 
-  get hasSpans(): boolean {
+  get hasWidths(): boolean {
     return this.offsetEnds !== null
   }
 
@@ -130,9 +130,9 @@ export class HeapIndex extends OffsetIndex {
   }
 
   /** Adds the next record, `data`, which occupies the bytes from `position` to `end`. */
-  append(position: number, end: number, data: Bytes, span = 1): void {
+  append(position: number, end: number, data: Bytes, width = 1): void {
     if (this.wantsTime(position)) this.addTime(data)
-    this.add(position, end, span)
+    this.add(position, end, width)
   }
 
   /** Adds the records of `block`, which starts at `position`. */
@@ -140,19 +140,19 @@ export class HeapIndex extends OffsetIndex {
     for (let i = 0; i < block.count; i++) {
       const from = position + block.position(i)
       if (this.wantsTime(from)) this.addTime(block.data(i))
-      this.add(from, position + block.position(i + 1), block.spanOf(i))
+      this.add(from, position + block.position(i + 1), block.widthOf(i))
     }
   }
 
-  private add(position: number, end: number, span: number): void {
+  private add(position: number, end: number, width: number): void {
     if (position !== this.end || end > positionMax)
       throw new BrokenInvariant(`a record from ${position} to ${end}, expected at ${this.end}`)
     if (this.count === this.positions.length) {
       this.positions = doubled(this.positions)
       this.offsetEnds &&= doubled(this.offsetEnds)
     }
-    if (span > 1) this.offsetEnds ??= this.positions.map((_, i) => i + 1)
-    if (this.offsetEnds !== null) this.offsetEnds[this.count] = this.nextOffset - this.baseOffset + span
+    if (width > 1) this.offsetEnds ??= this.positions.map((_, i) => i + 1)
+    if (this.offsetEnds !== null) this.offsetEnds[this.count] = this.nextOffset - this.baseOffset + width
     this.positions[this.count++] = position
     this.end = end
   }
@@ -186,7 +186,7 @@ function doubled(entries: Uint32Array): Uint32Array {
 export class SealedIndex extends OffsetIndex {
   readonly baseOffset: number
   readonly count: number
-  readonly hasSpans: boolean
+  readonly hasWidths: boolean
   readonly times: TimeIndex
   private readonly end: number
   private readonly file: MappedFile
@@ -200,7 +200,7 @@ export class SealedIndex extends OffsetIndex {
     this.view = view
     this.baseOffset = view.getFloat64(16, true)
     this.count = count
-    this.hasSpans = view.getUint32(8, true) === versions.withSpans
+    this.hasWidths = view.getUint32(8, true) === versions.withWidths
     this.end = view.getUint32(28, true)
     const timesStart = indexHeaderBytes + count * indexEntryBytes
     this.times = new SealedTimes(view, timesStart, view.getUint32(32, true), view.getFloat64(40, true))
@@ -212,14 +212,14 @@ export class SealedIndex extends OffsetIndex {
     const { bytes } = file
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
     const version = bytes.length < indexHeaderBytes ? 0 : view.getUint32(8, true)
-    const hasSpans = version === versions.withSpans
+    const hasWidths = version === versions.withWidths
     const isWhole =
-      (hasSpans || version === versions.dense) &&
+      (hasWidths || version === versions.dense) &&
       magic.every((byte, i) => bytes[i] === byte) &&
       view.getUint32(checkedHeaderBytes, true) === crc32(bytes.subarray(0, checkedHeaderBytes)) &&
       view.getUint32(12, true) === salt &&
       view.getFloat64(16, true) === baseOffset &&
-      bytes.length === fileBytes(view.getUint32(24, true), view.getUint32(32, true), hasSpans)
+      bytes.length === fileBytes(view.getUint32(24, true), view.getUint32(32, true), hasWidths)
     if (!isWhole) {
       file.close()
       return null
@@ -233,7 +233,7 @@ export class SealedIndex extends OffsetIndex {
   }
 
   offsetAt(number: number): number {
-    if (!this.hasSpans || number === 0) return this.baseOffset + number
+    if (!this.hasWidths || number === 0) return this.baseOffset + number
     return this.baseOffset + this.view.getUint32(this.offsetsStart + (number - 1) * indexEntryBytes, true)
   }
 
@@ -247,22 +247,22 @@ export class SealedIndex extends OffsetIndex {
   }
 }
 
-function fileBytes(count: number, times: number, hasSpans: boolean): number {
-  return indexHeaderBytes + (hasSpans ? 2 : 1) * count * indexEntryBytes + times * timeEntryBytes
+function fileBytes(count: number, times: number, hasWidths: boolean): number {
+  return indexHeaderBytes + (hasWidths ? 2 : 1) * count * indexEntryBytes + times * timeEntryBytes
 }
 
 export function encodeIndex(index: OffsetIndex, salt: number): Bytes {
-  const { baseOffset, count, times, hasSpans } = index
-  const bytes = new Uint8Array(fileBytes(count, times.count, hasSpans))
+  const { baseOffset, count, times, hasWidths } = index
+  const bytes = new Uint8Array(fileBytes(count, times.count, hasWidths))
   const view = new DataView(bytes.buffer)
   for (let i = 0; i < count; i++)
     view.setUint32(indexHeaderBytes + i * indexEntryBytes, index.positionAt(i), true)
   writeTimes(view, indexHeaderBytes + count * indexEntryBytes, times)
   const offsetsStart = fileBytes(count, times.count, false)
-  for (let i = 0; hasSpans && i < count; i++)
+  for (let i = 0; hasWidths && i < count; i++)
     view.setUint32(offsetsStart + i * indexEntryBytes, index.offsetAt(i + 1) - baseOffset, true)
   bytes.set(magic)
-  view.setUint32(8, hasSpans ? versions.withSpans : versions.dense, true)
+  view.setUint32(8, hasWidths ? versions.withWidths : versions.dense, true)
   view.setUint32(12, salt, true)
   view.setFloat64(16, baseOffset, true)
   view.setUint32(24, count, true)

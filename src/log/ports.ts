@@ -1,5 +1,4 @@
 import type { Bytes } from '../lib/bytes.ts'
-import type { Extent } from '../system/page-cache.ts'
 
 /**
  * The disk interface of the logs. `log/file-disk.ts` is the production implementation. The simulated one can fail,
@@ -34,12 +33,6 @@ export interface Disk {
   /** The bytes available to this process on the file system. */
   freeBytes(): number
 }
-
-/** Whether a part of a file is in the page cache. The extent may reach beyond the file's end. */
-export type HasFile = (path: string, extent: Extent) => boolean
-
-/** Returns false if a part of a file is in the page cache. Otherwise it loads that part, and calls `done` later. */
-export type LoadFile = (path: string, extent: Extent, done: () => void) => boolean
 
 export interface File {
   readonly path: string

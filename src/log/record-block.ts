@@ -9,11 +9,11 @@ export const recordHeaderBytes = 8
 /** Stored instead of a checksum of 0, so that zeroed space never parses as a record. */
 export const checksumOfNone = 1
 /** Set in the length of a record that spans several offsets. Their number precedes its data (store.ts). */
-export const spanFlag = 2 ** 31
-export const spanBytes = 4
+export const widthFlag = 2 ** 31
+export const widthBytes = 4
 
 /** The bytes that a record needs besides its data. */
-export const overheadBytes = (span: number) => recordHeaderBytes + (span > 1 ? spanBytes : 0)
+export const overheadBytes = (width: number) => recordHeaderBytes + (width > 1 ? widthBytes : 0)
 
 /**
  * A run of records in one buffer, in their on-disk layout with space reserved for each header. Data is copied once,
@@ -52,11 +52,11 @@ export class RecordBlock {
   }
 
   /** The number of offsets that the records take. */
-  get span(): number {
+  get width(): number {
     return this.offsetOf(this.count)
   }
 
-  /** The first offset of a record, counted from that of the first remaining one. For `count`, the span. */
+  /** The first offset of a record, counted from that of the first remaining one. For `count`, the width. */
   offsetOf(index: number): number {
     const { offsetEnds, skipped } = this
     return offsetEnds === null
@@ -83,16 +83,16 @@ export class RecordBlock {
    * Adds a record made of the short prefix `ahead` and `rest[from, to)`. The record must fit. If the caller knows the
    * CRC-32 of its last `tailBytes` bytes, passing it as `tailSum` saves a pass over them.
    */
-  add(ahead: Bytes, rest: Bytes, from = 0, to = rest.length, tailBytes = 0, tailSum = 0, span = 1): void {
+  add(ahead: Bytes, rest: Bytes, from = 0, to = rest.length, tailBytes = 0, tailSum = 0, width = 1): void {
     const { bytes } = this
     const start = this.end + recordHeaderBytes
     let at = start
-    if (span > 1) {
+    if (width > 1) {
       this.offsetEnds ??= this.ends.map((_, i) => i + 1)
-      writeUint32(bytes, at, span)
-      at += spanBytes
+      writeUint32(bytes, at, width)
+      at += widthBytes
     }
-    this.offsetEnds?.push((this.offsetEnds.at(-1) ?? 0) + span)
+    this.offsetEnds?.push((this.offsetEnds.at(-1) ?? 0) + width)
     for (let i = 0; i < ahead.length; i++) bytes[at++] = ahead[i]!
     bytes.set(new Uint8Array(rest.buffer, rest.byteOffset + from, to - from), at)
     this.ends.push(at + to - from)
@@ -115,10 +115,10 @@ export class RecordBlock {
   }
 
   private dataAt(index: number): number {
-    return this.startOf(index) + overheadBytes(this.spanOf(index))
+    return this.startOf(index) + overheadBytes(this.widthOf(index))
   }
 
-  spanOf(index: number): number {
+  widthOf(index: number): number {
     return this.offsetEnds === null ? 1 : this.offsetOf(index + 1) - this.offsetOf(index)
   }
 
@@ -140,7 +140,7 @@ export class RecordBlock {
     for (let i = 0; i < count; i++) {
       const at = this.startOf(i)
       const length = this.startOf(i + 1) - at - recordHeaderBytes
-      writeUint32(bytes, at, this.spanOf(i) > 1 ? length + spanFlag : length)
+      writeUint32(bytes, at, this.widthOf(i) > 1 ? length + widthFlag : length)
       writeUint32(bytes, at + 4, this.checksum(i, seedOf(i)) || checksumOfNone)
     }
     return bytes.subarray(this.startOf(0), this.end)

@@ -15,8 +15,8 @@ import { isError, RoundhouseError } from '../errors.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Slices } from '../lib/slices.ts'
+import type { HasFile } from '../system/page-cache.ts'
 import { endWithin, HeapIndex, type OffsetIndex, SealedIndex, writeIndexFile } from './offset-index.ts'
-import type { HasFile } from './ports.ts'
 import { overheadBytes, type RecordBlock, recordHeaderBytes } from './record-block.ts'
 import { indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-context.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from './store.ts'
@@ -267,7 +267,7 @@ export class Segment {
       const end = endWithin(index, first, index.numberOf(to - 1) + 1, bytesMax, recordHeaderBytes)
       const records = this.readNumbered(store, index, first, end, this.bytes)
       const range = { from: index.offsetAt(first), to: index.offsetAt(end), records }
-      // A bad entry in between would make a record seem to span offsets that belong to others.
+      // A bad entry in between would make a record seem to take offsets that belong to others.
       if (records.length > 1 && range.from < from)
         this.readNumbered(store, index, first, first + 1, this.bytes)
       if (records.length > 1 && range.to > to) this.readNumbered(store, index, end - 1, end, this.bytes)
@@ -340,7 +340,7 @@ export class Segment {
       }
       const number = found === -1 ? last : first + found
       // Only the checksum of the record itself proves the offset that the index has for it.
-      if (index.hasSpans && found > 0) this.readNumbered(store, index, number, number + 1, this.bytes)
+      if (index.hasWidths && found > 0) this.readNumbered(store, index, number, number + 1, this.bytes)
       return Math.max(from, index.offsetAt(number))
     })
   }
@@ -559,8 +559,8 @@ export class Segment {
   /** Indexes the records that follow `known`, or all records if it is null, up to `end`. */
   private indexByScan(store: Store, known: HeapIndex | null, end?: number): HeapIndex {
     const index = known ?? new HeapIndex(this.baseOffset, storeHeaderBytes, this.context.timeOf)
-    const visit = ({ position }: StoreLocation, data: Bytes, span: number) =>
-      index.append(position, position + overheadBytes(span) + data.length, data, span)
+    const visit = ({ position }: StoreLocation, data: Bytes, width: number) =>
+      index.append(position, position + overheadBytes(width) + data.length, data, width)
     store.scan(index.locationAt(index.count), visit, end)
     return index
   }

@@ -20,9 +20,10 @@ import { firstWhere } from '../lib/bisect.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
 import { Slices } from '../lib/slices.ts'
+import type { HasFile } from '../system/page-cache.ts'
 import type { MapFile } from './mapped-file.ts'
 import { indexDraftSuffix, positionMax } from './offset-index.ts'
-import type { Disk, HasFile } from './ports.ts'
+import type { Disk } from './ports.ts'
 import { RecordBlock } from './record-block.ts'
 import { type DataLoss, type RecordRange, Segment } from './segment.ts'
 import {
@@ -227,7 +228,7 @@ export class SegmentedLog {
     const { active } = this
     const isFull =
       active.bytes + bytes > this.activeBytesMax ||
-      active.nextOffset - active.baseOffset + block.span > positionMax
+      active.nextOffset - active.baseOffset + block.width > positionMax
     if (block.count > 0 && this.hasRecords && isFull) this.roll()
     return this.active.append(block)
   }

@@ -5,10 +5,10 @@
  *     0       8         12     16           24             28          32
  *     | magic | version | salt | baseOffset | preallocated | crc 0..28 |   header, little-endian (baseOffset a float64)
  *     | length u32 | crc u32 | data …                                  |   record, one after another, no padding
- *     | length u32 + 2^31 | crc u32 | span u32 | data …                |   record with a span; its length includes it
+ *     | length u32 + 2^31 | crc u32 | width u32 | data …                |   record with a width; its length includes it
  *
  * A record's *offset* is its sequence number, starting at `baseOffset`. Its *position* is its first byte in the file.
- * A record can *span* several offsets, if its data is a compressed batch. Its own offset is then the first of them.
+ * A record can take several offsets, its *width*, if its data is a compressed batch. Its own offset is then the first of them.
  * The CRC-32 covers the data and is seeded with the salt and the offset, so a record from an earlier file of the same
  * name (another salt) or from elsewhere in the file (another offset) fails the check.
  *
@@ -21,7 +21,7 @@ import { type Bytes, emptyBytes } from '../lib/bytes.ts'
 import { crc32, crc32Part } from '../lib/crc.ts'
 import { Slices } from '../lib/slices.ts'
 import type { Disk, File } from './ports.ts'
-import { checksumOfNone, RecordBlock, recordHeaderBytes, spanBytes, spanFlag } from './record-block.ts'
+import { checksumOfNone, RecordBlock, recordHeaderBytes, widthBytes, widthFlag } from './record-block.ts'
 
 export const storeHeaderBytes = 32
 /** Larger than any value or batch that Roundhouse accepts. A greater length in a file is corruption. */
@@ -40,7 +40,7 @@ export interface StoreLocation {
   readonly offset: number
 }
 
-type Visit = (location: StoreLocation, data: Bytes, span: number) => void
+type Visit = (location: StoreLocation, data: Bytes, width: number) => void
 
 export interface StoreCreateOptions {
   /** An unsigned 32-bit random number, new for every file. */
@@ -150,9 +150,9 @@ export class Store {
     for (let i = 0; i < block.count; i++)
       if (block.dataBytesOf(i) > recordBytesMax)
         throw new BrokenInvariant(`store ${this.path}: a record of ${block.dataBytesOf(i)} bytes`)
-    const encoded = block.finish(index => this.seed(offset + block.offsetOf(index), block.spanOf(index) > 1))
+    const encoded = block.finish(index => this.seed(offset + block.offsetOf(index), block.widthOf(index) > 1))
     if (encoded.length > 0) this.file.write(position, encoded)
-    this.end = { position: position + encoded.length, offset: offset + block.span }
+    this.end = { position: position + encoded.length, offset: offset + block.width }
     return position
   }
 
@@ -185,7 +185,7 @@ export class Store {
       if (end === null)
         throw this.corrupt({ position: from.position + at, offset }, 'invalid length or checksum')
       records.add(bytes, dataAt(bytes, at), end)
-      offset += spanAt(bytes, at)
+      offset += widthAt(bytes, at)
       at = end
     }
     if (offset !== to.offset) throw this.corrupt(from, 'the offset index does not match the records')
@@ -232,10 +232,10 @@ export class Store {
       }
       const data = length === null ? null : this.validAt(window, at, offset)
       if (data === null) return { position, offset }
-      const span = spanAt(window, at)
-      visit?.({ position, offset }, data, span)
+      const width = widthAt(window, at)
+      visit?.({ position, offset }, data, width)
       position += recordHeaderBytes + length!
-      offset += span
+      offset += width
     }
     return { position, offset }
   }
@@ -311,8 +311,8 @@ export class Store {
   /** The length after the header of the record at `at`, or null if its header is incomplete or invalid. */
   private lengthAt(bytes: Bytes, at: number): number | null {
     if (at + recordHeaderBytes > bytes.length) return null
-    const length = readUint32(bytes, at) & ~spanFlag
-    return length <= recordBytesMax + spanBytes ? length : null
+    const length = readUint32(bytes, at) & ~widthFlag
+    return length <= recordBytesMax + widthBytes ? length : null
   }
 
   /** The data of record `offset`, or null unless it is complete and valid at `at`. */
@@ -326,15 +326,15 @@ export class Store {
     const length = this.lengthAt(bytes, at)
     if (length === null || at + recordHeaderBytes + length > bytes.length) return null
     const end = at + recordHeaderBytes + length
-    const seed = this.seed(offset, hasSpan(bytes, at))
+    const seed = this.seed(offset, hasWidth(bytes, at))
     const checksum = crc32Part(bytes, at + recordHeaderBytes, end, seed) || checksumOfNone
     return readUint32(bytes, at + 4) === checksum ? end : null
   }
 
   /** Different seeds give different checksums for the same data, so a misplaced record or a flipped flag fails the check. */
-  private seed(offset: number, hasSpan: boolean): number {
+  private seed(offset: number, hasWidth: boolean): number {
     const high = Math.floor(offset / 2 ** 32)
-    return (this.salt ^ (offset >>> 0) ^ Math.imul(high, 0x9e3779b1) ^ (hasSpan ? -1 : 0)) >>> 0
+    return (this.salt ^ (offset >>> 0) ^ Math.imul(high, 0x9e3779b1) ^ (hasWidth ? -1 : 0)) >>> 0
   }
 
   private corrupt(location: StoreLocation, what: string): RoundhouseError<'CORRUPT'> {
@@ -343,10 +343,10 @@ export class Store {
   }
 }
 
-const hasSpan = (bytes: Bytes, at: number) => bytes[at + 3]! >= spanFlag >>> 24
-const spanAt = (bytes: Bytes, at: number) =>
-  hasSpan(bytes, at) ? readUint32(bytes, at + recordHeaderBytes) : 1
-const dataAt = (bytes: Bytes, at: number) => at + recordHeaderBytes + (hasSpan(bytes, at) ? spanBytes : 0)
+const hasWidth = (bytes: Bytes, at: number) => bytes[at + 3]! >= widthFlag >>> 24
+const widthAt = (bytes: Bytes, at: number) =>
+  hasWidth(bytes, at) ? readUint32(bytes, at + recordHeaderBytes) : 1
+const dataAt = (bytes: Bytes, at: number) => at + recordHeaderBytes + (hasWidth(bytes, at) ? widthBytes : 0)
 
 function readUint32(bytes: Bytes, at: number): number {
   return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0

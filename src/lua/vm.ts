@@ -48,7 +48,7 @@ const initialPages = 6
 const owedStepsMax = 8_192
 const supervision = {
   /** The number of steps between two checks. They take less than a millisecond. */
-  sliceSteps: 100_000,
+  installmentSteps: 100_000,
   /** An instance up to this size is reused. */
   retainedBytes: 2 * 1024 * 1024,
   /** The supervisor sees the memory only when it grows. */
@@ -204,11 +204,11 @@ export class Vm {
     this.spend(Math.floor(bytes / costs.copiedBytesPerStep))
   }
 
-  /** Subtracts the host's charges, and starts the next slice of the budget if this one is used up. Returns the steps left in it. */
+  /** Subtracts the host's charges, and starts the next installment of the budget if this one is used up. Returns the steps left in it. */
   private settle(): number {
     let left = this.c.steps.value - this.owedSteps
     this.owedSteps = 0
-    const added = left < 0 ? Math.min(this.laterSteps, supervision.sliceSteps - left) : 0
+    const added = left < 0 ? Math.min(this.laterSteps, supervision.installmentSteps - left) : 0
     this.laterSteps -= added
     left += added
     this.c.steps.value = Math.max(left, -1)
@@ -227,7 +227,7 @@ export class Vm {
     const { c, isSupervised } = this
     this.supervisor = budget.supervisor ?? null
     try {
-      this.laterSteps = isSupervised ? Math.max(0, budget.steps - supervision.sliceSteps) : 0
+      this.laterSteps = isSupervised ? Math.max(0, budget.steps - supervision.installmentSteps) : 0
       c.steps.value = budget.steps - this.laterSteps
       c.depth.value = this.owedSteps = 0
       c.stackRestore(heapStart)

@@ -2,7 +2,7 @@ import type { DatabaseLimit } from '../api/databases.ts'
 import type { PinRole } from '../api/placement.ts'
 import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
-import type { Member } from '../shard/replica/configuration.ts'
+import type { Member } from '../raft/member.ts'
 import type { TopicConfigs } from './topic-configs.ts'
 
 /**

@@ -1,4 +1,3 @@
-import type { OpenSurvivors, Survivors } from '../cli/cluster/recover.ts'
 import { RoundhouseError } from '../errors.ts'
 import { systemClock } from '../lib/clock.ts'
 import { systemRandom } from '../lib/prng.ts'
@@ -11,6 +10,7 @@ import { openDataDirectory } from '../storage/data-directory.ts'
 import { Journal } from '../storage/journal/journal.ts'
 import { LmdbStateStore } from '../storage/state/lmdb/lmdb-state.ts'
 import { examineCrash } from '../storage/state/upkeep/crash-examination.ts'
+import type { OpenSurvivors, Survivors } from './ports.ts'
 
 /**
  * Opens a stopped node's directory to find the groups that have lost their majority, and to force those with a

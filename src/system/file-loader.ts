@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { Worker } from 'node:worker_threads'
 import { Fifo } from '../lib/fifo.ts'
 import { startThread } from '../lib/thread.ts'
-import type { LoadFile } from '../log/ports.ts'
+import type { LoadFile } from './page-cache.ts'
 import { type Extent, uncachedPart } from './page-cache.ts'
 
 export interface FileExtent extends Extent {

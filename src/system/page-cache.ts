@@ -114,3 +114,9 @@ export function uncachedPart(path: string, extent: Extent): Extent | null {
     closeSync(descriptor)
   }
 }
+
+/** Whether a part of a file is in the page cache. The extent may reach beyond the file's end. */
+export type HasFile = (path: string, extent: Extent) => boolean
+
+/** Returns false if a part of a file is in the page cache. Otherwise it loads that part, and calls `done` later. */
+export type LoadFile = (path: string, extent: Extent, done: () => void) => boolean

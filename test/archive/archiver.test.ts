@@ -12,7 +12,7 @@ describe('the archiver', () => {
     const writtenMs = clock.wall() - 1_000
     await clock.pass(2_000)
     const before = names()
-    assert.ok((await found()).spans[0]!.throughMs >= writtenMs)
+    assert.ok((await found()).chains[0]!.throughMs >= writtenMs)
     await clock.pass(30_000)
     assert.deepEqual(names(), before)
   })
@@ -24,10 +24,10 @@ describe('the archiver', () => {
     const lostMs = clock.wall()
     await write(10)
     assert.equal(logs.reported!.positions[0]!.index >= logs.last[0]! - 1, true, 'the others continue')
-    assert.ok((await found()).spans[0]!.throughMs <= lostMs)
+    assert.ok((await found()).chains[0]!.throughMs <= lostMs)
     logs.leaderless.clear()
     await write(2)
-    assert.ok((await found()).spans[0]!.throughMs > lostMs + 10_000)
+    assert.ok((await found()).chains[0]!.throughMs > lostMs + 10_000)
   })
 
   it('continues the run of a writer that it replaces, whose last round arrives at any time', async () => {
@@ -44,9 +44,9 @@ describe('the archiver', () => {
       const next = startArchiver()
       await write(8)
       assert.deepEqual([taken.length, archiver.run, next.run, logs.gaps], [1, null, base.run, []])
-      const { spans, problems } = await found()
+      const { chains, problems } = await found()
       assert.deepEqual(problems, [])
-      assert.ok(rangeAt(rangesOf(spans, [base]), clock.wall() - 2_000))
+      assert.ok(rangeAt(rangesOf(chains, [base]), clock.wall() - 2_000))
     }
   })
 
@@ -58,8 +58,8 @@ describe('the archiver', () => {
     await write(3)
     store.create = create
     await write(8)
-    const { spans, problems } = await found()
-    assert.deepEqual([spans.length, problems, logs.gaps, logs.reported!.error], [1, [], [], ''])
+    const { chains, problems } = await found()
+    assert.deepEqual([chains.length, problems, logs.gaps, logs.reported!.error], [1, [], [], ''])
   })
 
   it('does not take a last file that it cannot read for a damaged one', async () => {
@@ -89,9 +89,9 @@ describe('the archiver', () => {
     assert.ok(logs.reported!.positions[0]!.index <= stored)
     store.before = () => {}
     await write(10)
-    const { spans, problems } = await found()
+    const { chains, problems } = await found()
     assert.deepEqual(
-      [logs.reported!.error, logs.gaps, problems, periodsOf(rangesOf(spans, [base])).length],
+      [logs.reported!.error, logs.gaps, problems, periodsOf(rangesOf(chains, [base])).length],
       ['', [], [], 1],
     )
     assert.ok(logs.reported!.positions[0]!.index > stored + 30)
@@ -118,8 +118,8 @@ describe('the archiver', () => {
     const after = backUp()
     assert.notEqual(after.run, before.run)
     await write(3)
-    const { spans, problems } = await found()
-    const [first, second] = rangesOf(spans, [before, after])
+    const { chains, problems } = await found()
+    const [first, second] = rangesOf(chains, [before, after])
     assert.deepEqual([problems, first!.base, second!.fromMs], [[], before, after.latestMs])
     assert.ok(first!.throughMs <= hungMs + 1_000)
     await archiver.noteCoverage(after.run)
@@ -141,7 +141,7 @@ describe('the archiver', () => {
     store.before = () => {}
     await clock.pass(2_000)
     assert.equal(isDrained, true)
-    assert.ok((await found()).spans[0]!.throughMs >= stoppedMs)
+    assert.ok((await found()).chains[0]!.throughMs >= stoppedMs)
   })
 
   it('waits a minute for a silent node that may have the next entry', async () => {

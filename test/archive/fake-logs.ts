@@ -6,12 +6,12 @@ import { clockEnvelope } from '../../src/commands/machine/machine.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import {
-  encodeSlices,
+  type Excerpt,
+  encodeExcerpts,
   packEntries,
   positionAfter,
-  type ReadSlice,
-  type Slice,
-} from '../../src/shard/archive/slices.ts'
+  type ReadExcerpt,
+} from '../../src/shard/archive/excerpts.ts'
 
 export const clusterId = 'c1'
 
@@ -30,7 +30,12 @@ export const headerOf = (sequence: number): Header => ({
 })
 
 /** The entries [first, last] of a log. */
-export function sliceOf(log: number, first: number, last: number, stampOf = (_index: number) => 0): Slice {
+export function excerptOf(
+  log: number,
+  first: number,
+  last: number,
+  stampOf = (_index: number) => 0,
+): Excerpt {
   const entries = Array.from({ length: last + 1 - first }, (_, i) => ({
     index: first + i,
     term: 1,
@@ -78,26 +83,26 @@ export class FakeLogs implements ArchiveSource {
   read: ArchiveSource['read'] = async request => {
     if (request.writer !== this.writer) throw new RoundhouseError('ARCHIVE_TAKEN', { id: request.id })
     this.reported = request
-    const slices = request.positions.flatMap(({ index, fingerprint }, log): ReadSlice[] => {
+    const excerpts = request.positions.flatMap(({ index, fingerprint }, log): ReadExcerpt[] => {
       if (this.leaderless.has(log)) return []
       const last = this.last[log]!
       const stampOf = (at: number) => this.stamps.get(`${log} ${at}`) ?? 0
-      const none = { ...sliceOf(log, index + 1, index), node: 'node1', throughMs: 0 }
+      const none = { ...excerptOf(log, index + 1, index), node: 'node1', throughMs: 0 }
       if (index === 0) return [{ ...none, last: { index: last, term: 1 }, state: 'current' }]
-      const own = positionAfter(sliceOf(log, index, index, stampOf)).fingerprint
+      const own = positionAfter(excerptOf(log, index, index, stampOf)).fingerprint
       if (index > last || (fingerprint && fingerprint !== own)) return [{ ...none, state: 'diverged' }]
       if (index < this.freed[log]!) return [{ ...none, state: 'lost' }]
       if (this.missing.has(log)) return [{ ...none, state: 'missing' }]
       return [
         {
           ...none,
-          ...sliceOf(log, index + 1, last, stampOf),
+          ...excerptOf(log, index + 1, last, stampOf),
           state: 'current',
           throughMs: this.clock.wall(),
         },
       ]
     })
-    return encodeSlices(slices)
+    return encodeExcerpts(excerpts)
   }
 
   noteGap: ArchiveSource['noteGap'] = async ({ why }) => void this.gaps.push(why)

@@ -11,7 +11,7 @@ import { survey } from '../../src/archive/survey.ts'
 import { StorageError } from '../../src/objects/ports.ts'
 import type { Storage } from '../../src/objects/storage.ts'
 import { injected } from '../objects/memory-store.ts'
-import { clusterId, headerOf, positionsAt, sliceOf } from './fake-logs.ts'
+import { clusterId, excerptOf, headerOf, positionsAt } from './fake-logs.ts'
 import { fileWith, folder, setUp } from './writers.ts'
 
 const merged = [fileName(1, 10), fileName(11, 20), fileName(21, 30)] as const
@@ -26,7 +26,7 @@ async function rounds(isMerged = true) {
   await world.archiver.stop()
   if (isMerged) for (const _ of ['creates', 'deletes']) await world.merge()
   const periods = async (isThorough: boolean) =>
-    periodsOf(rangesOf((await world.found(isThorough)).spans, [first, second]))
+    periodsOf(rangesOf((await world.found(isThorough)).chains, [first, second]))
   return { ...world, first, second, periods }
 }
 
@@ -34,7 +34,7 @@ async function lastIndexesIn(storage: Storage, files: readonly ArchiveFile[]): P
   const read = await Readable.from(readFiles(storage, files, 0)).toArray()
   return [
     ...new Set(
-      read.flatMap(({ block }) => block.slices.map(({ last }: { last: { index: number } }) => last.index)),
+      read.flatMap(({ block }) => block.excerpts.map(({ last }: { last: { index: number } }) => last.index)),
     ),
   ]
 }
@@ -77,14 +77,14 @@ describe('the files of an archive', () => {
   it('are intact if a replaced writer creates one that has been merged or pruned', async () => {
     const { store, storage, found, second, merge, names } = await rounds()
     await prune(storage, clusterId, [second], second.run)
-    const intact = rangesOf((await found()).spans, [second])
+    const intact = rangesOf((await found()).chains, [second])
     for (const sequence of [5, 22])
       store.objects.set(
         folder + fileName(sequence),
-        await fileWith({ ...headerOf(sequence), writer: 1 }, { throughMs: 1, slices: [] }),
+        await fileWith({ ...headerOf(sequence), writer: 1 }, { throughMs: 1, excerpts: [] }),
       )
-    const { spans, problems } = await found(true, [second])
-    assert.deepEqual([rangesOf(spans, [second]), problems], [intact, []])
+    const { chains, problems } = await found(true, [second])
+    assert.deepEqual([rangesOf(chains, [second]), problems], [intact, []])
     await merge()
     await prune(storage, clusterId, [second], second.run)
     assert.deepEqual(names().slice(0, 2), [merged[2], fileName(31)])
@@ -114,9 +114,9 @@ describe('the files of an archive', () => {
       if (operation === 'read' && name.endsWith(merged[0]))
         throw new StorageError(storage.pathOf(merged[0]), 'EIO', 'EIO')
     }
-    const { spans, problems } = await found(false, [first, second])
+    const { chains, problems } = await found(false, [first, second])
     assert.deepEqual(
-      [rangesOf(spans, [first, second]).map(({ base }) => base), problems.length],
+      [rangesOf(chains, [first, second]).map(({ base }) => base), problems.length],
       [[second], 1],
     )
     await assert.rejects(prune(storage, clusterId, [second], first.run), { reason: 'EIO' })
@@ -140,7 +140,7 @@ describe('merging', () => {
   it('keeps every entry, and deletes the single files in a later pass', async () => {
     const { storage, found, merge, names, periods } = await rounds(false)
     const state = async () => [
-      await lastIndexesIn(storage, (await found()).spans[0]!.files),
+      await lastIndexesIn(storage, (await found()).chains[0]!.files),
       await periods(true),
     ]
     const before = await state()
@@ -170,10 +170,10 @@ describe('merging', () => {
 
   it('does not disturb a reader that has listed the single files', async () => {
     const { store, storage, found, merge } = await rounds(false)
-    const { spans } = await found()
-    const [expected, singles] = [await lastIndexesIn(storage, spans[0]!.files), store.copy()]
+    const { chains } = await found()
+    const [expected, singles] = [await lastIndexesIn(storage, chains[0]!.files), store.copy()]
     for (const _ of ['creates', 'deletes']) await merge()
-    assert.deepEqual(await lastIndexesIn(storage, spans[0]!.files), expected)
+    assert.deepEqual(await lastIndexesIn(storage, chains[0]!.files), expected)
     const later = store.copy()
     const become = ({ objects }: typeof store) => {
       store.objects.clear()
@@ -185,8 +185,8 @@ describe('merging', () => {
       store.before = operation => void (operation === 'read' && ++reads === readsBefore && become(later))
       const again = await found()
       assert.deepEqual(
-        [again.problems, again.spans.map(({ throughMs }) => throughMs)],
-        [[], [spans[0]!.throughMs]],
+        [again.problems, again.chains.map(({ throughMs }) => throughMs)],
+        [[], [chains[0]!.throughMs]],
       )
     }
   })
@@ -226,11 +226,11 @@ describe('merging', () => {
       const { store, storage, merge, merger, names, write, backUp, found } = await setUp()
       await write(7)
       const base = backUp()
-      const { files } = (await found()).spans[0]!
+      const { files } = (await found()).chains[0]!
       const { name, header } = files[3]!
       await storage.remove(files.slice(0, 4).map(each => each.name))
       if (isNoticed) await merge()
-      store.objects.set(folder + name, await fileWith(header, { throughMs: header.through_ms, slices: [] }))
+      store.objects.set(folder + name, await fileWith(header, { throughMs: header.through_ms, excerpts: [] }))
       await write(12)
       for (const _ of ['notices', 'creates', 'deletes']) await merge()
       assert.deepEqual((await found(true, [base])).problems, [])
@@ -254,7 +254,7 @@ describe('merging', () => {
 })
 
 describe('an archive of release 0.7.0', () => {
-  const blocks = [2, 3].map(index => ({ throughMs: 400 + index, slices: [sliceOf(0, index, index)] }))
+  const blocks = [2, 3].map(index => ({ throughMs: 400 + index, excerpts: [excerptOf(0, index, index)] }))
 
   it('is continued without a gap, in front of an interrupted write, and its files are not merged', async () => {
     const { archiver, logs, write, found, merge, names } = await setUp({
@@ -270,8 +270,8 @@ describe('an archive of release 0.7.0', () => {
       [archiver.run, logs.gaps, names().slice(0, 2)],
       ['ab', [], ['000000001.open', fileName(2, 11)]],
     )
-    const { spans, problems } = await found()
-    assert.deepEqual([spans.length, problems], [1, []])
+    const { chains, problems } = await found()
+    assert.deepEqual([chains.length, problems], [1, []])
   })
 
   it('has no end if its open file is missing, and ignores an earlier copy of a complete one', async () => {
@@ -288,8 +288,8 @@ describe('an archive of release 0.7.0', () => {
     store.objects.set(`${folder}000000001.open`, first.subarray(0, 300))
     store.objects.set(folder + fileName(1), first)
     store.objects.set(`${folder}000000002.open`, await fileWith(next))
-    const { problems, hasEnd, spans } = await found()
-    assert.deepEqual([problems, hasEnd, spans.map(({ throughMs }) => throughMs)], [[], true, [403]])
+    const { problems, hasEnd, chains } = await found()
+    assert.deepEqual([problems, hasEnd, chains.map(({ throughMs }) => throughMs)], [[], true, [403]])
     store.objects.delete(`${folder}000000002.open`)
     assert.equal((await found(false)).hasEnd, false)
   })

@@ -11,7 +11,7 @@ import { crc32 } from '../../src/lib/crc.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { Storage } from '../../src/objects/storage.ts'
-import { packEntries, type ReadSlice } from '../../src/shard/archive/slices.ts'
+import { packEntries, type ReadExcerpt } from '../../src/shard/archive/excerpts.ts'
 import { injected, MemoryStore } from '../objects/memory-store.ts'
 
 const random = new Prng(1)
@@ -25,7 +25,7 @@ const image: Image = {
   lastRecordMs: 0,
 }
 const data = encodeImageEntry({ timestampMs: 1, image })
-const slice: ReadSlice = {
+const excerpt: ReadExcerpt = {
   log: 0,
   last: { index: 10, term: 1 },
   clockMs: 0,
@@ -42,7 +42,7 @@ function startCopy(store: MemoryStore, read = readChunk): { copies: ImageCopies;
   const { promise, resolve } = deferred<void>()
   const options = { storage: new Storage(store), source: { readChunk: read }, compresses: false }
   const copies = new ImageCopies(options, 'ab', resolve)
-  assert.equal(copies.request(slice), 'pending')
+  assert.equal(copies.request(excerpt), 'pending')
   return { copies, copied: promise }
 }
 
@@ -65,15 +65,15 @@ describe('the copy of an image in an archive', () => {
     await startCopy(store).copied
     const { copies } = startCopy(store, () => Promise.reject(new Error('it was read again')))
     await nextTurn()
-    assert.equal(copies.request(slice), 'copied')
+    assert.equal(copies.request(excerpt), 'copied')
   })
 
   it('is not stored if a node returns other bytes, and is lost after five attempts', async () => {
     const store = new MemoryStore()
     const { copies } = startCopy(store, async (...args) => (await readChunk(...args)).reverse())
     let attempts = 0
-    for (; copies.request(slice) === 'pending'; attempts++) await nextTurn()
-    assert.deepEqual([copies.request(slice), attempts, store.names], ['lost', 5, []])
+    for (; copies.request(excerpt) === 'pending'; attempts++) await nextTurn()
+    assert.deepEqual([copies.request(excerpt), attempts, store.names], ['lost', 5, []])
   })
 
   it('reports a failure of the storage instead of a loss', async () => {
@@ -81,6 +81,6 @@ describe('the copy of an image in an archive', () => {
     store.before = () => Promise.reject(injected('EIO'))
     const { copies } = startCopy(store)
     await nextTurn()
-    assert.throws(() => copies.request(slice), { reason: 'EIO' })
+    assert.throws(() => copies.request(excerpt), { reason: 'EIO' })
   })
 })

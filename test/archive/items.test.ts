@@ -29,7 +29,7 @@ async function read(file: Buffer, length: FileLength): Promise<Buffer[]> {
 }
 
 describe('items', () => {
-  it('span several frames if they are large', async () => {
+  it('chain several frames if they are large', async () => {
     const large = [
       Buffer.alloc(2_500_000, 'ab'),
       Buffer.alloc(1024 * 1024 - 4, 1),

@@ -36,7 +36,7 @@ function archiveOf(
     unreadable: [],
     backups,
     ranges,
-    spans: ranges,
+    chains: ranges,
     problems: [],
     hasEnd: true,
     ...more,
@@ -66,7 +66,7 @@ describe('the moment of a restore', () => {
     assert.throws(() => choose([gapped], 9), /before the oldest backup .* nearest time .* is \S+\.010Z$/)
     assert.throws(() => choose([gapped], 61), /after the end .* nearest time .* is \S+\.060Z$/)
     assert.throws(() => choose([], 5), /it has no archive/)
-    const uncovered = archiveOf('a', pairs, { spans: [...gapped.spans, { files: [], throughMs: 90 }] })
+    const uncovered = archiveOf('a', pairs, { chains: [...gapped.chains, { files: [], throughMs: 90 }] })
     assert.throws(
       () => choose([uncovered], 'latest'),
       /no backup was completed after the last gap.* is \S+\.060Z$/,

@@ -11,7 +11,7 @@ describe('an archive whose cluster has another history', () => {
     const snapshot = logs.clone()
     await write(5)
     await archiver.stop()
-    const { throughMs } = (await found()).spans[0]!
+    const { throughMs } = (await found()).chains[0]!
     for (let i = 0; i < 9; i++) snapshot.write(0)
     const next = startArchiver(snapshot)
     await write(10, 1_000, [snapshot])
@@ -19,9 +19,9 @@ describe('an archive whose cluster has another history', () => {
     assert.deepEqual([next.run, next.isContested], [null, true])
     await write(8, 1_000, [snapshot])
     assert.ok(next.run !== null && next.run !== base.run && !next.isContested)
-    const { spans, forksMs, problems } = await found()
+    const { chains, forksMs, problems } = await found()
     assert.deepEqual(
-      [rangesOf(spans, [base]).map(range => range.throughMs), forksMs, problems],
+      [rangesOf(chains, [base]).map(range => range.throughMs), forksMs, problems],
       [[throughMs], [throughMs], []],
     )
   })
@@ -43,7 +43,7 @@ describe('an archive whose cluster has another history', () => {
     await clock.pass(600_000)
     assert.deepEqual([second.isContested, names()], [true, before])
     assert.deepEqual(
-      (await found()).spans.map(({ files }) => files[0]!.header.run),
+      (await found()).chains.map(({ files }) => files[0]!.header.run),
       [run],
     )
   })
@@ -62,9 +62,9 @@ describe('an archive whose cluster has another history', () => {
     assert.match(logs.gaps.at(-1)!, /another cluster with the same ID/)
     assert.ok(archiver.run !== null && archiver.run !== base.run)
     assert.deepEqual([second.run, second.isContested, taken.length], [null, true, 1])
-    const { spans, problems } = await found()
-    assert.deepEqual([problems, spans.at(-1)!.files[0]!.header.run], [[], archiver.run])
-    assert.ok(rangesOf(spans, [base])[0]!.throughMs <= clonedMs, 'no moment has the data of the clone')
+    const { chains, problems } = await found()
+    assert.deepEqual([problems, chains.at(-1)!.files[0]!.header.run], [[], archiver.run])
+    assert.ok(rangesOf(chains, [base])[0]!.throughMs <= clonedMs, 'no moment has the data of the clone')
   })
 
   it('stays with a copy that has replaced an original while that was frozen', async () => {
@@ -81,7 +81,7 @@ describe('an archive whose cluster has another history', () => {
     await write(3, 1_000, [logs, copy])
     await write(10, 1_000, [logs, copy])
     assert.deepEqual([archiver.run, taken.length, second.isContested], [null, 1, false])
-    const { spans, problems, forksMs } = await found()
-    assert.deepEqual([spans.length, problems, forksMs], [1, [], []])
+    const { chains, problems, forksMs } = await found()
+    assert.deepEqual([chains.length, problems, forksMs], [1, [], []])
   })
 })

@@ -220,10 +220,10 @@ describe('the upkeep of an archive', () => {
       )
       assert.ok(counted.length <= requestsMax, `${counted.length} requests`)
       assert.ok(requests.includes('remove') && names().length < 700, `${names().length} files`)
-      const { problems, spans } = await found()
+      const { problems, chains } = await found()
       assert.deepEqual([problems, logs.gaps], [[], []])
       assert.ok(
-        clock.wall() - spans[0]!.throughMs < minute && clock.wall() - logs.reported!.throughMs < 5_000,
+        clock.wall() - chains[0]!.throughMs < minute && clock.wall() - logs.reported!.throughMs < 5_000,
       )
     })
 })

@@ -1,4 +1,4 @@
-/** The files of an archive, and the slices that nodes return for it. */
+/** The files of an archive, and the excerpts that nodes return for it. */
 
 import assert from 'node:assert/strict'
 import { encodeBlock, encodeHeader } from '../../src/archive/format.ts'
@@ -8,8 +8,8 @@ import { Malformed } from '../../src/lib/byte-reader.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import { noKeys, parseKeys } from '../../src/objects/keys.ts'
 import { Storage } from '../../src/objects/storage.ts'
-import { decodeSlices, encodeSlices, entriesOf } from '../../src/shard/archive/slices.ts'
-import { clusterId, headerOf, sliceOf } from '../archive/fake-logs.ts'
+import { decodeExcerpts, encodeExcerpts, entriesOf } from '../../src/shard/archive/excerpts.ts'
+import { clusterId, headerOf, excerptOf } from '../archive/fake-logs.ts'
 import { fileOf } from '../archive/writers.ts'
 import { MemoryStore } from '../objects/memory-store.ts'
 import type { Family, Outcome } from './family.ts'
@@ -24,8 +24,8 @@ const header = encodeHeader({
   fingerprints: [4, 5, 6],
 })
 const blocks = [
-  encodeBlock({ throughMs: 1_000, slices: [sliceOf(0, 2, 30), sliceOf(2, 2, 2)] }),
-  encodeBlock({ throughMs: 2_000, slices: [] }),
+  encodeBlock({ throughMs: 1_000, excerpts: [excerptOf(0, 2, 30), excerptOf(2, 2, 2)] }),
+  encodeBlock({ throughMs: 2_000, excerpts: [] }),
 ]
 
 function storageWith(name: string, bytes: Bytes, keys = noKeys): Storage {
@@ -76,19 +76,19 @@ const items: Family = {
   },
 }
 
-const slices: Family = {
-  name: 'archive-slices',
+const excerpts: Family = {
+  name: 'archive-excerpts',
   rejects: 'Malformed',
   share: 0.5,
   open: async () => {
     const read = { node: 'node1', state: 'more', throughMs: 5 } as const
     const mutator = new Mutator([
-      encodeSlices([sliceOf(0, 2, 4), sliceOf(1, 9, 9)].map(each => ({ ...each, ...read }))),
+      encodeExcerpts([excerptOf(0, 2, 4), excerptOf(1, 9, 9)].map(each => ({ ...each, ...read }))),
     ])
     return {
       run: random => {
         try {
-          decodeSlices(mutator.next(random)).forEach(entriesOf)
+          decodeExcerpts(mutator.next(random)).forEach(entriesOf)
           return 'taken'
         } catch (error) {
           if (error instanceof Malformed) return 'rejected'
@@ -145,4 +145,4 @@ const encrypted: Family = {
   },
 }
 
-export const archiveFamilies: readonly Family[] = [files, items, slices, keyFiles, encrypted]
+export const archiveFamilies: readonly Family[] = [files, items, excerpts, keyFiles, encrypted]

@@ -10,8 +10,8 @@ export const archiveMutations: readonly Mutation[] = [
     replace: 'false',
   },
   {
-    name: 'cut-at-first-late-slice',
-    reason: 'A roll-forward leaves out a whole slice if its last entry is too late.',
+    name: 'cut-at-first-late-excerpt',
+    reason: 'A roll-forward leaves out a whole excerpt if its last entry is too late.',
     file: 'src/archive/roll-forward.ts',
     find: 'first.mayBeLate && timestampOf(entry) > this.options.atMs',
     replace: 'first.mayBeLate',
@@ -109,14 +109,14 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'gap-awaited-forever',
     reason: 'An archive keeps waiting for entries that no node has.',
     file: 'src/archive/archiver.ts',
-    find: 'return this.gapIn(slice)',
+    find: 'return this.gapIn(excerpt)',
     replace: 'continue',
   },
   {
     name: 'entry-archived-without-image',
     reason: 'An archive stores the entry of an image that it has not copied.',
     file: 'src/archive/archiver.ts',
-    find: "state === 'image' ? images.request(slice) : 'copied'",
+    find: "state === 'image' ? images.request(excerpt) : 'copied'",
     replace: "'copied' as string",
   },
   {
@@ -141,7 +141,7 @@ export const archiveMutations: readonly Mutation[] = [
     replace: '[block] : [idle]',
   },
   {
-    name: 'watermark-of-partial-slice',
+    name: 'watermark-of-partial-excerpt',
     reason: 'An archive claims to be complete through the present although further entries follow.',
     file: 'src/node/archive/local-logs.ts',
     find: "state === 'current' && confirmedMs > 0 ? confirmedMs",
@@ -158,8 +158,8 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'gap-while-member-has-entries',
     reason: 'An archive records a gap as soon as one member lacks its next entry.',
     file: 'src/node/archive/archives.ts',
-    find: 'this.membersOf(slice.log).every(lacks)',
-    replace: 'this.membersOf(slice.log).some(lacks)',
+    find: 'this.membersOf(excerpt.log).every(lacks)',
+    replace: 'this.membersOf(excerpt.log).some(lacks)',
   },
   {
     name: 'image-deleted-before-archived',

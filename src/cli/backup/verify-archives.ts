@@ -25,11 +25,11 @@ export async function verifyArchives(storage: Storage, input: Input, shell: Shel
   return isIntact && archives.some(({ ranges }) => ranges.length > 0) ? exitCodes.done : exitCodes.failed
 }
 
-function summaryOf({ clusterId, backups, spans, ranges, problems }: ClusterArchive) {
+function summaryOf({ clusterId, backups, chains, ranges, problems }: ClusterArchive) {
   return {
     cluster_id: clusterId,
     backups: backups.length,
-    files: spans.reduce((sum, { files }) => sum + files.length, 0),
+    files: chains.reduce((sum, { files }) => sum + files.length, 0),
     ranges: periodsOf(ranges).map(({ fromMs, throughMs }) => ({
       from: timeText(fromMs),
       through: timeText(throughMs),

@@ -1,39 +1,10 @@
+import type { OpenSurvivors, SurvivingGroup, Survivors } from '../../server/ports.ts'
 import { colorsFor } from '../core/colors.ts'
 import { confirmed } from '../core/confirm.ts'
 import { outputOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
 import { exitCodes, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
-
-/** The replicas in a stopped node's data directory, whose groups may have lost their majority. */
-export interface Survivors {
-  readonly nodeId: string
-  readonly clusterId: string
-  /** The other nodes that appear in the configurations of these replicas. */
-  readonly known: readonly string[]
-  readonly groups: readonly SurvivingGroup[]
-  /** Durably makes each `forced` replica the only voter of its group. */
-  force(): Promise<void>
-  close(): Promise<void>
-}
-
-export type SurvivingGroup = {
-  readonly group: number | null
-  readonly isMeta: boolean
-  readonly replica: number
-  readonly lastIndex: number
-  readonly term: number
-  /** The last commit index that this replica knew. */
-  readonly commit: number
-} & (
-  | { readonly kind: 'healthy' }
-  | { readonly kind: 'forced'; readonly lost: readonly string[] }
-  | { readonly kind: 'others'; readonly nodes: readonly string[] }
-  | { readonly kind: 'unusable'; readonly reason: string }
-)
-
-/** With `wins`, groups that still have voters on other nodes are forced too. Throws DATA_DIR and storage errors. */
-export type OpenSurvivors = (path: string, lost: ReadonlySet<string>, wins: boolean) => Promise<Survivors>
 
 export function recoverSubcommand(open: OpenSurvivors): Subcommand {
   return {

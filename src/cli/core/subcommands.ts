@@ -3,9 +3,8 @@
  * start quickly. `help`, completion and the prompt load all of them, but `--help` reads a generated list.
  */
 import type { RunBench, RunVerify } from '../../bench/ports.ts'
+import type { OpenSurvivors, StartNode } from '../../server/ports.ts'
 import type { OpenCopies } from '../backup/backup.ts'
-import type { OpenSurvivors } from '../cluster/recover.ts'
-import type { StartNode } from '../server/serve.ts'
 import type { Subcommand } from './shell.ts'
 import { isHelpFlag, isVersionFlag } from './usage.ts'
 

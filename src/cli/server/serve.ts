@@ -2,35 +2,17 @@
  * Runs a node in the foreground. This file handles the process: settings, logging, shutdown and the exit status.
  * `main.ts` supplies the node itself.
  */
+
 import { emptyNote, notesOn } from '../../config/file-values.ts'
 import { isUnspecified, joinAddress } from '../../config/forms.ts'
 import type { Settings } from '../../config/table.ts'
 import { readFiles, readSettings, settingFlags, tlsFilesOf } from '../../config.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { createLogger, type Logger, type LoggerOptions, type RootLogger } from '../../lib/logger.ts'
+import type { NodeExit, StartNode } from '../../server/ports.ts'
 import { colorsFor } from '../core/colors.ts'
 import { exitCodes, type OptionSpec, type Subcommand } from '../core/shell.ts'
 import { setAside, standBy } from './stand-by.ts'
-
-/**
- * Starts a node and resolves when its port is open. Throws DATA_DIR, PORT_IN_USE and similar errors. `signal` aborts on
- * shutdown, and a start that is still waiting for other nodes may then reject.
- */
-export type StartNode = (settings: Settings, logger: Logger, signal: AbortSignal) => Promise<RunningNode>
-
-export interface RunningNode {
-  /** Transfers leadership, seals the files on disk and closes them. Resolves when it is safe to exit. */
-  stop(): Promise<void>
-  /** Resolves when the node stops on its own. */
-  readonly finished: Promise<NodeExit>
-}
-
-export interface NodeExit {
-  /** 0 if the node left the cluster, nonzero if it failed. */
-  readonly code: number
-  /** True if the node had already left before this start. */
-  readonly hadLeft?: boolean
-}
 
 /** Container runtimes wait 10 s between SIGTERM and SIGKILL. */
 export const stopMsMax = 8_000

@@ -30,7 +30,7 @@ const name = 'PRODUCE'
 /**
  * The limits of a batch with several units. A larger unit is sent alone, and the node decides whether it is too large.
  */
-const batchLimits = { recordsMax: 2_000, bytesMax: 512 * 1024 } as const
+const produceRequestLimits = { recordsMax: 2_000, bytesMax: 512 * 1024 } as const
 
 /** The position of an appended record. */
 export interface Produced {
@@ -238,7 +238,11 @@ class PartitionLine {
       if (!unit.call.isSettled) {
         records += unit.records.length
         bytes += unit.bytes
-        if (batch.length > 0 && (records > batchLimits.recordsMax || bytes > batchLimits.bytesMax)) break
+        if (
+          batch.length > 0 &&
+          (records > produceRequestLimits.recordsMax || bytes > produceRequestLimits.bytesMax)
+        )
+          break
         batch.push(unit)
       }
       taken++

@@ -17,7 +17,7 @@ export interface FeedOptions {
   onFailure(error: unknown): void
 }
 
-/** The shortest interval that a node accepts. A barrier waits this long for an idle watch. */
+/** The shortest interval that a node accepts. A milestone waits this long for an idle watch. */
 const progressMs = 100
 
 function watch(
@@ -39,7 +39,7 @@ function watch(
 }
 
 /** Returns a position in each shard that follows every write acknowledged before the call. It is valid for any watch. */
-export async function barrierOf(cluster: Cluster, signal: AbortSignal): Promise<WatchCursor> {
+export async function milestoneOf(cluster: Cluster, signal: AbortSignal): Promise<WatchCursor> {
   // An acknowledged transaction may not be applied in all its shards yet. A watch waits only briefly for it, unlike DBSIZE.
   await cluster.run('DBSIZE', [])
   const watcher = watch(cluster, null, { signal })
@@ -59,9 +59,9 @@ export class Feed {
     })
   }
 
-  /** Whether all changes before the barrier have been reported. */
-  hasReached(barrier: WatchCursor): boolean {
-    return Object.entries(this.watcher.cursor).every(([shard, index]) => index >= barrier[Number(shard)]!)
+  /** Whether all changes before the milestone have been reported. */
+  hasReached(milestone: WatchCursor): boolean {
+    return Object.entries(this.watcher.cursor).every(([shard, index]) => index >= milestone[Number(shard)]!)
   }
 
   close(): void {

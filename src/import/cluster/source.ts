@@ -19,7 +19,7 @@ import type { Cluster, Sides } from '../streams/ports.ts'
 import { isWritten } from '../streams/reads.ts'
 import { differences } from './compare.ts'
 import type { Context } from './context.ts'
-import { barrierOf, Feed } from './feed.ts'
+import { Feed, milestoneOf } from './feed.ts'
 import { copyFirst, type FirstCopyPorts, firstCopyOf } from './first-copy.ts'
 import { fenceEntry, GeoCopy, missingObjects } from './geo.ts'
 import { divergedIn, isBehind, isContinued, type Position, parsePosition, positionText } from './position.ts'
@@ -185,18 +185,18 @@ export class ClusterSource implements Source {
     const streams = await StreamsCopy.open(context, overwrites)
 
     const sync = async (isDraining: boolean) => {
-      const barrier = await this.positionNow(signal)
-      if (!(await isContinued(barrier, from, this.options.uptimesMs)))
+      const milestone = await this.positionNow(signal)
+      if (!(await isContinued(milestone, from, this.options.uptimesMs)))
         throw new RoundhouseError('NOT_READY', { why: mayBeRolledBack })
-      this.latest = barrier
+      this.latest = milestone
       failures.expire(isDraining ? 0 : undefined)
       await geo?.discover(from.cursor)
       await streams.sync()
-      await reached([...feeds, ...(geo?.feeds ?? [])], barrier.cursor, context)
+      await reached([...feeds, ...(geo?.feeds ?? [])], milestone.cursor, context)
       const hasGeoObjects = (await geo?.copy()) ?? true
-      from = barrier
+      from = milestone
       // A process that resumed after what was left out would neither copy nor report it.
-      return hasGeoObjects && !this.lost?.length ? positionText(barrier) : null
+      return hasGeoObjects && !this.lost?.length ? positionText(milestone) : null
     }
     const finish = async () => {
       // The fences are read first, so that their streams are among those that are copied.
@@ -218,7 +218,7 @@ export class ClusterSource implements Source {
 
   private async positionNow(signal: AbortSignal): Promise<Position> {
     const takenMs = Date.now()
-    const cursor = await barrierOf(this.options.source, signal)
+    const cursor = await milestoneOf(this.options.source, signal)
     return { cursor, takenMs, diverged: divergedIn(await this.checkSource()) }
   }
 
@@ -278,11 +278,11 @@ async function statusOf(cluster: Cluster, levelMin: number): Promise<StatusRespo
 
 async function reached(
   feeds: readonly Feed[],
-  barrier: WatchCursor,
+  milestone: WatchCursor,
   { source, signal }: Context,
 ): Promise<void> {
   const untilMs = performance.now() + source.timeoutMs
-  while (!feeds.every(feed => feed.hasReached(barrier))) {
+  while (!feeds.every(feed => feed.hasReached(milestone))) {
     if (performance.now() > untilMs)
       throw new RoundhouseError('NOT_READY', { why: 'the watches of the source do not advance' })
     await pause(reachedPollMs, signal)

@@ -172,10 +172,10 @@ export class RedisSource implements Source {
       if (names === null) return changes.everything(this.databases, 'a database was flushed')
       for (const database of used) for (const name of names) changes.key(database, name)
     }
-    const barriers = await Promise.all(masters.map(master => track(master, onNames, changes.fail, signal)))
+    const milestones = await Promise.all(masters.map(master => track(master, onNames, changes.fail, signal)))
     const confirm = async (checksSlots = false) => {
       const infos = await this.poll(keys, masters, checksSlots)
-      await Promise.all(barriers.map(barrier => barrier()))
+      await Promise.all(milestones.map(milestone => milestone()))
       return infos
     }
     // Both the used databases and the counters are first read after tracking has started, and before any key is.

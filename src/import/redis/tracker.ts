@@ -33,7 +33,7 @@ export async function track(
   // In RESP3 this is optional. It protects the source, which limits its output buffers only for subscribers.
   const [subscribed] = await connection.send([['SUBSCRIBE', channel]])
   if (subscribed instanceof ErrorReply && isResp2) throw connection.rejection(subscribed)
-  // Any reply is a barrier, such as the MISCONF of a server that cannot save, unless it comes from inside a long operation.
+  // Any reply is a milestone, such as the MISCONF of a server that cannot save, unless it comes from inside a long operation.
   const ping = async () => {
     const [reply] = await connection.send([['PING']])
     if (reply instanceof ErrorReply && ['BUSY', 'LOADING'].includes(reply.code))

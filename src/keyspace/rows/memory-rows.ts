@@ -4,7 +4,7 @@ import { firstWhere } from '../../lib/bisect.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
 import { Slices } from '../../lib/slices.ts'
-import { spanAt } from '../streams/compressed-batch.ts'
+import { widthAt } from '../streams/compressed-batch.ts'
 import { keepRecord, timestampOf } from '../streams/record.ts'
 import { type Cursor, ListedRows } from './cursor.ts'
 import { keysOf } from './key-order.ts'
@@ -84,7 +84,7 @@ export class MemoryRecords implements RecordStore {
     for (const { bytes } of records)
       for (const record of unpack(bytes)) {
         const stored = keepRecord(record, stamp)
-        for (let left = spanAt(record, 0); left > 0; left--) found.records.push(stored)
+        for (let left = widthAt(record, 0); left > 0; left--) found.records.push(stored)
       }
   }
 

@@ -60,7 +60,7 @@ export function isBatchAt(bytes: Bytes, from: number): boolean {
 }
 
 /** The number of offsets that the record or batch at `from` takes. Throws Malformed. */
-export function spanAt(bytes: Bytes, from: number): number {
+export function widthAt(bytes: Bytes, from: number): number {
   return isBatchAt(bytes, from) ? new ByteReader(bytes, from + sumBytes + 2).varint() : 1
 }
 
@@ -95,7 +95,7 @@ export function corruptBatch(error: unknown): unknown {
 /** Like `asPacked`, but a batch counts as the records in it. Throws Malformed. */
 export function asPackedRecords(bytes: Bytes): Packed {
   let count = 0
-  for (const walk = new PackedWalk(bytes); walk.next(); ) count += spanAt(bytes, walk.from)
+  for (const walk = new PackedWalk(bytes); walk.next(); ) count += widthAt(bytes, walk.from)
   return { bytes, count }
 }
 

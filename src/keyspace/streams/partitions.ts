@@ -21,7 +21,7 @@ import {
 } from '../rows/rows.ts'
 import { ChangedPartitions } from './changed-partitions.ts'
 import { type CompactedPart, CompactedRows, type Cutoffs, keepAll, lastOfKeys } from './compacted.ts'
-import { spanAt } from './compressed-batch.ts'
+import { widthAt } from './compressed-batch.ts'
 import { expandRun } from './expand.ts'
 import { ProducerTimes } from './producer-times.ts'
 import { keepRecord, recordStamp, stampEndAt } from './record.ts'
@@ -450,7 +450,7 @@ export class Partitions {
 function offsetsOf({ from, items }: StoredRun): number[] {
   const offsets = [from]
   for (let i = 0; i < items.length - 1; i++)
-    offsets.push(offsets[i]! + spanAt(items.source(i), stampEndAt(items.source(i), items.from(i))))
+    offsets.push(offsets[i]! + widthAt(items.source(i), stampEndAt(items.source(i), items.from(i))))
   return offsets
 }
 

@@ -7,15 +7,15 @@ import { invalid, RoundhouseError } from '../../errors.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { ArchiveGapRequest, OpenArchiveRequest } from '../../metadata/archives.ts'
 import { membersOf, metaGroup } from '../../metadata/metadata.ts'
+import type { Member } from '../../raft/member.ts'
 import {
-  bytesOfSlices,
-  decodeSlices,
-  encodeSlices,
+  bytesOfExcerpts,
+  decodeExcerpts,
+  encodeExcerpts,
   type LogPosition,
-  type ReadSlice,
-} from '../../shard/archive/slices.ts'
+  type ReadExcerpt,
+} from '../../shard/archive/excerpts.ts'
 import type { Journal } from '../../shard/ports.ts'
-import type { Member } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { ArchiveStatus } from '../cluster/ports.ts'
 import type { Session } from '../ports.ts'
@@ -24,7 +24,7 @@ import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { confirmMsMax, LocalLogs } from './local-logs.ts'
 
-/** The node-to-node command. Its argument is a `NodeRequest` in JSON, and its reply is encoded slices. */
+/** The node-to-node command. Its argument is a `NodeRequest` in JSON, and its reply is encoded excerpts. */
 export const readLogsCommand = 'ARCHIVE.READ'
 
 export interface ReadLogsRequest {
@@ -49,7 +49,7 @@ interface Report extends Omit<ReadLogsRequest, 'id'> {
 }
 
 const responseBytes = 8 * 1024 * 1024
-/** Each node returns at least one entry, which can be large. The slices beyond this are read again. */
+/** Each node returns at least one entry, which can be large. The excerpts beyond this are read again. */
 const responseBytesMax = 32 * 1024 * 1024
 const peerMsMax = confirmMsMax + 2_000
 /** The longest that a move waits for an archive. */
@@ -86,17 +86,17 @@ export class Archives {
     await this.context.decide(session, () => ({ command: 'META.ARCHIVE.REMOVE', request: { id } }))
   }
 
-  /** Returns at most one slice per log, encoded. A log without a reachable leader has none. Throws ARCHIVE_TAKEN. */
+  /** Returns at most one excerpt per log, encoded. A log without a reachable leader has none. Throws ARCHIVE_TAKEN. */
   async read(request: ReadLogsRequest): Promise<Bytes> {
     // Only a writer that has opened the archive may read, and the other nodes rely on this check.
     if (requireJoined(this.context.metadata()).epoch < request.writer)
       throw new RoundhouseError('NOT_READY', { why: 'its cluster metadata does not have this writer yet' })
     this.note(request)
-    const byLog = new Map<number, ReadSlice>()
-    const merge = (slices: readonly ReadSlice[]) => {
-      for (const slice of slices) {
-        const other = byLog.get(slice.log)
-        if (other === undefined || rankOf(slice) > rankOf(other)) byLog.set(slice.log, slice)
+    const byLog = new Map<number, ReadExcerpt>()
+    const merge = (excerpts: readonly ReadExcerpt[]) => {
+      for (const excerpt of excerpts) {
+        const other = byLog.get(excerpt.log)
+        if (other === undefined || rankOf(excerpt) > rankOf(other)) byLog.set(excerpt.log, excerpt)
       }
     }
     merge(await this.readEverywhere(request))
@@ -104,23 +104,23 @@ export class Archives {
     const wanted = [...byLog.values()].flatMap(({ log, state }) => (state === 'missing' ? [log] : []))
     const others = wanted.length === 0 ? [] : await this.readEverywhere(request, wanted)
     merge(others)
-    for (const slice of wanted.map(log => byLog.get(log)!)) {
+    for (const excerpt of wanted.map(log => byLog.get(log)!)) {
       // A member that is silent, or is still applying its log, may have them.
       const lacks = ({ node }: Member) =>
-        others.some(each => each.log === slice.log && each.node === node && each.state === 'missing')
-      if (slice.state === 'missing' && this.membersOf(slice.log).every(lacks))
-        byLog.set(slice.log, { ...slice, state: 'lost' })
+        others.some(each => each.log === excerpt.log && each.node === node && each.state === 'missing')
+      if (excerpt.state === 'missing' && this.membersOf(excerpt.log).every(lacks))
+        byLog.set(excerpt.log, { ...excerpt, state: 'lost' })
     }
     let bytes = 0
-    const fitting = [...byLog.values()].map((slice): ReadSlice => {
-      // Empty slices do not count, so the first one with entries always fits.
-      if (slice.entries.length === 0) return slice
+    const fitting = [...byLog.values()].map((excerpt): ReadExcerpt => {
+      // Empty excerpts do not count, so the first one with entries always fits.
+      if (excerpt.entries.length === 0) return excerpt
       const isOver = bytes > responseBytesMax
-      bytes += bytesOfSlices([slice])
-      const last = request.positions[slice.log]!
-      return isOver ? { ...slice, last, entries: emptyBytes, state: 'more', throughMs: 0 } : slice
+      bytes += bytesOfExcerpts([excerpt])
+      const last = request.positions[excerpt.log]!
+      return isOver ? { ...excerpt, last, entries: emptyBytes, state: 'more', throughMs: 0 } : excerpt
     })
-    return encodeSlices(fitting)
+    return encodeExcerpts(fitting)
   }
 
   private membersOf(log: number): readonly Member[] {
@@ -139,7 +139,7 @@ export class Archives {
       if (isDown(node)) return []
       try {
         const { reply } = await peers.execute(requireAddress(node, addressOf(node)), call)
-        return reply.kind === 'value' ? decodeSlices(reply.value) : []
+        return reply.kind === 'value' ? decodeExcerpts(reply.value) : []
       } catch {
         // Its logs are read in a later call, from it or from their next leaders.
         return []
@@ -152,8 +152,8 @@ export class Archives {
   async serve({ args }: Call): Promise<CallResult> {
     const request = JSON.parse(toUtf8(args[0]!)) as NodeRequest
     this.note(request)
-    const slices = await this.logs.read(request.positions, request.bytesMax, request.wanted)
-    return { reply: { kind: 'value', value: encodeSlices(slices) }, revision: 0, lagMs: 0 }
+    const excerpts = await this.logs.read(request.positions, request.bytesMax, request.wanted)
+    return { reply: { kind: 'value', value: encodeExcerpts(excerpts) }, revision: 0, lagMs: 0 }
   }
 
   /** A writer that was replaced must not free entries, because its successor may not have seen its last writes. */
@@ -219,7 +219,7 @@ export class Archives {
 }
 
 /** Any replica that has the next entries is better than one that lacks them. A contradiction overrules both. */
-function rankOf({ state, throughMs }: ReadSlice): number {
+function rankOf({ state, throughMs }: ReadExcerpt): number {
   if (state === 'lost' || state === 'diverged') return Number.POSITIVE_INFINITY
   return state === 'missing' ? -1 : throughMs
 }

@@ -9,9 +9,9 @@ import {
   imageOf,
   type LogPosition,
   packEntries,
-  type ReadSlice,
+  type ReadExcerpt,
   timestampOf,
-} from '../../shard/archive/slices.ts'
+} from '../../shard/archive/excerpts.ts'
 import type { Journal } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { confirmedIndex } from '../backup/confirmed-index.ts'
@@ -62,7 +62,7 @@ export class LocalLogs {
     positions: readonly LogPosition[],
     bytesMax: number,
     wanted?: readonly number[],
-  ): Promise<ReadSlice[]> {
+  ): Promise<ReadExcerpt[]> {
     const { host } = this.context
     const finding = positions.flatMap((position, log) => {
       const replica = host.group(log === positions.length - 1 ? metaGroup : log)
@@ -86,7 +86,7 @@ export class LocalLogs {
     const isBehind = ({ replica, position }: Source) => position.index < replica.appliedIndex
     let behind = sources.filter(isBehind).length
     const budget = { bytes: bytesMax, entries: entriesMax }
-    return sources.flatMap(source => this.sliceOf(source, budget, isBehind(source) ? behind-- : 1) ?? [])
+    return sources.flatMap(source => this.excerptOf(source, budget, isBehind(source) ? behind-- : 1) ?? [])
   }
 
   private async confirm(replica: Replica): Promise<number> {
@@ -100,35 +100,35 @@ export class LocalLogs {
   }
 
   /** Takes one of `shares` of the budget. Returns null if the replica can say nothing about the position. */
-  private sliceOf(source: Source, budget: Budget, shares: number): ReadSlice | null {
+  private excerptOf(source: Source, budget: Budget, shares: number): ReadExcerpt | null {
     const { log, replica, position, confirmedMs } = source
     const { appliedIndex, appliedTerm, logClockMs } = replica
-    const sliceOf = (state: ReadSlice['state'], last = position, throughMs = 0, entries = emptyBytes) =>
+    const excerptOf = (state: ReadExcerpt['state'], last = position, throughMs = 0, entries = emptyBytes) =>
       ({ log, last, clockMs: logClockMs, entries, node: this.context.nodeId, state, throughMs }) as const
     if (position.index === 0)
-      return confirmedMs === 0 ? null : sliceOf('current', { index: appliedIndex, term: appliedTerm })
+      return confirmedMs === 0 ? null : excerptOf('current', { index: appliedIndex, term: appliedTerm })
     // `recover --unsafe` and an old volume take committed entries away, or put others in their place.
     const diverged = position.clockMs === undefined ? 'lost' : 'diverged'
-    if (position.index > appliedIndex) return confirmedMs === 0 ? null : sliceOf(diverged)
-    if (this.differs(replica, position)) return sliceOf(diverged)
+    if (position.index > appliedIndex) return confirmedMs === 0 ? null : excerptOf(diverged)
+    if (this.differs(replica, position)) return excerptOf(diverged)
     const term = this.journal.term(replica.id, position.index)
-    if (term === undefined) return replica.isInstalling ? null : sliceOf('missing')
-    if (term !== position.term) return sliceOf(diverged)
+    if (term === undefined) return replica.isInstalling ? null : excerptOf('missing')
+    if (term !== position.term) return excerptOf(diverged)
     // A follower that has nothing further must not hide that the leader lacks the next entry.
     if (position.index === appliedIndex)
-      return confirmedMs === 0 ? null : sliceOf('current', position, confirmedMs)
+      return confirmedMs === 0 ? null : excerptOf('current', position, confirmedMs)
 
     const entries = this.entriesAfter(source, budget, shares)
-    if (entries === null) return sliceOf('missing')
+    if (entries === null) return excerptOf('missing')
     const last = entries.at(-1)
-    if (last === undefined) return sliceOf('more')
+    if (last === undefined) return excerptOf('more')
     const image = imageOf(last)
-    if (image !== null && !this.context.host.images.has(image.id)) return sliceOf('missing')
+    if (image !== null && !this.context.host.images.has(image.id)) return excerptOf('missing')
     const state = image !== null ? 'image' : last.index < appliedIndex ? 'more' : 'current'
     // A write that was acknowledged before an entry got its timestamp is before that entry in the log.
     const throughMs =
       state === 'current' && confirmedMs > 0 ? confirmedMs : Math.max(0, timestampOf(last) - 1)
-    return sliceOf(state, { index: last.index, term: last.term }, throughMs, packEntries(entries))
+    return excerptOf(state, { index: last.index, term: last.term }, throughMs, packEntries(entries))
   }
 
   /** Whether the replica has applied another entry at the position. False if it has freed that entry since an earlier call. */

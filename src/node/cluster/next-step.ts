@@ -1,6 +1,7 @@
 import type { Operation } from '../../metadata/metadata.ts'
+import type { Member } from '../../raft/member.ts'
 import type { ConfChangeSingle } from '../../raft/types.ts'
-import { type Configuration, isJoint, type Member } from '../../shard/replica/configuration.ts'
+import { type Configuration, isJoint } from '../../shard/replica/configuration.ts'
 
 /**
  * The next step from a group's configuration toward the members that an operation requests. It is computed from the

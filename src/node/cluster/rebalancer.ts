@@ -7,6 +7,7 @@ import {
   namedBy,
   type ShardRecord,
 } from '../../metadata/metadata.ts'
+import type { Member } from '../../raft/member.ts'
 import {
   computePlacement,
   type PlacementMember,
@@ -15,7 +16,6 @@ import {
 } from '../../ring/placement.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import { votersAcrossZones } from '../../ring/zones.ts'
-import type { Member } from '../../shard/replica/configuration.ts'
 import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
 
 /**

@@ -19,13 +19,13 @@ import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import type { Call, CallResult } from '../ports.ts'
-import { batchLimits } from './call-batch.ts'
+import { callBatchLimits } from './call-batch.ts'
 import type { LocatedCall } from './located-call.ts'
 
 export const batchCommand = 'SHARD.WRITES'
 
 /** No more replies are added to a response beyond this size. Those of a computed batch always fit. */
-export const responseBytesMax = 2 * batchLimits.replyBytes
+export const responseBytesMax = 2 * callBatchLimits.replyBytes
 
 export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
   const writer = new ByteWriter()
@@ -48,12 +48,12 @@ export function decodeBatch({ args, timeoutMs }: Pick<Call, 'args' | 'timeoutMs'
   const calls: Call[] = []
   try {
     do calls.push(readCall(reader, timeoutMs))
-    while (!reader.isAtEnd && calls.length < batchLimits.callsMax)
+    while (!reader.isAtEnd && calls.length < callBatchLimits.callsMax)
     reader.end()
     return calls
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    const accepted = `1 to ${batchLimits.callsMax} packed calls`
+    const accepted = `1 to ${callBatchLimits.callsMax} packed calls`
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'batch', accepted })
   }
 }

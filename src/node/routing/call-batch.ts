@@ -20,7 +20,7 @@ import { batchedReplyBytesMax, mayShareBatch } from '../../shard/jobs/computed-b
 import type { Ticket } from './call-order.ts'
 import type { LocatedCall, Part } from './located-call.ts'
 
-export const batchLimits = {
+export const callBatchLimits = {
   callsMax: 256,
   argumentBytesMax: 1024 * 1024,
   /** A computed batch stops when its replies exceed this size. */
@@ -73,7 +73,8 @@ function isSameSession({ call: a }: LocatedCall, { call: b }: LocatedCall): bool
 export function isComputed(batch: readonly LocatedCall[]): boolean {
   if (batch.some(each => needsResult(each) || !isSameSession(each, batch[0]!))) return true
   return (
-    batch.length > batchLimits.blindWritesMax && batch.filter(returnsData).length > batchLimits.blindWritesMax
+    batch.length > callBatchLimits.blindWritesMax &&
+    batch.filter(returnsData).length > callBatchLimits.blindWritesMax
   )
 }
 
@@ -127,21 +128,21 @@ export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOption
   if (ticket.next === null || !mayBeBatched(first, options)) return batch
   // A read that has not waited for a write stays out of the log. One that is not first could overtake earlier reads.
   if (isRead(first) && first.unknown === null && (ticket.previous === null || !ticket.isFirst)) return batch
-  const readsMax = batchedReplyBytesMax / (options.readBytes + batchLimits.readOverheadBytes)
+  const readsMax = batchedReplyBytesMax / (options.readBytes + callBatchLimits.readOverheadBytes)
   let bytes = bytesOf(first)
   let lastWrite = isRead(first) ? null : first
   /** The length of the batch without the reads at its end. */
   let length = isRead(first) && first.unknown === null ? 0 : 1
   for (
     let next: Ticket | null = ticket.next;
-    next !== null && batch.length < batchLimits.callsMax;
+    next !== null && batch.length < callBatchLimits.callsMax;
     next = next.next
   ) {
     const call = next.waiting as LocatedCall | null
     if (call === null || call.outcome !== null || options.isOver(call)) break
     if (call.call.forward !== first.call.forward || !mayBeBatched(call, options)) break
     bytes += bytesOf(call)
-    if (bytes > batchLimits.argumentBytesMax || batch.length - length > readsMax) break
+    if (bytes > callBatchLimits.argumentBytesMax || batch.length - length > readsMax) break
     if (!isRead(call) && lastWrite !== null && !mayFollow(lastWrite, call, options)) break
     batch.push(call)
     if (!isRead(call)) lastWrite = call

@@ -6,7 +6,7 @@ import { PublishTicket } from './publish-ticket.ts'
 const latestWeight = 1 / 8
 
 /** The tickets of a call that may use any shard. There can be thousands of shards, so it has one only where a call has followed it. */
-type Barrier = Map<number, Ticket>
+type Reservation = Map<number, Ticket>
 
 /**
  * Gives the calls of one client stream their positions on each shard. Calls on different shards run concurrently.
@@ -27,7 +27,7 @@ export class CallOrder {
   returnedBytes = 0
   private readonly queues = new QueueTable()
   private nextPublish = new PublishTicket()
-  private barrier: Barrier | null = null
+  private reservation: Reservation | null = null
 
   noteReadBytes(bytes: number): void {
     this.readBytes += (bytes - this.readBytes) * latestWeight
@@ -46,22 +46,23 @@ export class CallOrder {
 
   /**
    * Holds up the later calls in every shard, until `leaveAll`. The caller must first wait for a PublishTicket that it has
-   * just taken. It then follows all earlier barriers, so a call needs to wait only for the latest one.
+   * just taken. It then follows all earlier reservations, so a call needs to wait only for the latest one.
    */
-  enterAll(): Barrier {
-    this.barrier = new Map()
-    return this.barrier
+  enterAll(): Reservation {
+    this.reservation = new Map()
+    return this.reservation
   }
 
-  leaveAll(barrier: Barrier): void {
-    if (this.barrier === barrier) this.barrier = null
-    for (const ticket of barrier.values()) ticket.leave()
+  leaveAll(reservation: Reservation): void {
+    if (this.reservation === reservation) this.reservation = null
+    for (const ticket of reservation.values()) ticket.leave()
   }
 
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
   enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Ticket {
-    const { barrier } = this
-    if (barrier !== null && !barrier.has(shard)) barrier.set(shard, this.append(shard, null, false, false))
+    const { reservation } = this
+    if (reservation !== null && !reservation.has(shard))
+      reservation.set(shard, this.append(shard, null, false, false))
     return this.append(shard, term, isRead, isAtFollower)
   }
 

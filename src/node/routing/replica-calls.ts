@@ -13,7 +13,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled, Write } from '../../shard/writes/proposal.ts'
 import type { CallResult } from '../ports.ts'
 import type { LockGate } from '../transactions/lock-gate.ts'
-import { batchLimits, isBatch, isComputed } from './call-batch.ts'
+import { callBatchLimits, isBatch, isComputed } from './call-batch.ts'
 import { applied, type CallOutcome, failureOf, notSent } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
 import type { ReplyBudget } from './reply-budget.ts'
@@ -63,7 +63,7 @@ export class ReplicaCalls {
           ? undefined
           : (resultBytes: number, mustStop: boolean) => {
               replyBytes += resultBytes
-              if (mustStop || replyBytes > batchLimits.replyBytes) stoppedAt = Math.min(stoppedAt, i)
+              if (mustStop || replyBytes > callBatchLimits.replyBytes) stoppedAt = Math.min(stoppedAt, i)
             }
         const orderKey = located.call.order ?? batch
         this.start(replica, located, settle, { isWithdrawn: () => stoppedAt < i, onComputed, orderKey })

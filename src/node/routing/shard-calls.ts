@@ -16,7 +16,7 @@ import { requireAddress } from '../require.ts'
 import { isOnStream, LockGate, needsGate } from '../transactions/lock-gate.ts'
 import { batchCommand, decodeBatch, decodeOutcomes, encodeBatch, encodeOutcomes } from './batch-codec.ts'
 import { BusyShards, isPatient } from './busy-shards.ts'
-import { batchLimits, batchOf, isBatch, isRead, mayBeBatched, returnsData } from './call-batch.ts'
+import { batchOf, callBatchLimits, isBatch, isRead, mayBeBatched, returnsData } from './call-batch.ts'
 import type { Ticket } from './call-order.ts'
 import {
   afterUnknown,
@@ -572,7 +572,7 @@ function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
 /** Whether a write may be proposed behind earlier ones. Only a batch stops at a further attempt, or at too much data. */
 function mayBePipelined(part: Part, { kept, order }: Call): boolean {
   if (kept !== undefined) return false
-  return (order?.writesInFlight(part.shard) ?? 0) < batchLimits.blindWritesMax || !returnsData(part)
+  return (order?.writesInFlight(part.shard) ?? 0) < callBatchLimits.blindWritesMax || !returnsData(part)
 }
 
 function isRepeatable({ command, call }: LocatedCall): boolean {

@@ -173,8 +173,8 @@ export class Scripts {
     const position = { kept: new KeptTicket(), publishing: order?.enterPublish(), startLeftMs }
     let tickets: Ticket[] = []
     try {
-      if (order !== undefined && this.needsBarrier(scriptCall))
-        return await this.runAsBarrier(scriptCall, position, order)
+      if (order !== undefined && this.needsAllShards(scriptCall))
+        return await this.runInAllQueues(scriptCall, position, order)
       if (order === undefined || !this.mustRunAlone(scriptCall))
         return await this.run(scriptCall, position, call)
       const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
@@ -192,20 +192,20 @@ export class Scripts {
    * Whether the call is expected to use shards that its keys do not name. A Redis connection runs such a call alone anyway
    * (wire/resp/concurrency.ts), and a caller that routes by itself keeps no order across shards.
    */
-  private needsBarrier(scriptCall: ScriptCall): boolean {
+  private needsAllShards(scriptCall: ScriptCall): boolean {
     const { call, keys } = scriptCall
     if (call.isSessionOwn === true || !call.forward) return false
     const mode = this.modes.of(scriptCall, call.database ?? 0)
     return mode === 'alone' || (mode === 'one-shard-so-far' && keys.length === 0)
   }
 
-  private async runAsBarrier(
+  private async runInAllQueues(
     scriptCall: ScriptCall,
     position: Position,
     order: CallOrder,
   ): Promise<CallResult> {
     const { call } = scriptCall
-    const barrier = order.enterAll()
+    const reservation = order.enterAll()
     try {
       await position.publishing?.previous
       // The earlier writes of a caller that has gone may have been dropped.
@@ -213,8 +213,8 @@ export class Scripts {
         throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
       return await this.run(scriptCall, position, unordered(call))
     } finally {
-      for (const shard of barrier.keys()) this.options.noteBusy(shard)
-      order.leaveAll(barrier)
+      for (const shard of reservation.keys()) this.options.noteBusy(shard)
+      order.leaveAll(reservation)
     }
   }
 

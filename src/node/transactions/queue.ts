@@ -17,7 +17,7 @@ export interface Queued {
   readonly bytes: number
 }
 
-const batchLimits = { operationsMax: 1_000, bytesMax: 1024 * 1024 }
+const transactionBatchLimits = { operationsMax: 1_000, bytesMax: 1024 * 1024 }
 
 interface Batch<Job> {
   readonly jobs: Job[]
@@ -130,5 +130,8 @@ function batchFor<Job extends Queued>(
 
 function fits(job: Queued, { jobs, operations, bytes }: Batch<Queued>): boolean {
   if (job.batchKind === null || job.batchKind !== jobs[0]!.batchKind) return false
-  return operations + job.operations <= batchLimits.operationsMax && bytes + job.bytes <= batchLimits.bytesMax
+  return (
+    operations + job.operations <= transactionBatchLimits.operationsMax &&
+    bytes + job.bytes <= transactionBatchLimits.bytesMax
+  )
 }

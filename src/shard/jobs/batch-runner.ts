@@ -17,7 +17,7 @@ import { mustWithdraw, type Write, withdraw } from '../writes/proposal.ts'
 import { batchedReplyBytesMax, type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { runShort } from './short-runs.ts'
 
-const batchLimits = {
+const jobBatchLimits = {
   writesMax: 256,
   /** The rows that a batch changes. It exceeds the largest value, so that the edits of one key can share a batch. */
   changedBytesMax: 9 * 1024 * 1024,
@@ -82,7 +82,7 @@ export class BatchRunner {
 
   private runQueued(batch: ComputedBatch, runner: JobRunner, untilMs: number): LongWrite | null {
     const { table, clock } = this.options
-    const bytesMax = batchLimits.messagesMax * this.replica.raft.raft.config.maxSizePerMsg
+    const bytesMax = jobBatchLimits.messagesMax * this.replica.raft.raft.config.maxSizePerMsg
     const isOutOfSpace = this.queue.isOutOfSpace()
     for (let write = this.queue.queued()[0]; write !== undefined; write = this.queue.queued()[0]) {
       const isFirst = batch.writes.length === 0
@@ -111,8 +111,8 @@ export class BatchRunner {
       }
       const isFull =
         batch.bytes >= bytesMax ||
-        runner.keptBytes >= batchLimits.changedBytesMax ||
-        batch.writes.length === batchLimits.writesMax
+        runner.keptBytes >= jobBatchLimits.changedBytesMax ||
+        batch.writes.length === jobBatchLimits.writesMax
       if (isFull || !isShared || clock.now() >= untilMs) break
     }
     return null

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
+import type { Member } from '../../raft/member.ts'
 import { localLongRunner } from '../jobs/local-long-runner.ts'
 import type { ReplicaRecovery } from '../ports.ts'
 import {
@@ -7,7 +8,6 @@ import {
   encodeConfiguration,
   initialConfiguration,
   initialPosition,
-  type Member,
 } from '../replica/configuration.ts'
 import { busyMs, Replica } from '../replica/replica.ts'
 import type { ReplicaOptions } from '../replica/replica-options.ts'

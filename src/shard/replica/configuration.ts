@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import type { Member } from '../../raft/member.ts'
 import type { ConfState } from '../../raft/types.ts'
 import type { CheckpointMeta } from '../ports.ts'
 
@@ -33,12 +34,6 @@ export interface Configuration {
     readonly at: number
     readonly applied: { readonly index: number; readonly term: number }
   }
-}
-
-export interface Member {
-  /** IDs are never reused, so a node that rejoins a group after its replica was destroyed gets a new one. */
-  readonly replica: number
-  readonly node: string
 }
 
 /** The context of a configuration entry. The entry applies only if `expectedIndex` is the configuration's index. */

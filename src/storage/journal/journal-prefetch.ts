@@ -1,21 +1,21 @@
 /**
  * Loads old entries into the page cache before a leader sends them to a follower that is behind. A replica's entries lie
- * between those of all others, which that follower needs too, so whole spans of a segment are loaded.
+ * between those of all others, which that follower needs too, so whole regions of a segment are loaded.
  */
-import type { LoadFile } from '../../log/ports.ts'
+import type { LoadFile } from '../../system/page-cache.ts'
 import { segmentKey } from './journal-index.ts'
 import type { ReplicaLog } from './journal-log.ts'
 import type { SegmentFiles } from './journal-segments.ts'
 
-const spanBytesMax = 1024 * 1024
+const regionBytesMax = 1024 * 1024
 /** A follower may get a snapshot instead of the entries that were loaded for it. */
-const rememberedSpansMax = 4_096
+const rememberedRegionsMax = 4_096
 
 export class JournalPrefetch {
   private readonly files: SegmentFiles
   private readonly load: LoadFile
-  /** By replica and first index. A span that was loaded once is read even if it has been evicted again. */
-  private readonly spans = new Map<string, 'loading' | 'loaded'>()
+  /** By replica and first index. A region that was loaded once is read even if it has been evicted again. */
+  private readonly regions = new Map<string, 'loading' | 'loaded'>()
 
   constructor(files: SegmentFiles, load: LoadFile) {
     this.files = files
@@ -41,7 +41,7 @@ export class JournalPrefetch {
         bytes <= bytesMax &&
         index.keyAt(next) === key &&
         index.positionAt(next) >= end &&
-        index.positionAt(next) < position + spanBytesMax
+        index.positionAt(next) < position + regionBytesMax
       )
       const start = (done: () => void) =>
         this.load(segment.file.path, { position, length: end - position }, done)
@@ -51,16 +51,16 @@ export class JournalPrefetch {
     return to
   }
 
-  private isLoading(span: string, start: (done: () => void) => boolean, onLoaded: () => void): boolean {
-    const { spans } = this
-    if (spans.get(span) === 'loading') return true
-    if (spans.delete(span)) return false
+  private isLoading(region: string, start: (done: () => void) => boolean, onLoaded: () => void): boolean {
+    const { regions } = this
+    if (regions.get(region) === 'loading') return true
+    if (regions.delete(region)) return false
     const isStarted = start(() => {
-      spans.set(span, 'loaded')
+      regions.set(region, 'loaded')
       onLoaded()
     })
-    if (spans.size >= rememberedSpansMax) spans.clear()
-    if (isStarted) spans.set(span, 'loading')
+    if (regions.size >= rememberedRegionsMax) regions.clear()
+    if (isStarted) regions.set(region, 'loading')
     return isStarted
   }
 }

@@ -19,9 +19,10 @@ import type { Clock } from '../../lib/clock.ts'
 import { Durations } from '../../lib/durations.ts'
 import type { Random } from '../../lib/prng.ts'
 import { shortList } from '../../lib/short-list.ts'
-import type { Disk, LoadFile } from '../../log/ports.ts'
+import type { Disk } from '../../log/ports.ts'
 import type { Entry } from '../../raft/types.ts'
 import type { JournalRecord, ReplicaRecovery } from '../../shard/ports.ts'
+import type { LoadFile } from '../../system/page-cache.ts'
 import { isNoSpace } from '../no-space.ts'
 import {
   encodeFrame,

@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { LogsLoad } from '../../keyspace/rows/image.ts'
 import type { RecordStore, StoredRun } from '../../keyspace/rows/row-store.ts'
-import { spanAt } from '../../keyspace/streams/compressed-batch.ts'
+import { widthAt } from '../../keyspace/streams/compressed-batch.ts'
 import { decodePartition, logStart, partitionIdOf, partitionLog } from '../../keyspace/streams/partitions.ts'
 import { sumAt, timestampOf } from '../../keyspace/streams/record.ts'
 import { sumBytes } from '../../keyspace/streams/record-positions.ts'
@@ -12,10 +12,11 @@ import { type Packed, PackedWalk } from '../../lib/packed.ts'
 import type { Random } from '../../lib/prng.ts'
 import { Slices } from '../../lib/slices.ts'
 import type { MapFile } from '../../log/mapped-file.ts'
-import type { Disk, HasFile } from '../../log/ports.ts'
+import type { Disk } from '../../log/ports.ts'
 import { overheadBytes, RecordBlock, recordHeaderBytes } from '../../log/record-block.ts'
 import { ancestorsOf, SegmentedLog } from '../../log/segmented-log.ts'
 import type { WarmSegments } from '../../log/warm-segments.ts'
+import type { HasFile } from '../../system/page-cache.ts'
 import { isNoSpace } from '../no-space.ts'
 import { fileAt, filesOfLog } from './record-reuse.ts'
 
@@ -191,7 +192,7 @@ export class RecordLogs implements RecordStore {
       while (log.unwritten.length > 0) {
         const block = log.unwritten[0]!
         log.segments.appendBlock(block)
-        this.took(log, block.span)
+        this.took(log, block.width)
       }
     } catch (error) {
       if (isNoSpace(error)) return false
@@ -286,9 +287,9 @@ export class RecordLogs implements RecordStore {
     let left = count
     while (left > 0) {
       const block = log.unwritten[0]!
-      const part = Math.min(left, block.span)
+      const part = Math.min(left, block.width)
       log.unwrittenBytes -= block.dataBytes
-      if (part === block.span) {
+      if (part === block.width) {
         log.unwritten.shift()
         this.waiting -= block.capacity
       } else {
@@ -552,9 +553,9 @@ function addTo(
   let left = records.bytes.length + records.count * aheadBytes
   for (const walk = new PackedWalk(records.bytes); walk.next(); ) {
     const { bytes } = records
-    const span = spanAt(bytes, walk.from)
-    const needed = overheadBytes(span) + stamp.length + walk.to - walk.from
-    left -= (span - 1) * aheadBytes
+    const width = widthAt(bytes, walk.from)
+    const needed = overheadBytes(width) + stamp.length + walk.to - walk.from
+    left -= (width - 1) * aheadBytes
     if (last === undefined || last.freeBytes < needed) {
       // Fit the remaining records, or double the last block. A large record gets its own block, as two would not fit.
       const wanted = Math.max(left, 2 * (last?.capacity ?? 0), blockBytes.min)
@@ -564,9 +565,9 @@ function addTo(
       memoryBytes += last.capacity
     }
     const tailBytes = Math.max(0, walk.to - walk.from - sumBytes)
-    last.add(stamp, bytes, walk.from, walk.to, tailBytes, sumAt(bytes, walk.from) | 0, span)
+    last.add(stamp, bytes, walk.from, walk.to, tailBytes, sumAt(bytes, walk.from) | 0, width)
     left -= needed
-    dataBytes += needed - overheadBytes(span)
+    dataBytes += needed - overheadBytes(width)
   }
   return { dataBytes, memoryBytes }
 }
@@ -582,7 +583,7 @@ function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: numbe
       block.addDataTo(items, at)
       run.to = first + block.offsetOf(at + 1)
     }
-    first += block.span
+    first += block.width
   }
   return run
 }
@@ -591,8 +592,8 @@ function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: numbe
 function unwrittenStartOf(log: OpenLog, offset: number): number {
   let first = writtenTo(log)
   for (const block of log.unwritten) {
-    if (offset < first + block.span) return first + block.offsetOf(block.indexOf(offset - first))
-    first += block.span
+    if (offset < first + block.width) return first + block.offsetOf(block.indexOf(offset - first))
+    first += block.width
   }
   return first
 }
@@ -603,7 +604,7 @@ function firstIn(blocks: readonly RecordBlock[], is: (data: Bytes) => boolean): 
   for (const block of blocks) {
     if (is(block.data(block.count - 1)))
       return before + block.offsetOf(firstWhere(0, block.count, at => is(block.data(at))))
-    before += block.span
+    before += block.width
   }
   return before
 }

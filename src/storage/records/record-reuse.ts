@@ -74,7 +74,7 @@ function copyFrom(disk: Disk, { path }: RecordSource, target: Target): void {
     let at: StoreLocation = source.scan(first, undefined, target.nextOffset)
     // A scan stops at an offset, not at a size. Doubling the steps reads at most twice as many records as fit.
     for (let step = 1; at.offset === target.nextOffset && !target.isFull; step *= 2) {
-      const end = source.scan(at, (_, data, span) => target.add(data, span), at.offset + step)
+      const end = source.scan(at, (_, data, width) => target.add(data, width), at.offset + step)
       if (end.offset === at.offset) return
       at = end
     }
@@ -103,16 +103,16 @@ class Target {
     this.freeBytes = bytesMax - storeHeaderBytes
   }
 
-  add(data: Bytes, span: number): void {
-    const bytes = overheadBytes(span) + data.length
+  add(data: Bytes, width: number): void {
+    const bytes = overheadBytes(width) + data.length
     this.isFull ||= bytes > this.freeBytes
     if (this.isFull) return
     if (bytes > this.block.freeBytes) {
       this.flush()
       this.block = new RecordBlock(Math.max(bytes, Math.min(blockBytes, this.freeBytes)))
     }
-    this.block.add(noPrefix, data, 0, data.length, 0, 0, span)
-    this.nextOffset += span
+    this.block.add(noPrefix, data, 0, data.length, 0, 0, width)
+    this.nextOffset += width
     this.freeBytes -= bytes
     this.isFull = this.freeBytes === 0
   }

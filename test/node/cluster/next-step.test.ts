@@ -4,13 +4,13 @@ import fc from 'fast-check'
 import type { Operation } from '../../../src/metadata/metadata.ts'
 import { nextStep, type Step } from '../../../src/node/cluster/next-step.ts'
 import { change, leaveJoint } from '../../../src/raft/confchange.ts'
+import type { Member } from '../../../src/raft/member.ts'
 import { ProgressTracker } from '../../../src/raft/tracker.ts'
 import type { ConfState } from '../../../src/raft/types.ts'
 import {
   type Configuration,
   encodeChange,
   isJoint,
-  type Member,
   nextConfiguration,
   noConfState,
 } from '../../../src/shard/replica/configuration.ts'

@@ -12,7 +12,7 @@ import { Prng } from '../../../src/lib/prng.ts'
 import type { NodeRecord } from '../../../src/metadata/metadata.ts'
 import { type Call, type CallResult, type Peers, plainCall } from '../../../src/node/ports.ts'
 import { batchCommand, responseBytesMax } from '../../../src/node/routing/batch-codec.ts'
-import { batchLimits } from '../../../src/node/routing/call-batch.ts'
+import { callBatchLimits } from '../../../src/node/routing/call-batch.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { replyLimits } from '../../../src/node/routing/reply-budget.ts'
 import { Router } from '../../../src/node/routing/router.ts'
@@ -1127,7 +1127,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
 
   it('are sent in batches of limited size', async () => {
     const { send, sent } = pair()
-    await send('x'.repeat(2 * batchLimits.callsMax + 1))
+    await send('x'.repeat(2 * callBatchLimits.callsMax + 1))
     assert.deepEqual(sent(), [batchCommand, batchCommand, 'SET'])
   })
 
@@ -1153,7 +1153,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
 
   it('are batched if they were first pipelined to a local leader', async () => {
     const nodes = pair()
-    const values = 'abcdefgh'.repeat(batchLimits.callsMax / 4)
+    const values = 'abcdefgh'.repeat(callBatchLimits.callsMax / 4)
     assert.deepEqual(await sendToDeposed(nodes, values), [...values])
     assert.equal(nodes.accepted.join(''), values)
     assert.deepEqual(nodes.sent(), [batchCommand, batchCommand])

@@ -20,7 +20,7 @@ import { crc32 } from '../../../src/lib/crc.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { directoryStorage } from '../../../src/objects/storage.ts'
 import type { Entry } from '../../../src/raft/types.ts'
-import { packEntries } from '../../../src/shard/archive/slices.ts'
+import { packEntries } from '../../../src/shard/archive/excerpts.ts'
 import type { ReplicaState } from '../../../src/shard/ports.ts'
 import type { Settled } from '../../../src/shard/writes/proposal.ts'
 import { fileWith } from '../../archive/writers.ts'
@@ -176,7 +176,7 @@ export async function rollForward(
       positions: [position, position],
     }
     const slice = { log: 0, last: entries.at(-1)!, clockMs: atMs, entries: packEntries(entries) }
-    const bytes = await fileWith(header, { throughMs: atMs, slices: [slice] })
+    const bytes = await fileWith(header, { throughMs: atMs, excerpts: [slice] })
     const name = fileName(1)
     writeFileSync(join(directory, name), bytes)
     const files = [withHeader({ name, sequence: 1, last: 1, storedBytes: bytes.length }, header)]

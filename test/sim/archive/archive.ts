@@ -215,8 +215,8 @@ export class SimArchive {
     for (const untilMs = world.nowMs + (hasClockSteps ? steppedCatchUpMs : catchUpMsMax); ; ) {
       await world.run(world.nowMs + 2 * pollMs)
       if (world.isOver?.() === true) return null
-      const { spans } = await survey(this.volume.copy(), clusterId)
-      if (rangesOf(spans, backups).some(({ throughMs }) => throughMs >= endMs)) break
+      const { chains } = await survey(this.volume.copy(), clusterId)
+      if (rangesOf(chains, backups).some(({ throughMs }) => throughMs >= endMs)) break
       if (world.nowMs > loadedUntilMs) stopLoad()
       if (world.nowMs < untilMs) continue
       if (hasClockSteps) break
@@ -228,8 +228,8 @@ export class SimArchive {
       const { problems } = await survey(each.storage, clusterId, { isThorough: true, bases: each.bases })
       if (problems.length > 0) return `the archive is damaged: ${problems.join('; ')}`
     }
-    const { spans } = await survey(storage, clusterId)
-    const last = spans.at(-1)?.files[0]?.header.run
+    const { chains } = await survey(storage, clusterId)
+    const last = chains.at(-1)?.files[0]?.header.run
     if (backups.some(({ run }) => run !== last)) {
       coverage.see('archiveGap')
       const hasLostData = machines.some(({ isDamaged }) => isDamaged) || coverage.counts.has('wiped')
@@ -239,10 +239,10 @@ export class SimArchive {
     const names = await storage.names()
     if (names.some(name => name.includes('image'))) coverage.see('imageArchived')
     if (names.some(name => /^\d+-\d+\./.test(name))) coverage.see('archiveMerged')
-    const ranges = rangesOf(spans, backups)
+    const ranges = rangesOf(chains, backups)
     const isCovered = (backup: Backup) =>
-      backup.latestMs > spans.at(-1)!.throughMs ||
-      ranges.some(({ base, files }) => base === backup && files.at(-1) === spans.at(-1)!.files.at(-1))
+      backup.latestMs > chains.at(-1)!.throughMs ||
+      ranges.some(({ base, files }) => base === backup && files.at(-1) === chains.at(-1)!.files.at(-1))
     if (!backups.every(each => each.run !== last || isCovered(each)))
       return 'a backup of the current run cannot be rolled to its end'
     return (
@@ -254,7 +254,7 @@ export class SimArchive {
   /** Call it when the run is over, so that the archive also has the removal of the last outcomes. Returns what is wrong, or null. */
   async checkCuts(seed: number): Promise<string | null> {
     const storage = this.volume.copy()
-    const range = rangesOf((await survey(storage, this.clusterId)).spans, this.backups).at(-1)
+    const range = rangesOf((await survey(storage, this.clusterId)).chains, this.backups).at(-1)
     if (range === undefined) return null
     for (const cut of await cutsOf(storage, range, new Prng(seed))) {
       const limits = { memtablesBytesMax: 1e9, waitingBytesMax: 1e9 }

@@ -1,7 +1,7 @@
 /**
  * Checks what nodes and writers tell each other in every round, because a restore notices a false claim only at a few moments:
  *
- * - A slice has only committed entries, and all that were committed before the time through which it claims to be complete.
+ * - An excerpt has only committed entries, and all that were committed before the time through which it claims to be complete.
  *   A leader that does not yet know of its successor is queried too.
  * - Entries are reported as lost only after each member has found them missing, because a silent one may have them.
  */
@@ -9,7 +9,7 @@
 import { membersOf, metaGroup } from '../../../src/metadata/metadata.ts'
 import type { LocalLogs } from '../../../src/node/archive/local-logs.ts'
 import type { Node } from '../../../src/node/node.ts'
-import { decodeSlices, type ReadSlice } from '../../../src/shard/archive/slices.ts'
+import { decodeExcerpts, type ReadExcerpt } from '../../../src/shard/archive/excerpts.ts'
 import type { Replica } from '../../../src/shard/replica/replica.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import type { Timeline } from './timeline.ts'
@@ -37,8 +37,8 @@ export class Claims {
     logs.read = (...args) => {
       const reading = read(...args)
       reading.then(
-        slices => {
-          for (const slice of slices) this.checkSlice(node, slice)
+        excerpts => {
+          for (const excerpt of excerpts) this.checkExcerpt(node, excerpt)
         },
         () => {},
       )
@@ -50,8 +50,8 @@ export class Claims {
       const merging = merge(request)
       merging.then(
         bytes => {
-          for (const slice of this.lacking.size === 0 ? [] : decodeSlices(bytes))
-            if (slice.state === 'lost') this.checkLoss(node, slice)
+          for (const excerpt of this.lacking.size === 0 ? [] : decodeExcerpts(bytes))
+            if (excerpt.state === 'lost') this.checkLoss(node, excerpt)
         },
         () => {},
       )
@@ -81,7 +81,7 @@ export class Claims {
       }
   }
 
-  private checkSlice({ host }: Node, { log, last, entries, throughMs, node, state }: ReadSlice): void {
+  private checkExcerpt({ host }: Node, { log, last, entries, throughMs, node, state }: ReadExcerpt): void {
     const position = `${log} ${last.index}`
     if (state === 'diverged') this.lacking.set(position, null)
     else if (state === 'missing' && this.lacking.get(position) !== null)
@@ -97,7 +97,7 @@ export class Claims {
     if (entries.length > 0 && last.index > commit) violations.push(`${what}, but only ${commit} is committed`)
   }
 
-  private checkLoss({ controller }: Node, { log, last }: ReadSlice): void {
+  private checkLoss({ controller }: Node, { log, last }: ReadExcerpt): void {
     const { settings, violations } = this.cluster
     const lacking = this.lacking.get(`${log} ${last.index}`)
     if (lacking === null) return

@@ -7,7 +7,7 @@ import { decodeFinish } from '../../../src/commands/transactions/messages.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
 import type { Storage } from '../../../src/objects/storage.ts'
 import type { Entry } from '../../../src/raft/types.ts'
-import { entriesOf } from '../../../src/shard/archive/slices.ts'
+import { entriesOf } from '../../../src/shard/archive/excerpts.ts'
 import type { Backup, Cut } from './roll-checks.ts'
 
 /**
@@ -17,11 +17,11 @@ import type { Backup, Cut } from './roll-checks.ts'
 export async function cutsOf(storage: Storage, { files, base }: Range<Backup>, random: Prng): Promise<Cut[]> {
   const cuts: Cut[] = []
   for (const file of files)
-    for await (const { slices } of readBlocks(storage, file))
-      for (const slice of slices)
-        for (const entry of entriesOf(slice))
-          if (entry.index > base.positions[slice.log]!.index && isCommitting(entry))
-            cuts.push({ log: slice.log, index: entry.index - 1 })
+    for await (const { excerpts } of readBlocks(storage, file))
+      for (const excerpt of excerpts)
+        for (const entry of entriesOf(excerpt))
+          if (entry.index > base.positions[excerpt.log]!.index && isCommitting(entry))
+            cuts.push({ log: excerpt.log, index: entry.index - 1 })
   if (cuts.length === 0) return []
   const any = cuts[random.below(cuts.length)]!
   return [any, cuts.findLast(({ log }) => log === any.log)!]

@@ -22,9 +22,12 @@ export async function wrongPruning(
     const [bases, images] = [kept.map(({ base }) => base), imageCount()]
     await prune(storage, clusterId, bases, run)
     // Only a thorough survey finds that an image is missing.
-    const { spans, problems } = await survey(storage, clusterId, { isThorough: imageCount() < images, bases })
+    const { chains, problems } = await survey(storage, clusterId, {
+      isThorough: imageCount() < images,
+      bases,
+    })
     if (problems.length > 0) return `pruning damages the archive: ${problems.join('; ')}`
-    const left = textOf(rangesOf(spans, bases))
+    const left = textOf(rangesOf(chains, bases))
     if (left !== textOf(kept)) return `pruning leaves ${left || 'no time'} instead of ${textOf(kept)}`
   }
   return null

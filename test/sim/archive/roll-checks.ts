@@ -20,7 +20,7 @@ import {
 } from '../../../src/keyspace/transactions/rows.ts'
 import { metaGroup } from '../../../src/metadata/metadata.ts'
 import type { Storage } from '../../../src/objects/storage.ts'
-import { entriesOf, packEntries, type Slice } from '../../../src/shard/archive/slices.ts'
+import { type Excerpt, entriesOf, packEntries } from '../../../src/shard/archive/excerpts.ts'
 import type { ReplicaState, Snapshot } from '../../../src/shard/ports.ts'
 import { installCopy, scratchStore } from '../backups.ts'
 import { wrongRowsIn } from '../row-rules.ts'
@@ -95,13 +95,13 @@ export async function checkRollForward(
 }
 
 function endEarly(rolling: RollForward, { log, index }: Cut): void {
-  const inside = rolling as unknown as { enqueue(slice: Slice, file: number): void }
+  const inside = rolling as unknown as { enqueue(excerpt: Excerpt, file: number): void }
   const enqueue = inside.enqueue.bind(inside)
-  inside.enqueue = (slice, file) => {
-    if (slice.log !== log || slice.last.index <= index) return enqueue(slice, file)
-    const entries = entriesOf(slice).filter(entry => entry.index <= index)
+  inside.enqueue = (excerpt, file) => {
+    if (excerpt.log !== log || excerpt.last.index <= index) return enqueue(excerpt, file)
+    const entries = entriesOf(excerpt).filter(entry => entry.index <= index)
     const last = entries.at(-1)
-    if (last !== undefined) enqueue({ ...slice, last, entries: packEntries(entries) }, file)
+    if (last !== undefined) enqueue({ ...excerpt, last, entries: packEntries(entries) }, file)
   }
 }
 

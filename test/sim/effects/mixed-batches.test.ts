@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { before, describe, it, mock } from 'node:test'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
-import { batchLimits } from '../../../src/node/routing/call-batch.ts'
+import { callBatchLimits } from '../../../src/node/routing/call-batch.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { replyLimits } from '../../../src/node/routing/reply-budget.ts'
 import { batchedReplyBytesMax } from '../../../src/shard/jobs/computed-batch.ts'
@@ -177,7 +177,7 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
       send(leader, { ...call, order, session: { ...session, sequence: i + 1 } }),
     )
     await cluster.world.run(cluster.world.nowMs + replyLimits.reviewMs / 2)
-    assert.equal(sent.filter(({ outcome }) => outcome === 'done').length, batchLimits.blindWritesMax + 2)
+    assert.equal(sent.filter(({ outcome }) => outcome === 'done').length, callBatchLimits.blindWritesMax + 2)
     replies.charge(-replyLimits.bytesMax)
     await settle(cluster, sent)
     assert.deepEqual(new Set(sent.map(({ outcome }) => outcome)), new Set(['done']))

@@ -43,7 +43,7 @@ describe('old entries of the journal', () => {
     assert.equal(loads.length, 0)
   })
 
-  it('end at the first span that is not cached, which is loaded once and then counts as cached', async () => {
+  it('end at the first region that is not cached, which is loaded once and then counts as cached', async () => {
     const { journal, loads } = await journalWith(1_500_000)
     journal.release(1, 20)
     let notified = 0

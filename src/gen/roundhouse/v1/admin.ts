@@ -657,7 +657,7 @@ export interface ReadLogsRequest {
 }
 
 export interface ReadLogsResponse {
-  /** In an internal encoding (src/shard/archive/slices.ts). */
+  /** In an internal encoding (src/shard/archive/excerpts.ts). */
   slices: Buffer;
 }
 

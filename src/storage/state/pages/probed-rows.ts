@@ -2,8 +2,8 @@
 import type { Cursor } from '../../../keyspace/rows/cursor.ts'
 import type { RecordStore } from '../../../keyspace/rows/row-store.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
-import type { HasFile } from '../../../log/ports.ts'
 import type { RowProbe } from '../../../shard/ports.ts'
+import type { HasFile } from '../../../system/page-cache.ts'
 
 /**
  * The page cache below a base. Each `has` method returns true if the read would not wait for the disk, and otherwise notes

@@ -109,13 +109,13 @@ export class InPlaceSnapshot implements Snapshot {
     const pieces = [header.subarray(from, to)]
     for (const span of spans.slice(firstWhere(0, spans.length, at => spans[at]!.end > from))) {
       if (span.position >= to) break
-      const { bytes } = await this.spanAt(span)
+      const { bytes } = await this.widthAt(span)
       pieces.push(bytes.subarray(Math.max(0, from - span.position), to - span.position))
     }
     return Buffer.concat(pieces)
   }
 
-  private spanAt(span: SpanPosition): Promise<Span> {
+  private widthAt(span: SpanPosition): Promise<Span> {
     const { cached } = this
     const { from, position, end } = span
     const reading = cached.get(span) ?? this.readSpan({ from, bytesMin: end - position, digest: null })

@@ -5,8 +5,8 @@ import { assert } from '../../../lib/assert.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
 import { deferred } from '../../../lib/deferred.ts'
 import { disposable } from '../../../lib/disposable.ts'
-import type { LoadFile } from '../../../log/ports.ts'
 import type { Snapshot, SnapshotManifest } from '../../../shard/ports.ts'
+import type { LoadFile } from '../../../system/page-cache.ts'
 
 /** A checkpoint copied to files (snapshots/<id>/<part>), readable by position until it is released. */
 export class FileSnapshot implements Snapshot {

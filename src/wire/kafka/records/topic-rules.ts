@@ -27,16 +27,16 @@ export function applyTopicRules(batch: Buffer, topic: RuledTopic, nowMs: number)
   return {
     recordBytesMax: bytesMax === null ? kafkaLimits.recordBytesMax : kafkaLimits.batchBytesMax,
     needsKeys: topic.compactAfterMs !== undefined,
-    earliestMs: Math.max(0, nowMs - spanOf(configs?.['message.timestamp.before.max.ms'] ?? eitherMs)),
+    earliestMs: Math.max(0, nowMs - rangeOf(configs?.['message.timestamp.before.max.ms'] ?? eitherMs)),
     latestMs: Math.min(
       producerTimestampMsMax,
-      nowMs + spanOf(configs?.['message.timestamp.after.max.ms'] ?? eitherMs),
+      nowMs + rangeOf(configs?.['message.timestamp.after.max.ms'] ?? eitherMs),
     ),
   }
 }
 
 /** Backups and gRPC clients can store any text as a config. */
-function spanOf(config: string | undefined): number {
+function rangeOf(config: string | undefined): number {
   return config !== undefined && /^\+?\d+$/.test(config) ? Number(config) : Number.POSITIVE_INFINITY
 }
 

@@ -3,7 +3,7 @@
  * A cluster of n shards has the *logs* 0 to n, of which the last is that of the meta shard.
  *
  * ```
- *  slice    varint log · varint last index · varint last term · varint clock · sized entries
+ *  excerpt    varint log · varint last index · varint last term · varint clock · sized entries
  *  entries  nothing, or varint first index · each: varint term · kind 1 byte (1: a change of members) · sized data
  * ```
  */
@@ -25,14 +25,14 @@ export interface LogPosition {
   readonly term: number
   /**
    * A node that goes back to an old volume writes other entries at the same indexes and terms, so a writer also gives the entry's
-   * fingerprint and the `clockMs` of its slice. Either is 0 if it is not known, and both are absent for a writer of release 0.7.0.
+   * fingerprint and the `clockMs` of its excerpt. Either is 0 if it is not known, and both are absent for a writer of release 0.7.0.
    */
   readonly fingerprint?: number
   readonly clockMs?: number
 }
 
 /** Consecutive entries of one log. */
-export interface Slice {
+export interface Excerpt {
   readonly log: number
   readonly last: LogPosition
   /** No entry has a later timestamp. */
@@ -41,14 +41,14 @@ export interface Slice {
 }
 
 /**
- * `current`: the slice ends with the last applied entry. `more`: others follow. `image`: its only entry needs an image, which the
+ * `current`: the excerpt ends with the last applied entry. `more`: others follow. `image`: its only entry needs an image, which the
  * node has. `missing`: no node that has responded has the next entry. `lost`: no node has it. `diverged`: the log has another
  * history, which is `lost` for a writer of release 0.7.0.
  */
 const states = ['current', 'more', 'image', 'missing', 'lost', 'diverged'] as const
 
 /** A node's response for one log. */
-export interface ReadSlice extends Slice {
+export interface ReadExcerpt extends Excerpt {
   readonly node: string
   readonly state: (typeof states)[number]
   /** Every write to the shard that was acknowledged by this time is at `last` or before it. 0 if that is not known. */
@@ -69,7 +69,7 @@ export function packEntries(entries: readonly Entry[]): Bytes {
 }
 
 /** Throws Malformed. */
-export function entriesOf({ entries: bytes, last }: Slice): Entry[] {
+export function entriesOf({ entries: bytes, last }: Excerpt): Entry[] {
   const entries: Entry[] = []
   if (bytes.length === 0) return entries
   const reader = new ByteReader(bytes)
@@ -78,14 +78,15 @@ export function entriesOf({ entries: bytes, last }: Slice): Entry[] {
     if (kind > 1) throw new Malformed(`entry kind ${kind}`)
     entries.push({ index, term, kind: kind === 0 ? 'normal' : 'confChange', data: reader.sized() })
   }
-  if (entries.at(-1)?.index !== last.index) throw new Malformed(`a slice does not end at entry ${last.index}`)
+  if (entries.at(-1)?.index !== last.index)
+    throw new Malformed(`an excerpt does not end at entry ${last.index}`)
   return entries
 }
 
-/** The position of an archive that has stored the slice. Throws Malformed. */
-export function positionAfter(slice: Slice): LogPosition {
-  const { last, clockMs } = slice
-  const data = entriesOf(slice).at(-1)?.data ?? emptyBytes
+/** The position of an archive that has stored the excerpt. Throws Malformed. */
+export function positionAfter(excerpt: Excerpt): LogPosition {
+  const { last, clockMs } = excerpt
+  const data = entriesOf(excerpt).at(-1)?.data ?? emptyBytes
   return {
     index: last.index,
     term: last.term,
@@ -94,40 +95,40 @@ export function positionAfter(slice: Slice): LogPosition {
   }
 }
 
-export function writeSlice(writer: ByteWriter, { log, last, clockMs, entries }: Slice): void {
+export function writeExcerpt(writer: ByteWriter, { log, last, clockMs, entries }: Excerpt): void {
   for (const number of [log, last.index, last.term, clockMs]) writer.varint(number)
   writer.sized(entries)
 }
 
 /** Throws Malformed. */
-export function readSlice(reader: ByteReader): Slice {
+export function readExcerpt(reader: ByteReader): Excerpt {
   const [log, index, term, clockMs] = [reader.varint(), reader.varint(), reader.varint(), reader.varint()]
   return { log, last: { index, term }, clockMs, entries: reader.sized() }
 }
 
-export const bytesOfSlices = (slices: readonly Slice[]) =>
-  slices.reduce((sum, { entries }) => sum + entries.length + 64, 0)
+export const bytesOfExcerpts = (excerpts: readonly Excerpt[]) =>
+  excerpts.reduce((sum, { entries }) => sum + entries.length + 64, 0)
 
-export function encodeSlices(slices: readonly ReadSlice[]): Bytes {
-  const writer = new ByteWriter(bytesOfSlices(slices))
-  for (const slice of slices) {
-    writeSlice(writer, slice)
-    writer.sized(fromUtf8(slice.node))
-    writer.byte(states.indexOf(slice.state))
-    writer.varint(slice.throughMs)
+export function encodeExcerpts(excerpts: readonly ReadExcerpt[]): Bytes {
+  const writer = new ByteWriter(bytesOfExcerpts(excerpts))
+  for (const excerpt of excerpts) {
+    writeExcerpt(writer, excerpt)
+    writer.sized(fromUtf8(excerpt.node))
+    writer.byte(states.indexOf(excerpt.state))
+    writer.varint(excerpt.throughMs)
   }
   return writer.finish()
 }
 
 /** Throws Malformed. */
-export function decodeSlices(bytes: Bytes): ReadSlice[] {
-  const slices: ReadSlice[] = []
+export function decodeExcerpts(bytes: Bytes): ReadExcerpt[] {
+  const excerpts: ReadExcerpt[] = []
   for (const reader = new ByteReader(bytes); !reader.isAtEnd; ) {
-    const [slice, node, state] = [readSlice(reader), toUtf8(reader.sized()), states[reader.byte()]]
-    if (state === undefined) throw new Malformed('unknown state of a slice')
-    slices.push(extended(slice, { node, state, throughMs: reader.varint() }))
+    const [excerpt, node, state] = [readExcerpt(reader), toUtf8(reader.sized()), states[reader.byte()]]
+    if (state === undefined) throw new Malformed('unknown state of an excerpt')
+    excerpts.push(extended(excerpt, { node, state, throughMs: reader.varint() }))
   }
-  return slices
+  return excerpts
 }
 
 /** The latest timestamp in an entry, or 0 if it has none. Throws UNSUPPORTED_ENTRY, CORRUPT or Malformed. */
