@@ -7,7 +7,7 @@ inputs:
   - directory: proto-internal
 plugins:
   - local: ./node_modules/.bin/protoc-gen-ts_proto
-    out: src/gen
+    out: src/base/gen
     strategy: all
     opt:
       - outputServices=grpc-js

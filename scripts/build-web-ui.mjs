@@ -1,4 +1,4 @@
-/** Bundles src/web into dist/web, or into the given folder: index.html and its assets, whose names contain a content hash. */
+/** Bundles src/tools/web into dist/web, or into the given folder: index.html and its assets, whose names contain a content hash. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { basename, join, resolve } from 'node:path'
@@ -10,7 +10,7 @@ const require = createRequire(import.meta.url)
 const esbuild = createRequire(require.resolve('tsx'))('esbuild')
 
 const { outputFiles, metafile } = await esbuild.build({
-  entryPoints: ['src/web/main.tsx', 'src/web/style.css', 'src/web/icon.svg'],
+  entryPoints: ['src/tools/web/main.tsx', 'src/tools/web/style.css', 'src/tools/web/icon.svg'],
   absWorkingDir: root,
   outdir: folder,
   entryNames: '[name]-[hash]',
@@ -39,9 +39,9 @@ const nameOf = source =>
       ([, output]) => output.entryPoint === source || (source in output.inputs && source.endsWith('.svg')),
     )[0],
   )
-const page = readFileSync(join(root, 'src/web/index.html'), 'utf8').replace(
+const page = readFileSync(join(root, 'src/tools/web/index.html'), 'utf8').replace(
   /"(?:\.\/)([\w.]+)"/g,
-  (_, source) => `"/page/files/${nameOf(`src/web/${source}`)}"`,
+  (_, source) => `"/page/files/${nameOf(`src/tools/web/${source}`)}"`,
 )
 
 mkdirSync(folder, { recursive: true })

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fails if proto/roundhouse or src/gen differs from what "npm run generate" would produce. It writes only to a temporary
+# Fails if proto/roundhouse or src/base/gen differs from what "npm run generate" would produce. It writes only to a temporary
 # directory.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -8,6 +8,6 @@ trap 'rm -rf "$work"' EXIT
 cp -r proto "$work/proto"
 node scripts/write-contracts.mjs "$work/proto"
 npx buf generate --output "$work"
-node scripts/write-image.mjs "$work/src/gen/image.ts"
-diff -r "$work/proto" proto && diff -r "$work/src/gen" src/gen ||
+node scripts/write-image.mjs "$work/src/base/gen/image.ts"
+diff -r "$work/proto" proto && diff -r "$work/src/base/gen" src/base/gen ||
   { echo 'generated files are stale: run npm run generate' >&2; exit 1; }

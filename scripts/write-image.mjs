@@ -1,4 +1,4 @@
-// Writes the protobuf descriptors as TypeScript, for gRPC reflection: `node scripts/write-image.mjs src/gen/image.ts`.
+// Writes the protobuf descriptors as TypeScript, for gRPC reflection: `node scripts/write-image.mjs src/base/gen/image.ts`.
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 

@@ -15,11 +15,11 @@ import * as module from 'node:module'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isatty } from 'node:tty'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
-import { runCli } from './cli/core/cli.ts'
-import { launchers, whenNpxEnds } from './cli/core/npx.ts'
-import { Interrupted, type Output, type Shell } from './cli/core/shell.ts'
-import { type Parts, subcommandsFor } from './cli/core/subcommands.ts'
-import { limitExit } from './system/exit-limit.ts'
+import { limitExit } from './base/system/exit-limit.ts'
+import { runCli } from './tools/cli/core/cli.ts'
+import { launchers, whenNpxEnds } from './tools/cli/core/npx.ts'
+import { Interrupted, type Output, type Shell } from './tools/cli/core/shell.ts'
+import { type Parts, subcommandsFor } from './tools/cli/core/subcommands.ts'
 
 // Node.js 22.1 and later cache the compiled code of modules loaded after this call.
 ;(module as { enableCompileCache?: () => unknown }).enableCompileCache?.()
@@ -38,8 +38,8 @@ const parts: Parts = {
     ;(await import('./storage/state/lmdb/throttle.ts')).stepBack()
     return new LmdbStateStore({ directory, isTemporary: true })
   },
-  loadBench: async () => (await import('./bench/bench.ts')).runBench,
-  loadVerify: async () => (await import('./bench/verify/verify.ts')).runVerify,
+  loadBench: async () => (await import('./tools/bench/bench.ts')).runBench,
+  loadVerify: async () => (await import('./tools/bench/verify/verify.ts')).runVerify,
 }
 
 function outputOf(stream: NodeJS.WriteStream & { readonly fd: number }): Output {

@@ -13,7 +13,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync
 import { createRequire } from 'node:module'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { exposeLimits } from './lib/limits/expose.mjs'
+import { exposeLimits } from './support/limits/expose.mjs'
 
 const root = resolve(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
@@ -21,7 +21,7 @@ const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
 const unusedMsMax = 6 * 3_600_000
 /** The program starts these by name, from its own directory. */
 const threads = [
-  'src/system/file-loader-worker.ts',
+  'src/base/system/file-loader-worker.ts',
   'src/storage/state/lmdb/state-worker.ts',
   'src/storage/state/upkeep/state-scrub-child.ts',
   'src/server/script-threads/script-worker.ts',
@@ -33,16 +33,16 @@ const programs = [
   'src/client/entry.ts',
   'src/testing.ts',
   'test/linearizability/main.ts',
-  'test/bench/suites/main.ts',
-  'test/cli/fake-node-program.ts',
+  'test/tools/bench/suites/main.ts',
+  'test/tools/cli/fake-node-program.ts',
   'test/client/locks/holder-program.ts',
-  'test/lib/logging-child.ts',
+  'test/base/lib/logging-child.ts',
   'test/server/collection-child.ts',
   'test/storage/data-directory-child.ts',
   'test/storage/journal/journal-child.ts',
   'test/storage/state/state-child.ts',
   'test/storage/state/upkeep/reclaim-child.ts',
-  'test/system/hung-exit-child.ts',
+  'test/base/system/hung-exit-child.ts',
 ]
 
 /**
@@ -166,8 +166,8 @@ export async function bundle(files) {
   }
   const { metafile } = await compile('tests', named, { ...ofTest, metafile: true })
   // The rest takes longer than most test files do, so it is compiled only for tests that can start it.
-  const startsPrograms = 'test/lib/program.ts' in metafile.inputs
-  if (startsPrograms || 'src/lib/thread.ts' in metafile.inputs) {
+  const startsPrograms = 'test/support/program.ts' in metafile.inputs
+  if (startsPrograms || 'src/base/lib/thread.ts' in metafile.inputs) {
     await Promise.all([
       compile('program', beside, { ...ofProgram, splitting: false }),
       startsPrograms && compile('program', [{ in: 'src/main.ts', out: 'main' }], ofProgram),

@@ -4,10 +4,10 @@
  */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { programVersion } from '../src/base/lib/version.ts'
 import { type Client, connect } from '../src/client/entry.ts'
-import { programVersion } from '../src/lib/version.ts'
-import { Cluster, eventually } from './lib/cluster-harness.ts'
-import type { NodeProcess } from './lib/cluster-node.ts'
+import { Cluster, eventually } from './support/cluster-harness.ts'
+import type { NodeProcess } from './support/cluster-node.ts'
 
 const keys = Array.from({ length: 100 }, (_, i) => `key:${i}`)
 const values = keys.map(key => `value of ${key}`)

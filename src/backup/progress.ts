@@ -1,6 +1,6 @@
 /** The progress of a backup or a restore, in bytes. */
 import { randomUUID } from 'node:crypto'
-import type { ByteProgress, Job } from '../api/byte-progress.ts'
+import type { ByteProgress, Job } from '../base/api/byte-progress.ts'
 
 export type Amounts = Pick<ByteProgress, 'doneBytes' | 'totalBytes' | 'isEstimate'>
 

@@ -3,9 +3,9 @@ import { accessSync, constants } from 'node:fs'
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { RoundhouseError } from '../errors.ts'
-import { bytesText } from '../lib/units.ts'
-import { freeBytes } from '../system/free-bytes.ts'
+import { RoundhouseError } from '../base/errors.ts'
+import { bytesText } from '../base/lib/units.ts'
+import { freeBytes } from '../base/system/free-bytes.ts'
 
 const unusable = ({ code }: NodeJS.ErrnoException) =>
   new RoundhouseError('BACKUP', {

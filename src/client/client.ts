@@ -3,8 +3,8 @@
  * engine. `with`, `stale` and `buffers` create further views of the same engine with other settings.
  */
 
-import { keysAmong, type ResultKind } from '../api/command-facts.ts'
-import { databaseCount } from '../api/databases.ts'
+import { keysAmong, type ResultKind } from '../base/api/command-facts.ts'
+import { databaseCount } from '../base/api/databases.ts'
 import { type Admin, adminOf } from './cluster/admin.ts'
 import { type ClusterEventOptions, type ClusterEventPage, readClusterEvents } from './cluster/events.ts'
 import { Placement } from './cluster/placement.ts'

@@ -3,10 +3,10 @@
 import type { NearbyObject } from './geo/geo.ts'
 import type { GeoObject } from './geo/types.ts'
 
-export type { RebalancePlan } from '../api/placement.ts'
-export type { Compression } from '../api/streams/compression.ts'
-export type { Partitioner } from '../api/streams/partitioner.ts'
-export type { WatchCursor } from '../api/watch-cursor.ts'
+export type { RebalancePlan } from '../base/api/placement.ts'
+export type { Compression } from '../base/api/streams/compression.ts'
+export type { Partitioner } from '../base/api/streams/partitioner.ts'
+export type { WatchCursor } from '../base/api/watch-cursor.ts'
 export {
   type CallOptions,
   Client,

@@ -6,12 +6,12 @@
 import { readFileSync } from 'node:fs'
 import { rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { pause } from '../lib/clock.ts'
-import { fits } from '../lib/shape.ts'
-import { isEventReport } from '../metadata/event-log/append.ts'
-import { list, optional, text } from '../metadata/rows.ts'
-import { backlogMax } from '../node/event-log/event-log.ts'
-import type { BacklogStore, EventBacklog } from '../node/event-log/ports.ts'
+import { pause } from '../base/lib/clock.ts'
+import { fits } from '../base/lib/shape.ts'
+import { backlogMax } from '../cluster/node/event-log/event-log.ts'
+import type { BacklogStore, EventBacklog } from '../cluster/node/event-log/ports.ts'
+import { isEventReport } from '../core/metadata/event-log/append.ts'
+import { list, optional, text } from '../core/metadata/rows.ts'
 
 const fileName = 'events.json'
 /** A burst of changes shares one write. */

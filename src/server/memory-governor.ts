@@ -5,8 +5,8 @@
  * A forced collection makes V8 discard the optimized code of the hottest functions, because their short-lived objects have
  * no instance between two turns. `collectNow` and `purge` are therefore last resorts.
  */
-import type { Clock } from '../lib/clock.ts'
-import type { Logger } from '../lib/logger.ts'
+import type { Clock } from '../base/lib/clock.ts'
+import type { Logger } from '../base/lib/logger.ts'
 import type { MemoryPlan } from './memory-plan.ts'
 
 /** The process's memory. */

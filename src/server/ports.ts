@@ -1,6 +1,7 @@
 /** What the subcommands `serve` and `recover` get from the server. `main.ts` connects them, so that no other subcommand loads it. */
-import type { Settings } from '../config/table.ts'
-import type { Logger } from '../lib/logger.ts'
+
+import type { Logger } from '../base/lib/logger.ts'
+import type { Settings } from './config/table.ts'
 
 /**
  * Starts a node and resolves when its port is open. Throws DATA_DIR, PORT_IN_USE and similar errors. `signal` aborts on

@@ -3,7 +3,7 @@ import { openSync, readSync } from 'node:fs'
 import { Session } from 'node:inspector'
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { measureMemory, runInNewContext } from 'node:vm'
-import { trimAllocator } from '../system/libc.ts'
+import { trimAllocator } from '../base/system/libc.ts'
 import type { ProcessMemory } from './memory-governor.ts'
 
 /** Below this limit, the heap grows in small steps. Above it, fewer collections are worth the garbage between them. */

@@ -10,7 +10,7 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
-import type { ClockMemory } from '../node/cluster/ports.ts'
+import type { ClockMemory } from '../cluster/node/control/ports.ts'
 
 const fileName = 'clock'
 const bootIdPath = '/proc/sys/kernel/random/boot_id'

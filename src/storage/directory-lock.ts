@@ -22,8 +22,8 @@ import { lstatSync, mkdtempSync, readdirSync, renameSync, rmSync, type Stats, sy
 import { createConnection, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import type { Random } from '../lib/prng.ts'
-import { systemReason } from '../lib/system-reason.ts'
+import type { Random } from '../base/lib/prng.ts'
+import { systemReason } from '../base/lib/system-reason.ts'
 import { isNoSpace } from './no-space.ts'
 
 export const lockName = 'LOCK'

@@ -1,8 +1,8 @@
 import { randomFillSync } from 'node:crypto'
-import type { Clock } from '../lib/clock.ts'
-import type { Intervals } from '../lib/intervals.ts'
-import type { Logger } from '../lib/logger.ts'
-import type { Disk, File } from '../log/ports.ts'
+import type { Clock } from '../base/lib/clock.ts'
+import type { Intervals } from '../base/lib/intervals.ts'
+import type { Logger } from '../base/lib/logger.ts'
+import type { Disk, File } from './log/ports.ts'
 
 /**
  * Tracks free disk space and manages the reserve: a preallocated file that is deleted when the disk is full, so that

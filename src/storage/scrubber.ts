@@ -1,5 +1,5 @@
-import type { Clock } from '../lib/clock.ts'
-import type { Logger } from '../lib/logger.ts'
+import type { Clock } from '../base/lib/clock.ts'
+import type { Logger } from '../base/lib/logger.ts'
 import { type ScrubFinding, type ScrubOptions, scrubState } from './state/upkeep/state-scrub.ts'
 
 /**

@@ -3,8 +3,8 @@
  * its mostly empty pages (state-repack.ts), and the journal that was retained for a much larger data set. It keeps nothing on
  * disk, so a restart simply measures again.
  */
-import type { Clock } from '../lib/clock.ts'
-import type { Logger } from '../lib/logger.ts'
+import type { Clock } from '../base/lib/clock.ts'
+import type { Logger } from '../base/lib/logger.ts'
 import type { PunchResult, StateUsage } from './state/upkeep/state-space.ts'
 
 export interface ReclaimedState {

@@ -1,7 +1,7 @@
 /** Assembles the protocols that a node serves, and the listener and limits that they share. */
 
-import { authenticator } from '../auth/authenticator.ts'
-import { RejectionReporter } from '../net/rejections.ts'
+import { RejectionReporter } from '../base/net/rejections.ts'
+import { authenticator } from './auth/authenticator.ts'
 import { GrpcService } from './grpc/service.ts'
 import { Http1Protocol } from './http/http1.ts'
 import { Http2Requests } from './http/http2.ts'

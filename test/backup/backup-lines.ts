@@ -1,6 +1,6 @@
 import { everything } from '../../src/backup/dump/dump.ts'
+import { directoryStorage } from '../../src/backup/objects/storage.ts'
 import { BackupReader } from '../../src/backup/restore/backup-reader.ts'
-import { directoryStorage } from '../../src/objects/storage.ts'
 import { manifestIn } from './manifests.ts'
 
 /** Returns the lines of all shards of a backup in any format. */

@@ -7,11 +7,11 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { connect } from '../../src/client/entry.ts'
-import { Cluster, eventually } from '../lib/cluster-harness.ts'
-import { temporaryDirectory } from '../lib/cluster-node.ts'
-import { programPath } from '../lib/cluster-program.ts'
-import { S3Proxy } from '../lib/s3-proxy.ts'
-import { bucket, missingS3, S3Server, s3Env } from '../lib/s3-server.ts'
+import { Cluster, eventually } from '../support/cluster-harness.ts'
+import { temporaryDirectory } from '../support/cluster-node.ts'
+import { programPath } from '../support/cluster-program.ts'
+import { S3Proxy } from '../support/s3-proxy.ts'
+import { bucket, missingS3, S3Server, s3Env } from '../support/s3-server.ts'
 
 const lostMsMax = 5_000
 const writers = ['a', 'b', 'c', 'd']

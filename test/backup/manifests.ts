@@ -1,7 +1,7 @@
 /** The manifests of backups in directories. */
 import { type Manifest, writeManifest } from '../../src/backup/format/manifest.ts'
 import { finishedManifest } from '../../src/backup/format/unfinished.ts'
-import { directoryStorage } from '../../src/objects/storage.ts'
+import { directoryStorage } from '../../src/backup/objects/storage.ts'
 
 export const manifestIn = (directory: string) => finishedManifest(directoryStorage(directory))
 

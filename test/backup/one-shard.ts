@@ -1,9 +1,9 @@
 /** Backs up and restores a single shard without a cluster. */
 import { dump } from '../../src/backup/dump/dump.ts'
 import { type TimedRecord, WriteBack, type WriteTarget } from '../../src/backup/restore/write-back.ts'
-import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
-import { encodeRecord } from '../../src/keyspace/streams/record.ts'
-import { Shard } from '../commands/shard.ts'
+import type { RowStore } from '../../src/core/keyspace/rows/row-store.ts'
+import { encodeRecord } from '../../src/core/keyspace/streams/record.ts'
+import { Shard } from '../core/commands/shard.ts'
 
 /** Stream names by ID, as in the catalog. */
 const streams = new Map([[1, 's']])

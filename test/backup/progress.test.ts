@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { byteProgressText } from '../../src/api/byte-progress.ts'
 import { Tally } from '../../src/backup/dump/tally.ts'
 import { ProgressMeter } from '../../src/backup/progress.ts'
-import { Jobs } from '../../src/node/backup/jobs.ts'
+import { byteProgressText } from '../../src/base/api/byte-progress.ts'
+import { Jobs } from '../../src/cluster/node/backup/jobs.ts'
 
 it('shows the bytes, rate and time left of a backup, whose total is estimated until every shard is copied', () => {
   const shown: string[] = []

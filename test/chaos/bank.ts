@@ -3,10 +3,10 @@
  * accounts must find the same total. Each transfer also counts itself, so one that is lost or applied twice shows.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { isErrorCode, kindOf } from '../../src/base/errors.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
 import { CallError, type Client, connect } from '../../src/client/entry.ts'
-import { isErrorCode, kindOf } from '../../src/errors.ts'
-import type { Random } from '../../src/lib/prng.ts'
-import { requestOf } from '../lib/cluster-client.ts'
+import { requestOf } from '../support/cluster-client.ts'
 import type { Member, Members } from './members.ts'
 
 const accounts = Array.from({ length: 100 }, (_, i) => `account:${i}`)

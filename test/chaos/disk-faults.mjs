@@ -1,7 +1,7 @@
 /**
  * Preloaded into the nodes of a chaos run (`NODE_OPTIONS=--import`), their worker threads included: the files of the data
  * directory as a sick disk serves them, and outgoing connections from an address that tells who dials. Plain JavaScript,
- * for it must run as it is. What LMDB does below Node.js is not seen here; a disk that is really full is (test/lib/small-disk).
+ * for it must run as it is. What LMDB does below Node.js is not seen here; a disk that is really full is (test/support/small-disk).
  *
  * The steering wheel is a file of 32 bytes, read before each call that matters:
  *

@@ -3,7 +3,7 @@
  */
 import { closeSync, existsSync, openSync, readdirSync, readSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Random } from '../../src/lib/prng.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
 
 const pageBytes = 4_096
 /** The number of pages read at a time while searching for data. */

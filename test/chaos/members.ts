@@ -6,11 +6,17 @@
 import { closeSync, openSync, readSync, rmSync, writeFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import type { StatusResponse } from '../../src/gen/roundhouse/v1/admin.ts'
-import type { Random } from '../../src/lib/prng.ts'
-import { Client } from '../lib/cluster-client.ts'
-import { eventually } from '../lib/cluster-harness.ts'
-import { type Exit, freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
+import type { StatusResponse } from '../../src/base/gen/roundhouse/v1/admin.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
+import { Client } from '../support/cluster-client.ts'
+import { eventually } from '../support/cluster-harness.ts'
+import {
+  type Exit,
+  freePort,
+  NodeProcess,
+  removeDirectory,
+  temporaryDirectory,
+} from '../support/cluster-node.ts'
 import { Network, type NodeProxy } from './network.ts'
 
 const preload = pathToFileURL(join(import.meta.dirname, 'disk-faults.mjs')).href

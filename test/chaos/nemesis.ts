@@ -12,7 +12,7 @@
  * indistinguishable from a torn write, as the README says). Another disk is damaged only after all replicas of the
  * previous one are repaired.
  */
-import { Prng, type Random } from '../../src/lib/prng.ts'
+import { Prng, type Random } from '../../src/base/lib/prng.ts'
 import { flipBits } from './flip-bits.ts'
 import type { Member, Members } from './members.ts'
 

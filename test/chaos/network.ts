@@ -11,7 +11,7 @@
  * arrives a second time, seconds or minutes late.
  */
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import type { Random } from '../../src/lib/prng.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
 
 /** One direction between two nodes. */
 export interface Path {

@@ -12,9 +12,9 @@ import {
   From,
   LogClient,
   ProduceRequest,
-} from '../../src/gen/log/v1/log.ts'
-import { CreateStreamRequest, StreamsClient } from '../../src/gen/roundhouse/v1/streams.ts'
-import type { Random } from '../../src/lib/prng.ts'
+} from '../../src/base/gen/log/v1/log.ts'
+import { CreateStreamRequest, StreamsClient } from '../../src/base/gen/roundhouse/v1/streams.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
 
 export interface RecordLoadOptions {
   readonly random: Random

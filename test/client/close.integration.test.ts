@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { deferred } from '../../src/base/lib/deferred.ts'
 import { type Client, connect } from '../../src/client/entry.ts'
-import { deferred } from '../../src/lib/deferred.ts'
 import { startCluster } from '../../src/testing.ts'
 
 describe('closing a client', { timeout: 120_000 }, () => {

@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { commands } from '../../src/client/commands/table.ts'
 import { type Client, connect, type GeoArea } from '../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
-import { eventually } from '../lib/cluster-harness.ts'
+import { eventually } from '../support/cluster-harness.ts'
 import { errorOf } from './fake-nodes.ts'
 
 let cluster: Cluster

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { type Client, type ConnectOptions, connect } from '../../src/client/entry.ts'
 import { startCluster } from '../../src/testing.ts'
-import { eventually } from '../lib/cluster-harness.ts'
+import { eventually } from '../support/cluster-harness.ts'
 import { errorOf, FakeNode, FakeNodes } from './fake-nodes.ts'
 
 const waitMsMax = 30_000

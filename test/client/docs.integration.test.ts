@@ -6,9 +6,9 @@ import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { commands } from '../../src/client/commands/table.ts'
-import { commands as table } from '../../src/commands/table.ts'
+import { commands as table } from '../../src/core/commands/table.ts'
 import { startCluster } from '../../src/testing.ts'
-import { modulePath } from '../lib/program.ts'
+import { modulePath } from '../support/program.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/guides/typescript.md'), 'utf8')

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { it } from 'node:test'
 import { startCluster } from '../../src/testing.ts'
-import { modulePath } from '../lib/program.ts'
+import { modulePath } from '../support/program.ts'
 
 const entry = modulePath(resolve(import.meta.dirname, '../../src/client/entry.ts'))
 

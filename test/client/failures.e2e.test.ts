@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type Client, connect } from '../../src/client/entry.ts'
 import { startCluster } from '../../src/testing.ts'
-import { Cluster, eventually } from '../lib/cluster-harness.ts'
-import { CertificateDirectory } from '../tls/certificates.ts'
+import { CertificateDirectory } from '../base/net/tls/certificates.ts'
+import { Cluster, eventually } from '../support/cluster-harness.ts'
 import { errorOf } from './fake-nodes.ts'
 
 /** Increments counters until `signal` aborts, and returns the replies for each counter. */

@@ -1,13 +1,13 @@
 /** Protocol-only fake nodes: real servers on free ports that record requests and return scripted responses. */
 
-import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
+import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
+import { RoundhouseError } from '../../src/base/errors.ts'
+import { systemClock } from '../../src/base/lib/clock.ts'
 import { type CallError, type Client, type ConnectOptions, connect } from '../../src/client/entry.ts'
-import { RoundhouseError } from '../../src/errors.ts'
-import { systemClock } from '../../src/lib/clock.ts'
-import type { ClusterStatus, NodeStatus } from '../../src/node/cluster/ports.ts'
-import type { Call, CallResult } from '../../src/node/ports.ts'
+import type { ClusterStatus, NodeStatus } from '../../src/cluster/node/control/ports.ts'
+import type { Call, CallResult } from '../../src/cluster/node/ports.ts'
 import { createServer, type Server } from '../../src/wire/server.ts'
-import { idleSlowLog } from '../node/idle-slow-log.ts'
+import { idleSlowLog } from '../cluster/node/idle-slow-log.ts'
 import { FakePeerService, FakeService, someStatus } from '../wire/grpc/fake-service.ts'
 
 export const shardCount = 4

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { type SequenceNumber, Sessions } from '../../src/api/sessions.ts'
+import { type SequenceNumber, Sessions } from '../../src/base/api/sessions.ts'
 
 const minute = 60_000
 

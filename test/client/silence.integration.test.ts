@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { createServer, connect as dial, type Socket } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { connect } from '../../src/client/entry.ts'
-import { eventually } from '../lib/cluster-harness.ts'
+import { eventually } from '../support/cluster-harness.ts'
 import { count, FakeNodes } from './fake-nodes.ts'
 
 /** A proxy that can black-hole its connections: each stays open but drops every byte from then on. */

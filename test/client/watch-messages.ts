@@ -1,4 +1,4 @@
-import { WatchChange, WatchResponse } from '../../src/gen/roundhouse/v1/watch.ts'
+import { WatchChange, WatchResponse } from '../../src/base/gen/roundhouse/v1/watch.ts'
 
 /** Builds a watch response. `positions` holds the positions of shards 0, 1, … */
 export function reported(

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import type { CallResult } from '../../src/node/ports.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { CallResult } from '../../src/cluster/node/ports.ts'
 import { type Harness, startServer } from '../wire/grpc/harness.ts'
 
 /**

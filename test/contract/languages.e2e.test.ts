@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
-import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
-import { isFull } from '../lib/scale.ts'
+import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
+import { isFull } from '../support/scale.ts'
 import { type Harness, startServer } from '../wire/grpc/harness.ts'
 
 /** The Debian packages that each language needs. docs/guides/grpc-examples.md has the same commands. */

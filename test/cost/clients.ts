@@ -1,5 +1,5 @@
 /** Clients that send prepared bytes and only count the responses, so that nearly all measured work is the nodes'. */
-import { grpcFrame } from '../../src/net/grpc/frame.ts'
+import { grpcFrame } from '../../src/base/net/grpc/frame.ts'
 import {
   encodeFrame,
   encodeHeaderFrames,
@@ -12,8 +12,8 @@ import {
   preface,
   settings,
   windowBytesMax,
-} from '../../src/net/http2/frame.ts'
-import { requestBlock } from '../../src/net/http2/grpc-call.ts'
+} from '../../src/base/net/http2/frame.ts'
+import { requestBlock } from '../../src/base/net/http2/grpc-call.ts'
 import { connectRaw } from './network.ts'
 
 /** Some requests that are sent together. The same connection sends the next ones when all responses have arrived. */

@@ -1,7 +1,7 @@
 /** Replaces TCP in `node:net` with connections in memory, which have a latency in simulated time. */
 import net from 'node:net'
 import { Duplex } from 'node:stream'
-import { frameHeaderBytes, frameTypes } from '../../src/net/http2/frame.ts'
+import { frameHeaderBytes, frameTypes } from '../../src/base/net/http2/frame.ts'
 import { after, nowMs, random } from './world.ts'
 
 export const latencyMs = { min: 0.1, spread: 0.2 }

@@ -1,6 +1,6 @@
 /** Attributes instructions and allocated bytes to the functions that cause them. */
 import type { HeapProfiler } from 'node:inspector'
-import { firstWhere } from '../../src/lib/bisect.ts'
+import { firstWhere } from '../../src/base/lib/bisect.ts'
 
 /** The cost of each function without the functions that it calls. V8 counts an inlined function as part of its caller. */
 export type Profile = Readonly<Record<string, number>>

@@ -1,7 +1,7 @@
 /** The clients of the workloads about streams. Each has a partition of its own. */
 import assert from 'node:assert/strict'
-import { ProduceRequest } from '../../src/gen/log/v1/log.ts'
-import { CreateStreamRequest } from '../../src/gen/roundhouse/v1/streams.ts'
+import { ProduceRequest } from '../../src/base/gen/log/v1/log.ts'
+import { CreateStreamRequest } from '../../src/base/gen/roundhouse/v1/streams.ts'
 import type { ApiSchema } from '../../src/wire/kafka/codec/message.ts'
 import type { Decoded, Encodable } from '../../src/wire/kafka/codec/schema.ts'
 import { fetchSchema } from '../../src/wire/kafka/records/fetch.ts'

@@ -1,7 +1,7 @@
 /** The fixed workloads of the cost meter. Clients are spread evenly over the nodes, and keys over all shards. */
 
-import { CommandRequest } from '../../src/gen/clusterpb/cluster.ts'
-import { sha1Hex } from '../../src/lib/digest.ts'
+import { CommandRequest } from '../../src/base/gen/clusterpb/cluster.ts'
+import { sha1Hex } from '../../src/base/lib/digest.ts'
 import {
   type Client,
   type Connection,

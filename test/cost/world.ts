@@ -6,7 +6,7 @@
  * Real asynchronous work, such as a worker's request, holds time still until it has finished.
  */
 import timers from 'node:timers/promises'
-import { Prng } from '../../src/lib/prng.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 
 const slotsPerMs = 10
 const epochMs = Date.UTC(2030, 0)

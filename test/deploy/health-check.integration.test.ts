@@ -5,7 +5,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { resolve } from 'node:path'
 import { describe, it } from 'node:test'
-import { runHealthCheck } from '../lib/health-check.ts'
+import { runHealthCheck } from '../support/health-check.ts'
 
 describe('the health check of the image', () => {
   it('runs without a shell, so that a timeout kills it', () => {

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { parse, stringify } from 'yaml'
-import { readSettings } from '../../src/config.ts'
+import { readSettings } from '../../src/server/config/settings.ts'
 
 const chart = 'deploy/helm/roundhouse'
 const missing = ['helm', 'kubectl'].filter(program => spawnSync(program, ['--help']).status !== 0)

@@ -9,7 +9,7 @@ import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { connect } from '../../src/client/entry.ts'
 import { startCluster } from '../../src/testing.ts'
-import { freePort } from '../lib/cluster-node.ts'
+import { freePort } from '../support/cluster-node.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 const root = resolve(import.meta.dirname, '../..')

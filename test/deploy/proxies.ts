@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { OwnProcess } from '../../src/bench/own-process.ts'
-import { freePort } from '../lib/cluster-node.ts'
+import { OwnProcess } from '../../src/tools/bench/own-process.ts'
+import { freePort } from '../support/cluster-node.ts'
 
 export const proxyNames = ['nginx', 'haproxy'] as const
 export type ProxyName = (typeof proxyNames)[number]

@@ -4,8 +4,8 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
-import { programVersion } from '../../src/lib/version.ts'
-import { removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
+import { programVersion } from '../../src/base/lib/version.ts'
+import { removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
 
 const skip = spawnSync('helm', ['version']).status !== 0 && 'helm is not installed'
 const version = programVersion()

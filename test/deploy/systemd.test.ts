@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { it } from 'node:test'
 import { parseEnv } from 'node:util'
-import { readSettings } from '../../src/config.ts'
+import { readSettings } from '../../src/server/config/settings.ts'
 
 const unit = readFileSync('deploy/systemd/roundhouse@.service', 'utf8')
 const valuesOf = (name: string) => new RegExp(`^${name}=(.*)$`, 'm').exec(unit)?.[1]?.split(' ') ?? []

@@ -1,8 +1,9 @@
 /** The list of all commands that users can call: those of the command table, and those of the Redis protocol itself. */
-import { familyOf } from '../../src/cli/core/command-help.ts'
-import { isServed } from '../../src/commands/redis/call.ts'
-import { userCommands } from '../../src/commands/user-commands.ts'
-import { groupBy } from '../../src/lib/lists.ts'
+
+import { groupBy } from '../../src/base/lib/lists.ts'
+import { isServed } from '../../src/core/commands/redis/call.ts'
+import { userCommands } from '../../src/core/commands/user-commands.ts'
+import { familyOf } from '../../src/tools/cli/core/command-help.ts'
 import type { OwnCommand } from '../../src/wire/resp/own-command.ts'
 import { ownCommands } from '../../src/wire/resp/own-commands.ts'
 

@@ -3,8 +3,8 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, it } from 'node:test'
-import { supportedLevel } from '../../src/feature-levels.ts'
-import { compiledMain, programArguments } from '../lib/program.ts'
+import { supportedLevel } from '../../src/base/feature-levels.ts'
+import { compiledMain, programArguments } from '../support/program.ts'
 import { assertShown } from './tables.ts'
 
 const root = resolve(import.meta.dirname, '../..')

@@ -1,9 +1,9 @@
 /** The table in docs/reference/errors.md. After adding a code here, run `npm run docs`. */
 
 import { status } from '@grpc/grpc-js'
-import { type ErrorCode, type ErrorKind, kindOf, RemoteError } from '../../src/errors.ts'
-import { groupBy } from '../../src/lib/lists.ts'
-import { codeOfKind } from '../../src/net/grpc/status.ts'
+import { type ErrorCode, type ErrorKind, kindOf, RemoteError } from '../../src/base/errors.ts'
+import { groupBy } from '../../src/base/lib/lists.ts'
+import { codeOfKind } from '../../src/base/net/grpc/status.ts'
 import { failure } from '../../src/wire/http/failure.ts'
 
 /** The type makes the compiler reject an error code without a description. */

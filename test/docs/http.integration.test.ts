@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { startCluster } from '../../src/testing.ts'
-import { freePort } from '../lib/cluster-node.ts'
+import { freePort } from '../support/cluster-node.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 const root = resolve(import.meta.dirname, '../..')

@@ -5,8 +5,8 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { after, describe, it } from 'node:test'
-import { freePort } from '../lib/cluster-node.ts'
-import { programPath } from '../lib/cluster-program.ts'
+import { freePort } from '../support/cluster-node.ts'
+import { programPath } from '../support/cluster-program.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 const root = resolve(import.meta.dirname, '../..')

@@ -5,8 +5,13 @@ import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { it } from 'node:test'
 import { promisify } from 'node:util'
-import { OwnProcess, ownPort, removeDirectory, temporaryDirectory } from '../../src/bench/own-process.ts'
-import { programPath } from '../lib/cluster-program.ts'
+import {
+  OwnProcess,
+  ownPort,
+  removeDirectory,
+  temporaryDirectory,
+} from '../../src/tools/bench/own-process.ts'
+import { programPath } from '../support/cluster-program.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 const readme = readFileSync(join(resolve(import.meta.dirname, '../..'), 'README.md'), 'utf8')

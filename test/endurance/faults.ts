@@ -3,8 +3,8 @@
  * removed, so its directory shows what restarts leave behind. The third member is replaced in each cycle.
  */
 import assert from 'node:assert/strict'
-import { type Cluster, eventually } from '../lib/cluster-harness.ts'
-import { type NodeProcess, removeDirectory } from '../lib/cluster-node.ts'
+import { type Cluster, eventually } from '../support/cluster-harness.ts'
+import { type NodeProcess, removeDirectory } from '../support/cluster-node.ts'
 
 const settleMsMax = 300_000
 

@@ -1,6 +1,6 @@
 /** A BullMQ queue in database 1. Every job whose `add` was acknowledged must run. */
 import { Queue, Worker } from 'bullmq'
-import { eventually } from '../lib/cluster-harness.ts'
+import { eventually } from '../support/cluster-harness.ts'
 import { callMsMax, type Traffic, type Workload } from './traffic.ts'
 
 /** The worker takes longer than this only if it has stopped, or if jobs are lost. */

@@ -4,9 +4,9 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { pathToFileURL } from 'node:url'
-import { diskBytes, entriesOf } from '../bench/suites/disk-space.ts'
-import { memoryOfProcess } from '../bench/suites/memory.ts'
-import type { NodeProcess } from '../lib/cluster-node.ts'
+import type { NodeProcess } from '../support/cluster-node.ts'
+import { diskBytes, entriesOf } from '../tools/bench/suites/disk-space.ts'
+import { memoryOfProcess } from '../tools/bench/suites/memory.ts'
 import { quantile, type Tolerance } from './growth.ts'
 
 export const probeUrl = pathToFileURL(join(import.meta.dirname, 'probe.mjs')).href

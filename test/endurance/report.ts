@@ -1,5 +1,5 @@
 /** The report of an endurance run, and its verdict. */
-import { formatDuration } from '../../src/lib/units.ts'
+import { formatDuration } from '../../src/base/lib/units.ts'
 import { growthOf, type Point, type Tolerance } from './growth.ts'
 import type { Reading } from './measures.ts'
 import type { Traffic } from './traffic.ts'

@@ -1,7 +1,7 @@
 /** A Kafka topic with retention and one with compaction. A consumer group must read each acknowledged record at its offset. */
 import assert from 'node:assert/strict'
 import kafkajs from 'kafkajs'
-import { eventually } from '../lib/cluster-harness.ts'
+import { eventually } from '../support/cluster-harness.ts'
 import { callMsMax, type Traffic, type Workload } from './traffic.ts'
 
 export const retainedTopic = 'retained'

@@ -2,8 +2,8 @@
 import { AssertionError } from 'node:assert'
 import { setMaxListeners } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { pause } from '../../src/base/lib/clock.ts'
 import type { Client } from '../../src/client/entry.ts'
-import { pause } from '../../src/lib/clock.ts'
 
 /** A loop with one step in flight. A step that throws fails the run. */
 export interface Task {

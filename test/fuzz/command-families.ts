@@ -1,8 +1,9 @@
 /** Fuzzes Redis commands with arguments that no real program would send. */
-import { commands } from '../../src/commands/table.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { randomCall } from '../commands/redis/random-calls.ts'
-import { PureRedis } from '../commands/redis/target.ts'
+
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { commands } from '../../src/core/commands/table.ts'
+import { randomCall } from '../core/commands/redis/random-calls.ts'
+import { PureRedis } from '../core/commands/redis/target.ts'
 import type { Family } from './family.ts'
 
 const isKnown = (name: string) => commands.get(name)?.redis !== undefined

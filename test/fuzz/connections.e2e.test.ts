@@ -9,12 +9,12 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2'
 import { connect, type Socket } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
-import { CommandRequest } from '../../src/gen/clusterpb/cluster.ts'
-import { encodeMessage } from '../../src/net/grpc/proto-io.ts'
+import { CommandRequest } from '../../src/base/gen/clusterpb/cluster.ts'
+import { encodeMessage } from '../../src/base/net/grpc/proto-io.ts'
 import { grpcLimits } from '../../src/wire/grpc/limits.ts'
-import { Cluster, eventually } from '../lib/cluster-harness.ts'
-import { freePort, type NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
-import { programPath } from '../lib/cluster-program.ts'
+import { Cluster, eventually } from '../support/cluster-harness.ts'
+import { freePort, type NodeProcess, removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
+import { programPath } from '../support/cluster-program.ts'
 
 /** The number of short-lived connections. */
 const connections = 10_000

@@ -6,8 +6,8 @@
 import { performance } from 'node:perf_hooks'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { type ErrorCode, isError } from '../../src/errors.ts'
-import { Prng } from '../../src/lib/prng.ts'
+import { type ErrorCode, isError } from '../../src/base/errors.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 import type { Heartbeat } from './watchdog.ts'
 
 export type Outcome = 'taken' | 'rejected'

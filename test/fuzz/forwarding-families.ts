@@ -1,14 +1,19 @@
 /** Fuzzes the batches of calls that nodes forward to each other, and their outcomes. */
 import assert from 'node:assert/strict'
-import { type Outcome, withReport, writeCall } from '../../src/commands/machine/call-codec.ts'
-import { decodeDraw, decodeDrawn, drawnReply, encodeDraw } from '../../src/commands/transactions/messages.ts'
-import { emptyPiece } from '../../src/commands/transactions/piece.ts'
-import { type ErrorCode, RoundhouseError } from '../../src/errors.ts'
-import { ByteWriter } from '../../src/lib/byte-writer.ts'
-import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
-import { type Call, plainCall } from '../../src/node/ports.ts'
-import { decodeBatch, decodeOutcomes, encodeOutcomes } from '../../src/node/routing/batch-codec.ts'
-import { decodeCalls, decodeResponses, PackedWriter } from '../../src/peer/call-messages.ts'
+import { type ErrorCode, RoundhouseError } from '../../src/base/errors.ts'
+import { ByteWriter } from '../../src/base/lib/byte-writer.ts'
+import { type Bytes, fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
+import { decodeBatch, decodeOutcomes, encodeOutcomes } from '../../src/cluster/node/routing/batch-codec.ts'
+import { type Outcome, withReport, writeCall } from '../../src/core/commands/machine/call-codec.ts'
+import {
+  decodeDraw,
+  decodeDrawn,
+  drawnReply,
+  encodeDraw,
+} from '../../src/core/commands/transactions/messages.ts'
+import { emptyPiece } from '../../src/core/commands/transactions/piece.ts'
+import { decodeCalls, decodeResponses, PackedWriter } from '../../src/wire/peer/call-messages.ts'
 import { decodes, type Family } from './family.ts'
 import { Mutator } from './mutate.ts'
 

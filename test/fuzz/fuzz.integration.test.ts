@@ -1,7 +1,7 @@
 /** A quick subset of `npm run fuzz`. The seed is fixed, so that failures are reproducible. */
 import assert from 'node:assert/strict'
 import { after, describe, it } from 'node:test'
-import { Prng } from '../../src/lib/prng.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 import { families } from './families.ts'
 import { decodes, runFamily } from './family.ts'
 import { Mutator } from './mutate.ts'

@@ -1,44 +1,44 @@
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
-import { decodeText, readReply as readClientReply } from '../../src/client/commands/reply.ts'
-import { CallError } from '../../src/client/core/call-error.ts'
-import { ShardMap } from '../../src/client/core/shard-map.ts'
-import type { Reply } from '../../src/commands/command.ts'
-import { commands } from '../../src/commands/table.ts'
-import { isError, RemoteError, RoundhouseError } from '../../src/errors.ts'
+import { isError, RemoteError, RoundhouseError } from '../../src/base/errors.ts'
 import {
   CommandRequest,
   CommandResponse,
   HeartbeatRequest,
   HeartbeatResponse,
-} from '../../src/gen/clusterpb/cluster.ts'
-import { MapResponse } from '../../src/gen/roundhouse/v1/admin.ts'
-import { AskRequest } from '../../src/gen/roundhouse/v1/peer.ts'
-import { Detector, defaultSettings } from '../../src/gossip/detector.ts'
-import type { MemberRecord } from '../../src/gossip/member.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
-import { crc32 } from '../../src/lib/crc.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { statusDetailsKey } from '../../src/net/grpc/error-info.ts'
-import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
-import { encodeRichStatus } from '../../src/net/grpc/rich-status.ts'
-import { remoteErrorOf, statusOf } from '../../src/net/grpc/status.ts'
-import type { Call } from '../../src/node/ports.ts'
-import { chunkIn } from '../../src/peer/bulk.ts'
+} from '../../src/base/gen/clusterpb/cluster.ts'
+import { MapResponse } from '../../src/base/gen/roundhouse/v1/admin.ts'
+import { AskRequest } from '../../src/base/gen/roundhouse/v1/peer.ts'
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import { crc32 } from '../../src/base/lib/crc.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { statusDetailsKey } from '../../src/base/net/grpc/error-info.ts'
+import { decodeMessage, encodeMessage } from '../../src/base/net/grpc/proto-io.ts'
+import { encodeRichStatus } from '../../src/base/net/grpc/rich-status.ts'
+import { remoteErrorOf, statusOf } from '../../src/base/net/grpc/status.ts'
+import { decodeText, readReply as readClientReply } from '../../src/client/commands/reply.ts'
+import { CallError } from '../../src/client/core/call-error.ts'
+import { ShardMap } from '../../src/client/core/shard-map.ts'
+import type { Call } from '../../src/cluster/node/ports.ts'
+import type { PeerMessage } from '../../src/cluster/shard/ports.ts'
+import type { Reply } from '../../src/core/commands/command.ts'
+import { commands } from '../../src/core/commands/table.ts'
+import { Detector, defaultSettings } from '../../src/core/gossip/detector.ts'
+import type { MemberRecord } from '../../src/core/gossip/member.ts'
+import { draft, type Message } from '../../src/core/raft/types.ts'
+import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
+import { chunkIn } from '../../src/wire/peer/bulk.ts'
 import {
   readResponse,
   writeChunk,
   writeRequest,
   writeResponse,
   writeTransfer,
-} from '../../src/peer/call-codec.ts'
-import { decodeFrame, encodeFrames, encodeHandshake, readHandshake } from '../../src/peer/frames.ts'
-import { readMembers, writeMember } from '../../src/peer/member-codec.ts'
-import { decodeRound, encodeRound } from '../../src/peer/round-codec.ts'
-import { draft, type Message } from '../../src/raft/types.ts'
-import type { PeerMessage } from '../../src/shard/ports.ts'
-import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
-import { wholeOf } from '../peer/encoded.ts'
+} from '../../src/wire/peer/call-codec.ts'
+import { decodeFrame, encodeFrames, encodeHandshake, readHandshake } from '../../src/wire/peer/frames.ts'
+import { readMembers, writeMember } from '../../src/wire/peer/member-codec.ts'
+import { decodeRound, encodeRound } from '../../src/wire/peer/round-codec.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
+import { wholeOf } from '../wire/peer/encoded.ts'
 import { decodes, type Family, type Outcome } from './family.ts'
 import {
   FakeStream,

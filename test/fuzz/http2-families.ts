@@ -1,11 +1,11 @@
 /** Fuzzes raw HTTP/2 connections and the gRPC calls on them, which any client that reaches the port can send. */
 import type { Duplex } from 'node:stream'
-import { CommandResponse, HeartbeatResponse } from '../../src/gen/clusterpb/cluster.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { framePrefixBytes, grpcFrame } from '../../src/net/grpc/frame.ts'
-import { decodeMessage } from '../../src/net/grpc/proto-io.ts'
-import { ClientConnection } from '../../src/net/http2/client-connection.ts'
-import { headerOf } from '../../src/net/http2/hpack.ts'
+import { CommandResponse, HeartbeatResponse } from '../../src/base/gen/clusterpb/cluster.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { framePrefixBytes, grpcFrame } from '../../src/base/net/grpc/frame.ts'
+import { decodeMessage } from '../../src/base/net/grpc/proto-io.ts'
+import { ClientConnection } from '../../src/base/net/http2/client-connection.ts'
+import { headerOf } from '../../src/base/net/http2/hpack.ts'
 import { GrpcCalls } from '../../src/wire/grpc/calls.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
 import type { Connection } from '../../src/wire/shared/connections.ts'
@@ -36,7 +36,7 @@ import {
   turn,
   types,
   windowFrame,
-} from '../net/http2/caller.ts'
+} from '../base/net/http2/caller.ts'
 import { openConnection } from '../wire/unauthenticated.ts'
 import type { Family } from './family.ts'
 import { connections, gateOptions, OneShard, throwUnexpected } from './gate.ts'

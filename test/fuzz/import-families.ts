@@ -1,11 +1,12 @@
 /** Files that users import or configure: geo files, import lines, policies and users. */
-import { readPeerSecrets } from '../../src/auth/rules/peer-secrets.ts'
-import { readPolicy } from '../../src/auth/rules/policy.ts'
-import { readUsers } from '../../src/auth/rules/users.ts'
+
 import { lineOf } from '../../src/backup/format/lines.ts'
+import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
 import { readGeoFile } from '../../src/client/geo/file.ts'
 import { UnknownFormat } from '../../src/client/geo/row.ts'
-import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { readPeerSecrets } from '../../src/wire/auth/rules/peer-secrets.ts'
+import { readPolicy } from '../../src/wire/auth/rules/policy.ts'
+import { readUsers } from '../../src/wire/auth/rules/users.ts'
 import { decodes, type Family, type Outcome } from './family.ts'
 import { Mutator } from './mutate.ts'
 

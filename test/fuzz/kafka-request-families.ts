@@ -1,5 +1,5 @@
 /** Fuzzes the frames, headers and bodies of Kafka requests, in every version of every API. */
-import { Malformed } from '../../src/lib/byte-reader.ts'
+import { Malformed } from '../../src/base/lib/byte-reader.ts'
 import { apis } from '../../src/wire/kafka/apis.ts'
 import { FrameSplitter } from '../../src/wire/kafka/codec/frames.ts'
 import { formatOf, readHeader, readRequest } from '../../src/wire/kafka/codec/message.ts'

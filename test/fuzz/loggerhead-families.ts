@@ -1,8 +1,9 @@
 /**
  * Fuzzes Loggerhead lines. A parsed request passes the node's validation, and all else gets Loggerhead's error texts.
  */
-import { parseCall } from '../../src/commands/table.ts'
-import type { Prng } from '../../src/lib/prng.ts'
+
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { parseCall } from '../../src/core/commands/table.ts'
 import { LineSplitter } from '../../src/wire/loggerhead/lines.ts'
 import { readQuery } from '../../src/wire/loggerhead/queries.ts'
 import type { Family } from './family.ts'

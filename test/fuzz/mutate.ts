@@ -5,8 +5,8 @@
  * The mutations target common decoder bugs. They flip bits, truncate, duplicate, drop and swap ranges, splice two
  * inputs, and set numbers, especially lengths, to extreme values in every width and byte order.
  */
-import type { Bytes } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
 
 /** Longer inputs are truncated to this size, so that duplication stays bounded. */
 export const inputBytesMax = 64 * 1024

@@ -3,12 +3,12 @@
  * connection. Also fuzzes the replies of a Redis server.
  */
 
-import { redisCommand } from '../../src/commands/redis/call.ts'
-import { redisError } from '../../src/commands/redis/error.ts'
-import { commands, parseCall } from '../../src/commands/table.ts'
-import { isError } from '../../src/errors.ts'
-import { NotRedis, ReplyParser } from '../../src/import/redis/replies.ts'
-import type { Prng } from '../../src/lib/prng.ts'
+import { NotRedis, ReplyParser } from '../../src/backup/import/redis/replies.ts'
+import { isError } from '../../src/base/errors.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { redisCommand } from '../../src/core/commands/redis/call.ts'
+import { redisError } from '../../src/core/commands/redis/error.ts'
+import { commands, parseCall } from '../../src/core/commands/table.ts'
 import { ProtocolError, RespParser } from '../../src/wire/resp/parser.ts'
 import type { Family } from './family.ts'
 

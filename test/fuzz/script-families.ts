@@ -1,8 +1,8 @@
 /** The parsers that scripts can reach: the compiler, cjson, cmsgpack, struct and format strings. */
-import { toLatin1 } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { scriptCases } from '../commands/scripts/cases.ts'
-import { ScriptedNode } from '../commands/scripts/harness.ts'
+import { toLatin1 } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { scriptCases } from '../core/commands/scripts/cases.ts'
+import { ScriptedNode } from '../core/commands/scripts/harness.ts'
 import type { Family } from './family.ts'
 
 const pick = <Item>(random: Prng, items: ArrayLike<Item>) => items[random.below(items.length)]!

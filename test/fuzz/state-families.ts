@@ -1,30 +1,30 @@
 /** Fuzzes the contents of the log, the sessions and the cluster metadata, and the metadata requests of peers. */
 
-import type { Reply } from '../../src/commands/command.ts'
-import { ChangeReader, encodeChanges } from '../../src/commands/effects/changes.ts'
-import { entriesOf, readHead, readWrites } from '../../src/commands/effects/entry.ts'
-import { decodeEntry, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
-import { StateMachine } from '../../src/commands/machine/machine.ts'
-import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/entry-result.ts'
-import { RoundhouseError } from '../../src/errors.ts'
-import { supportedLevel } from '../../src/feature-levels.ts'
-import { allRows } from '../../src/keyspace/rows/image.ts'
-import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
-import { Overlay } from '../../src/keyspace/rows/overlay.ts'
-import { Malformed } from '../../src/lib/byte-reader.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { MetadataReader, metaCommands } from '../../src/metadata/commands.ts'
-import { type ClusterMetadata, metaGroup } from '../../src/metadata/metadata.ts'
+import { RoundhouseError } from '../../src/base/errors.ts'
+import { supportedLevel } from '../../src/base/feature-levels.ts'
+import { Malformed } from '../../src/base/lib/byte-reader.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
 import {
   decodeChange,
   decodeConfiguration,
   encodeChange,
   encodeConfiguration,
   initialConfiguration,
-} from '../../src/shard/replica/configuration.ts'
+} from '../../src/cluster/shard/replica/configuration.ts'
+import type { Reply } from '../../src/core/commands/command.ts'
+import { ChangeReader, encodeChanges } from '../../src/core/commands/effects/changes.ts'
+import { entriesOf, readHead, readWrites } from '../../src/core/commands/effects/entry.ts'
+import { decodeEntry, encodeEnvelope } from '../../src/core/commands/machine/envelope.ts'
+import { StateMachine } from '../../src/core/commands/machine/machine.ts'
+import { decodeResult, type EntryResult, encodeResult } from '../../src/core/commands/shared/entry-result.ts'
+import { allRows } from '../../src/core/keyspace/rows/image.ts'
+import { MemoryRows } from '../../src/core/keyspace/rows/memory-rows.ts'
+import { Overlay } from '../../src/core/keyspace/rows/overlay.ts'
+import { MetadataReader, metaCommands } from '../../src/core/metadata/commands.ts'
+import { type ClusterMetadata, metaGroup } from '../../src/core/metadata/metadata.ts'
 import { packedRows } from '../backup/rows-part.ts'
-import { Shard } from '../commands/shard.ts'
+import { Shard } from '../core/commands/shard.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { decodes, type Family, settles } from './family.ts'
 import { damagedJson, Mutator } from './mutate.ts'

@@ -1,14 +1,13 @@
 /** Fuzzes streams end to end: client requests, peer requests, records, groups and record files. */
 
-import { parseCall } from '../../src/commands/table.ts'
-import { AtomicRequest, AtomicResponse } from '../../src/gen/clusterpb/cluster.ts'
+import { AtomicRequest, AtomicResponse } from '../../src/base/gen/clusterpb/cluster.ts'
 import {
   ConsumeRequest,
   ConsumeResponse,
   type From,
   GetServersRequest,
   ProduceRequest,
-} from '../../src/gen/log/v1/log.ts'
+} from '../../src/base/gen/log/v1/log.ts'
 import {
   ChangeStreamRequest,
   CopyStreamRequest,
@@ -17,7 +16,17 @@ import {
   DescribeStreamRequest,
   ListStreamsRequest,
   TruncateStreamRequest,
-} from '../../src/gen/roundhouse/v1/streams.ts'
+} from '../../src/base/gen/roundhouse/v1/streams.ts'
+import { BrokenInvariant } from '../../src/base/lib/assert.ts'
+import { Malformed } from '../../src/base/lib/byte-reader.ts'
+import { type Bytes, equalBytes } from '../../src/base/lib/bytes.ts'
+import { crc32 } from '../../src/base/lib/crc.ts'
+import { pack, unpack } from '../../src/base/lib/packed.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
+import { decodeMessage, encodeMessage } from '../../src/base/net/grpc/proto-io.ts'
+import { parsePeerRequest } from '../../src/cluster/node/peer-methods.ts'
+import { encodeBatch, produceLimits } from '../../src/cluster/node/streams/batch.ts'
+import { parseCall } from '../../src/core/commands/table.ts'
 import {
   decodeBeat,
   decodeGroup,
@@ -28,11 +37,11 @@ import {
   encodeMember,
   encodeOffset,
   partitionKey,
-} from '../../src/keyspace/groups/rows.ts'
-import { Keyspace } from '../../src/keyspace/keyspace.ts'
-import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
-import { prefixes } from '../../src/keyspace/rows/rows.ts'
-import { decodePartition } from '../../src/keyspace/streams/partitions.ts'
+} from '../../src/core/keyspace/groups/rows.ts'
+import { Keyspace } from '../../src/core/keyspace/keyspace.ts'
+import { MemoryRows } from '../../src/core/keyspace/rows/memory-rows.ts'
+import { prefixes } from '../../src/core/keyspace/rows/rows.ts'
+import { decodePartition } from '../../src/core/keyspace/streams/partitions.ts'
 import {
   decodeRecord,
   decodeStored,
@@ -40,26 +49,17 @@ import {
   keepRecord,
   recordStamp,
   timestampOf,
-} from '../../src/keyspace/streams/record.ts'
-import { BrokenInvariant } from '../../src/lib/assert.ts'
-import { Malformed } from '../../src/lib/byte-reader.ts'
-import { type Bytes, equalBytes } from '../../src/lib/bytes.ts'
-import { crc32 } from '../../src/lib/crc.ts'
-import { pack, unpack } from '../../src/lib/packed.ts'
-import { Prng } from '../../src/lib/prng.ts'
-import { heapMapper } from '../../src/log/mapped-file.ts'
-import { WarmSegments } from '../../src/log/warm-segments.ts'
-import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
-import { parsePeerRequest } from '../../src/node/peer-methods.ts'
-import { encodeBatch, produceLimits } from '../../src/node/streams/batch.ts'
+} from '../../src/core/keyspace/streams/record.ts'
+import { heapMapper } from '../../src/storage/log/mapped-file.ts'
+import { WarmSegments } from '../../src/storage/log/warm-segments.ts'
 import { openLogs, parseRecordPartName } from '../../src/storage/records/record-logs.ts'
 import { scrubRecords } from '../../src/storage/records/record-scrub.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
 import { LogHandlers, logMethods } from '../../src/wire/grpc/log.ts'
 import { encodeBatchResponse, encodeRecordResponse } from '../../src/wire/grpc/log-codec.ts'
 import { streamsHandlers, streamsMethods } from '../../src/wire/grpc/streams.ts'
-import { SimDisk } from '../lib/sim-disk.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
+import { SimDisk } from '../support/sim-disk.ts'
 import { FakeService } from '../wire/grpc/fake-service.ts'
 import { decodes, type Family, type Outcome } from './family.ts'
 import { FakeStream, handlersOn, OneShard, type RawMethod, throwUnexpected, unaryLater } from './gate.ts'

@@ -2,10 +2,10 @@
  * Generates src/client/commands/generated/ from the command definitions, so that the client does not load them at run
  * time. A method's parameters come from `usage`, its documentation from `summary`, and its result from `returns`.
  */
-import type { ResultKind } from '../../src/api/command-facts.ts'
-import type { Command } from '../../src/commands/command.ts'
-import type { ReplyShape } from '../../src/commands/redis/value.ts'
-import { commands } from '../../src/commands/table.ts'
+import type { ResultKind } from '../../src/base/api/command-facts.ts'
+import type { Command } from '../../src/core/commands/command.ts'
+import type { ReplyShape } from '../../src/core/commands/redis/value.ts'
+import { commands } from '../../src/core/commands/table.ts'
 import { type Option, type Parameter, parseUsage } from './usage.ts'
 
 /** The result of a command that has no `returns`, by the shape of its Redis reply. */
@@ -215,7 +215,7 @@ function hasGeneratedMethod({ returns, redis }: Command): boolean {
   return returns === undefined ? redis !== undefined && redis.reply !== 'page' : returns !== 'custom'
 }
 
-const header = '// Generated from the definitions in src/commands by `npm run generate`. Do not edit.\n'
+const header = '// Generated from the definitions in src/core/commands by `npm run generate`. Do not edit.\n'
 
 /** The contents of the generated files, by their paths in the repository. */
 export function clientCommandFiles(): Record<string, string> {

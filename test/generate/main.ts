@@ -1,14 +1,14 @@
 /** Part of `npm run generate`: writes the generated files of the client and the CLI. With `--check`, it fails if they are out of date. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Parts, subcommandsFor } from '../../src/cli/core/subcommands.ts'
+import { type Parts, subcommandsFor } from '../../src/tools/cli/core/subcommands.ts'
 import { adminCalls } from '../../src/wire/admin/calls.ts'
 import { clientCommandFiles } from './client-commands.ts'
 
 const subcommands = await subcommandsFor([], {} as Parts)
 
 const files = {
-  'src/cli/core/generated/summaries.ts': `// Generated from the subcommands by \`npm run generate\`. Do not edit.
+  'src/tools/cli/core/generated/summaries.ts': `// Generated from the subcommands by \`npm run generate\`. Do not edit.
 
 export const summaries = [
 ${subcommands.map(({ path, group, summary }) => `  ${JSON.stringify({ path, group, summary })},`).join('\n')}

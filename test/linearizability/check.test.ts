@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { check } from '../../src/bench/linearizability/check.ts'
-import { kvModel } from '../../src/bench/linearizability/kv-model.ts'
-import type { Model } from '../../src/bench/linearizability/model.ts'
-import type { Operation } from '../../src/bench/linearizability/operation.ts'
-import { registerModel } from '../../src/bench/linearizability/register-model.ts'
+import { check } from '../../src/tools/bench/linearizability/check.ts'
+import { kvModel } from '../../src/tools/bench/linearizability/kv-model.ts'
+import type { Model } from '../../src/tools/bench/linearizability/model.ts'
+import type { Operation } from '../../src/tools/bench/linearizability/operation.ts'
+import { registerModel } from '../../src/tools/bench/linearizability/register-model.ts'
 import {
   anyOperations,
   appendCall,

@@ -6,8 +6,8 @@
  * `:key` may be omitted if there is only one object. `:time` (nanoseconds), `:index` and `:error` are understood, and
  * other keys are ignored. Values are strings, integers, nil, true, false, keywords, and vectors of two of these.
  */
-import { HistoryError } from '../../src/bench/linearizability/event.ts'
-import type { Value } from '../../src/bench/linearizability/operation.ts'
+import { HistoryError } from '../../src/tools/bench/linearizability/event.ts'
+import type { Value } from '../../src/tools/bench/linearizability/operation.ts'
 import type { JepsenLine, JepsenValue } from './jepsen.ts'
 
 const accepted =

@@ -1,4 +1,4 @@
-import { type LineFormat, readHistory } from '../../src/bench/linearizability/read-history.ts'
+import { type LineFormat, readHistory } from '../../src/tools/bench/linearizability/read-history.ts'
 import { parseEdn } from './edn.ts'
 import { eventOf, type JepsenLine } from './jepsen.ts'
 import { parseJepsenLog } from './jepsen-log.ts'

@@ -3,8 +3,8 @@
  * has the oracle for the checker: a search over all orders that shares only the models with it.
  */
 import fc from 'fast-check'
-import type { Model, State } from '../../src/bench/linearizability/model.ts'
-import type { Operation, Value } from '../../src/bench/linearizability/operation.ts'
+import type { Model, State } from '../../src/tools/bench/linearizability/model.ts'
+import type { Operation, Value } from '../../src/tools/bench/linearizability/operation.ts'
 
 /** `[process, f, args, result, calledAt, returnedAt]`. A null `returnedAt` means that the outcome is unknown. */
 export type Row = [

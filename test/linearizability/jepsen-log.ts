@@ -6,7 +6,7 @@
  *
  * There is one register. Lines from other loggers and from the nemesis are ignored.
  */
-import { HistoryError } from '../../src/bench/linearizability/event.ts'
+import { HistoryError } from '../../src/tools/bench/linearizability/event.ts'
 import type { JepsenLine, JepsenValue } from './jepsen.ts'
 
 const logLine = /^(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s+(\S+)\s+-\s(.*)$/

@@ -2,8 +2,8 @@
  * How Jepsen's log lines and EDN maps represent requests and responses. A single `value` is the argument in a call, and
  * the result (or the argument again) in a completion.
  */
-import { HistoryError, type HistoryEvent } from '../../src/bench/linearizability/event.ts'
-import type { Operation, Value } from '../../src/bench/linearizability/operation.ts'
+import { HistoryError, type HistoryEvent } from '../../src/tools/bench/linearizability/event.ts'
+import type { Operation, Value } from '../../src/tools/bench/linearizability/operation.ts'
 
 /** A value is nil, a scalar, a pair, or a keyword such as `:timed-out` that explains a failure. */
 export type JepsenValue =

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { check } from '../../src/bench/linearizability/check.ts'
-import type { Operation } from '../../src/bench/linearizability/operation.ts'
+import { check } from '../../src/tools/bench/linearizability/check.ts'
+import type { Operation } from '../../src/tools/bench/linearizability/operation.ts'
 import {
   type History,
   lineCharactersMax,
   type ModelName,
-} from '../../src/bench/linearizability/read-history.ts'
-import { Recorder } from '../../src/bench/linearizability/recorder.ts'
+} from '../../src/tools/bench/linearizability/read-history.ts'
+import { Recorder } from '../../src/tools/bench/linearizability/recorder.ts'
 import { readAnyHistory } from './formats.ts'
 
 const read = (text: string, model: ModelName | null = null, format: string | null = null): Promise<History> =>

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { createReadStream, existsSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { describe, it } from 'node:test'
-import { check } from '../../src/bench/linearizability/check.ts'
-import { models } from '../../src/bench/linearizability/read-history.ts'
+import { check } from '../../src/tools/bench/linearizability/check.ts'
+import { models } from '../../src/tools/bench/linearizability/read-history.ts'
 import { readAnyHistory } from './formats.ts'
 
 const root = resolve(import.meta.dirname, '../..')

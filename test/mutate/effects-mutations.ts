@@ -1,10 +1,10 @@
 /** Mutations of the code that runs scripts at the leader and replicates their effects. */
 import type { Mutation } from './mutations.ts'
 
-const applier = 'src/commands/effects/applier.ts'
-const batch = 'src/shard/jobs/computed-batch.ts'
-const phases = 'src/shard/replica/phases.ts'
-const runs = 'src/shard/jobs/leader-runs.ts'
+const applier = 'src/core/commands/effects/applier.ts'
+const batch = 'src/cluster/shard/jobs/computed-batch.ts'
+const phases = 'src/cluster/shard/replica/phases.ts'
+const runs = 'src/cluster/shard/jobs/leader-runs.ts'
 
 export const effectsMutations: readonly Mutation[] = [
   {
@@ -39,7 +39,7 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'batch-forgets-earlier-writes',
     reason: 'A script does not see the writes of the scripts before it in its batch.',
-    file: 'src/shard/jobs/batch-runner.ts',
+    file: 'src/cluster/shard/jobs/batch-runner.ts',
     find: 'runner.keep()',
     replace: '',
   },
@@ -74,7 +74,7 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'retry-counts-as-only-copy',
     reason: 'The retry of a script changes nothing and is not stored. Its delayed first copy then writes.',
-    file: 'src/node/routing/located-call.ts',
+    file: 'src/cluster/node/routing/located-call.ts',
     find: 'located.args = asFurtherCopy(located.args)',
     replace: 'return',
   },
@@ -96,56 +96,56 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'read-sees-partial-effects',
     reason: 'A read is served while a large write is only partly applied.',
-    file: 'src/shard/reads/reads.ts',
+    file: 'src/cluster/shard/reads/reads.ts',
     find: "if (this.replica.rules.read !== 'go') return true",
     replace: '',
   },
   {
     name: 'checkpoint-of-partial-effects',
     reason: 'A checkpoint holds a part of a large write, and has lost the chunks that were already moved.',
-    file: 'src/shard/upkeep/checkpointer.ts',
+    file: 'src/cluster/shard/upkeep/checkpointer.ts',
     find: "if (replica.rules.checkpoint !== 'go') return false",
     replace: 'if (replica.halted !== null || replica.isInstalling) return false',
   },
   {
     name: 'passing-entry-advances-clock',
     reason: 'A read sees a key expire because of a VERIFY entry, and a long script then renews it.',
-    file: 'src/shard/writes/writes.ts',
+    file: 'src/cluster/shard/writes/writes.ts',
     find: '{ ...envelope, timestampMs: this.options.machine.logClockMs }',
     replace: 'envelope',
   },
   {
     name: 'heartbeat-hides-running-script',
     reason: 'A stale read at a follower sees a key expire, and a long script then renews it.',
-    file: 'src/shard/reads/stale-reads.ts',
+    file: 'src/cluster/shard/reads/stale-reads.ts',
     find: ' && !isUnsettled',
     replace: '',
   },
   {
     name: 'leader-settled-during-script',
     reason: 'A stale read at the leader sees a key expire, and a long script then renews it.',
-    file: 'src/shard/replica/replica.ts',
+    file: 'src/cluster/shard/replica/replica.ts',
     find: ' && !hasBatch(this.phase)',
     replace: '',
   },
   {
     name: 'packed-write-without-session',
     reason: 'The retry of a packed write is applied again.',
-    file: 'src/node/routing/packed-writes.ts',
+    file: 'src/cluster/node/routing/packed-writes.ts',
     find: 'changedCall(call, {})',
     replace: '{ ...call, session: null }',
   },
   {
     name: 'packed-write-in-database-0',
     reason: 'A packed write for another database is applied to database 0.',
-    file: 'src/node/routing/packed-writes.ts',
+    file: 'src/cluster/node/routing/packed-writes.ts',
     find: 'changedCall(call, {})',
     replace: '{ ...call, database: 0 }',
   },
   {
     name: 'packed-write-overtakes',
     reason: 'A packed write is applied before an earlier write of its connection that is being retried.',
-    file: 'src/node/routing/packed-writes.ts',
+    file: 'src/cluster/node/routing/packed-writes.ts',
     find: 'await ticket?.previous',
     replace: '',
   },

@@ -1,7 +1,7 @@
 /** One mutation for each safety rule of Kafka groups that the simulator reaches. */
 import type { Mutation } from './mutations.ts'
 
-const folder = 'src/keyspace/groups/kafka'
+const folder = 'src/core/keyspace/groups/kafka'
 
 export const kafkaGroupMutations: readonly Mutation[] = [
   {

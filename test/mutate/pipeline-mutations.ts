@@ -1,15 +1,15 @@
 /** Mutations of the code that keeps the calls of a pipeline in order. */
 import type { Mutation } from './mutations.ts'
 
-const calls = 'src/node/routing/shard-calls.ts'
-const local = 'src/node/routing/replica-calls.ts'
-const computed = 'src/shard/jobs/computed-batch.ts'
+const calls = 'src/cluster/node/routing/shard-calls.ts'
+const local = 'src/cluster/node/routing/replica-calls.ts'
+const computed = 'src/cluster/shard/jobs/computed-batch.ts'
 
 export const pipelineMutations: readonly Mutation[] = [
   {
     name: 'batch-passes-a-read',
     reason: 'A batch leaves out a read and includes the writes behind it, so the read sees later writes.',
-    file: 'src/node/routing/call-batch.ts',
+    file: 'src/cluster/node/routing/call-batch.ts',
     find: '    batch.push(call)',
     replace: '    if (!isRead(call)) batch.push(call)',
   },

@@ -1,7 +1,7 @@
 /** One mutation for each safety rule of idempotent producers, compressed batches and fetches. */
 import type { Mutation } from './mutations.ts'
 
-const file = 'src/keyspace/streams/producers.ts'
+const file = 'src/core/keyspace/streams/producers.ts'
 
 export const producerMutations: readonly Mutation[] = [
   {
@@ -42,7 +42,7 @@ export const producerMutations: readonly Mutation[] = [
   {
     name: 'batch-read-from-its-start',
     reason: 'A read at an offset inside a compressed batch returns the first records of the batch.',
-    file: 'src/keyspace/streams/expand.ts',
+    file: 'src/core/keyspace/streams/expand.ts',
     find: 'for (let i = 0; i < first; i++) walk.skip()',
     replace: '',
   },
@@ -57,14 +57,14 @@ export const producerMutations: readonly Mutation[] = [
   {
     name: 'fetch-misses-change',
     reason: 'A replica does not report a changed partition, so a fetch misses acknowledged records.',
-    file: 'src/commands/machine/machine.ts',
+    file: 'src/core/commands/machine/machine.ts',
     find: 'this.keyspace.partitions.changed.note(row)',
     replace: 'void row',
   },
   {
     name: 'fetch-unconfirmed',
     reason: 'A fetch trusts the local replica although its linearizable read has failed.',
-    file: 'src/node/streams/partition-watch.ts',
+    file: 'src/cluster/node/streams/partition-watch.ts',
     find: 'result?.ok === true && this',
     replace: 'result !== null && this',
   },

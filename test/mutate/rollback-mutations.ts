@@ -1,14 +1,14 @@
 /** Mutations of the code that undoes a failed command, and of the caches that a snapshot invalidates. */
 import type { Mutation } from './mutations.ts'
 
-const machine = 'src/commands/machine/machine.ts'
-const overlay = 'src/keyspace/rows/overlay.ts'
+const machine = 'src/core/commands/machine/machine.ts'
+const overlay = 'src/core/keyspace/rows/overlay.ts'
 
 export const rollbackMutations: readonly Mutation[] = [
   {
     name: 'failed-command-stays-in-exec',
     reason: 'A command that fails inside MULTI keeps what it wrote before it failed.',
-    file: 'src/commands/machine/operations.ts',
+    file: 'src/core/commands/machine/operations.ts',
     find: 'this.rows.rollBack(savepoint)',
     replace: '',
     needsTransactions: true,
@@ -16,7 +16,7 @@ export const rollbackMutations: readonly Mutation[] = [
   {
     name: 'failed-command-stays-in-piece',
     reason: 'A command that fails in a transaction across shards keeps what it wrote before it failed.',
-    file: 'src/commands/transactions/piece.ts',
+    file: 'src/core/commands/transactions/piece.ts',
     find: 'this.rows.rollBack(savepoint)',
     replace: '',
     needsTransactions: true,
@@ -24,7 +24,7 @@ export const rollbackMutations: readonly Mutation[] = [
   {
     name: 'failed-command-stays-in-script',
     reason: 'A command that fails under redis.pcall keeps what it wrote before it failed.',
-    file: 'src/commands/machine/inner-calls.ts',
+    file: 'src/core/commands/machine/inner-calls.ts',
     find: 'if (savepoint !== null) rows.rollBack(savepoint)',
     replace: '',
     needsTransactions: true,

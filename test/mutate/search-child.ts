@@ -31,7 +31,7 @@ function summarize(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const location = error.stack
     ?.split('\n')
-    .find(line => line.includes('/src/') && !line.includes('/src/lib/assert'))
+    .find(line => line.includes('/src/') && !line.includes('/src/base/lib/assert'))
   const at = location?.replace(/^.*\/(src\/[^:)]*).*$/, ' ($1)') ?? ''
   return `${error.name}: ${error.message.split('\n')[0]}${at}`
 }

@@ -1,27 +1,27 @@
 /** One mutation for each safety rule of transactions across shards. */
 import type { Mutation } from './mutations.ts'
 
-const participant = 'src/commands/transactions/participant.ts'
+const participant = 'src/core/commands/transactions/participant.ts'
 
 const all: readonly Mutation[] = [
   {
     name: 'piece-samples',
     reason: 'Each run of a piece draws for itself, so SPOP removes other members than it has returned.',
-    file: 'src/commands/transactions/piece.ts',
+    file: 'src/core/commands/transactions/piece.ts',
     find: "{ kind: 'given', rowNames: operation.drawn ?? [] }",
     replace: "{ kind: 'sample' }",
   },
   {
     name: 'read-ignores-locks',
     reason: 'A read does not wait for a locked key, and misses a transaction that was acknowledged.',
-    file: 'src/keyspace/transactions/locks.ts',
+    file: 'src/core/keyspace/transactions/locks.ts',
     find: 'if ((isExclusive || isHeldExclusively) &&',
     replace: 'if (isExclusive &&',
   },
   {
     name: 'shared-lock-admits-writes',
     reason: 'A key that a prepared transaction has read or guarded changes before the commit.',
-    file: 'src/keyspace/transactions/locks.ts',
+    file: 'src/core/keyspace/transactions/locks.ts',
     find: 'if ((isExclusive || isHeldExclusively) &&',
     replace: 'if (isHeldExclusively &&',
   },
@@ -72,14 +72,14 @@ const all: readonly Mutation[] = [
   {
     name: 'steps-ignore-session',
     reason: 'A large COMMIT that its session has already applied is applied again.',
-    file: 'src/commands/machine/machine.ts',
+    file: 'src/core/commands/machine/machine.ts',
     find: 'isNew ? yield* runAhead(command, args, this.participant) : command',
     replace: 'yield* runAhead(command, args, this.participant)',
   },
   {
     name: 'sweep-removes-locked-key',
     reason: 'The sweeper removes an expired key that a prepared piece still needs.',
-    file: 'src/commands/server/sweep.ts',
+    file: 'src/core/commands/server/sweep.ts',
     find: 'const rowsMax = ',
     // The sweep, its schedule and the general lock check each protect the key, so the mutation hides it from all of them.
     replace: 'Object.assign(keyspace.keys, { isLocked: () => false, onAccess: null }); const rowsMax = ',
@@ -88,7 +88,7 @@ const all: readonly Mutation[] = [
     name: 'outcome-removed-early',
     reason:
       'The primary shard removes an outcome while a participant still has its piece, which is then aborted.',
-    file: 'src/node/transactions/resolver.ts',
+    file: 'src/cluster/node/transactions/resolver.ts',
     find: "old.delete(id ?? '')",
     replace: 'void id',
   },
@@ -102,7 +102,7 @@ const all: readonly Mutation[] = [
   {
     name: 'lock-never-resolved',
     reason: 'The locks of a crashed coordinator stay forever.',
-    file: 'src/node/transactions/resolver.ts',
+    file: 'src/cluster/node/transactions/resolver.ts',
     find: 'age.silentMs >= transactionLimits.abandonedMs',
     replace: 'false',
   },
@@ -110,7 +110,7 @@ const all: readonly Mutation[] = [
     name: 'unsent-commit-keeps-locks',
     reason:
       'A transaction whose COMMIT never reached its primary shard keeps keys in healthy shards locked for the whole outage.',
-    file: 'src/node/transactions/next-steps.ts',
+    file: 'src/cluster/node/transactions/next-steps.ts',
     find: "return { state: failed(outcome), finish: 'abort' }",
     replace: "return { state: failed(outcome), finish: 'resolve' }",
   },
@@ -118,35 +118,35 @@ const all: readonly Mutation[] = [
     name: 'unknown-commit-drops-pieces',
     reason:
       'A coordinator drops the pieces after a COMMIT without a response, and the transaction is half applied.',
-    file: 'src/node/transactions/next-steps.ts',
+    file: 'src/cluster/node/transactions/next-steps.ts',
     find: "? { state: { name: 'resolving', cause: outcome } }",
     replace: "? { state: failed(outcome), finish: 'abort' }",
   },
   {
     name: 'rejection-bypasses-session',
     reason: 'A retry reports a failed guard although an earlier attempt has committed or still will.',
-    file: 'src/node/transactions/coordinator.ts',
+    file: 'src/cluster/node/transactions/coordinator.ts',
     find: 'if (retried === null) throw error',
     replace: 'if (retried !== undefined) throw error',
   },
   {
     name: 'commit-without-session',
     reason: 'A retry at another node applies the transaction again.',
-    file: 'src/node/transactions/attempt.ts',
+    file: 'src/cluster/node/transactions/attempt.ts',
     find: 'steps.call(this.primary, commit, args, this.transactionState, session)',
     replace: 'steps.call(this.primary, commit, args, this.transactionState, null)',
   },
   {
     name: 'trial-not-validated',
     reason: 'LMOVE or RENAME commits what it computed from a stale replica.',
-    file: 'src/node/transactions/coordinator.ts',
+    file: 'src/cluster/node/transactions/coordinator.ts',
     find: 'equalBytes(bytes, trial.pieces.get(shard)!.expected)',
     replace: 'true',
   },
   {
     name: 'read-not-validated',
     reason: 'MGET returns the shards as of different moments.',
-    file: 'src/node/transactions/snapshot.ts',
+    file: 'src/cluster/node/transactions/snapshot.ts',
     find: 'if (changed === 1) isConsistent = false',
     replace: '',
   },
@@ -181,7 +181,7 @@ const all: readonly Mutation[] = [
   {
     name: 'read-misses-field-expiry',
     reason: 'A read of several shards does not notice that a field has expired since it started.',
-    file: 'src/keyspace/transactions/versions.ts',
+    file: 'src/core/keyspace/transactions/versions.ts',
     find: 'header.expiringFields === 0',
     replace: 'header.expiringFields >= 0',
   },

@@ -1,7 +1,7 @@
 /** Every cluster with clients has a continuous backup. The moments between steps can be restored like backups. */
 
 import assert from 'node:assert/strict'
-import { fetchStatus } from '../../src/cli/core/calls.ts'
+import { fetchStatus } from '../../src/tools/cli/core/calls.ts'
 import { eventually, Fault } from './fault.ts'
 import type { Copy } from './model.ts'
 import type { Site } from './site.ts'

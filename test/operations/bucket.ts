@@ -1,8 +1,8 @@
 /** The bucket that the runs of a process share, because the AWS SDK takes its endpoint from the environment. */
 
-import { removeDirectory } from '../lib/cluster-node.ts'
-import { losingResponse, type Rule, S3Proxy, s3Error } from '../lib/s3-proxy.ts'
-import { bucket, type Env, S3Server, s3Env, useEnv } from '../lib/s3-server.ts'
+import { removeDirectory } from '../support/cluster-node.ts'
+import { losingResponse, type Rule, S3Proxy, s3Error } from '../support/s3-proxy.ts'
+import { bucket, type Env, S3Server, s3Env, useEnv } from '../support/s3-server.ts'
 import { isDenied } from './outages.ts'
 
 const failureChance = 0.06

@@ -1,4 +1,4 @@
-import { Prng } from '../../src/lib/prng.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 
 export class Dice extends Prng {
   chance(probability: number): boolean {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { SmallDisk } from '../lib/small-disk.ts'
+import { SmallDisk } from '../support/small-disk.ts'
 import { diskOperations } from './operations/disks.ts'
 import { firstDiskSeed, planOf } from './plan.ts'
 import { failureText, runPlan } from './run.ts'

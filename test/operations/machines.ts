@@ -3,8 +3,8 @@
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { Cluster, type ClusterNode } from '../../src/testing.ts'
-import { freePort, NodeProcess } from '../lib/cluster-node.ts'
-import { SmallDisk } from '../lib/small-disk.ts'
+import { freePort, NodeProcess } from '../support/cluster-node.ts'
+import { SmallDisk } from '../support/small-disk.ts'
 import { bucketEnv } from './bucket.ts'
 import { eventually } from './fault.ts'
 

@@ -1,8 +1,8 @@
 /** Reads a cluster's whole state as its clients see it, except for the audit stream and the offsets of the Kafka consumer. */
 
 import { deepStrictEqual } from 'node:assert/strict'
+import { StreamsClient } from '../../src/base/gen/roundhouse/v1/streams.ts'
 import { pairsOf } from '../../src/client/groups/member.ts'
-import { StreamsClient } from '../../src/gen/roundhouse/v1/streams.ts'
 import { consumerGroup } from './consumer.ts'
 import { eventually } from './fault.ts'
 import { readKeys } from './keys.ts'

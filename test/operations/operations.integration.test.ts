@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { missingS3 } from '../lib/s3-server.ts'
+import { missingS3 } from '../support/s3-server.ts'
 import { planOf, withSteps } from './plan.ts'
 import { failureText, runPlan, shortestRun } from './run.ts'
 

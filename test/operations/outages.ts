@@ -1,6 +1,6 @@
 /** Failures of backup storage that no retry hides. */
 
-import { OwnThread } from '../../src/objects/file-calls.ts'
+import { OwnThread } from '../../src/backup/objects/file-calls.ts'
 
 const denied = new Set<string>()
 

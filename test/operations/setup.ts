@@ -3,8 +3,8 @@
 import { randomBytes, scryptSync } from 'node:crypto'
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Restriction } from '../../src/auth/rules/rights.ts'
-import { userLine } from '../../src/auth/rules/users.ts'
+import type { Restriction } from '../../src/wire/auth/rules/rights.ts'
+import { userLine } from '../../src/wire/auth/rules/users.ts'
 import type { Dice } from './dice.ts'
 
 export interface Setup {

@@ -1,10 +1,10 @@
 /** Runs the real subcommands in this process. */
 
-import { runCli } from '../../src/cli/core/cli.ts'
-import { Interrupted } from '../../src/cli/core/shell.ts'
-import { type Parts, subcommandsFor } from '../../src/cli/core/subcommands.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
-import { fakeShell } from '../cli/fake-cluster.ts'
+import { runCli } from '../../src/tools/cli/core/cli.ts'
+import { Interrupted } from '../../src/tools/cli/core/shell.ts'
+import { type Parts, subcommandsFor } from '../../src/tools/cli/core/subcommands.ts'
+import { fakeShell } from '../tools/cli/fake-cluster.ts'
 
 export interface Result {
   readonly status: number

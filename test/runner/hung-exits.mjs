@@ -1,7 +1,7 @@
 /**
  * Ends the two waits that would hold up a run after a test process has finished.
  *
- * - Node.js can deadlock after its `exit` event (src/system/exit-limit.ts). By then the process has reported all its results and
+ * - Node.js can deadlock after its `exit` event (src/base/system/exit-limit.ts). By then the process has reported all its results and
  *   its exit status, so it is killed, and that status counts. A leaked timer or socket prevents that event, and ends in a timeout.
  * - A child that the process has left behind holds its output open. That fails. The timeout of Node.js 24 does not cover it.
  */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Prng } from '../../src/lib/prng.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 import { type AnomalyKind, anomalyText, findAnomaly } from './check.ts'
 import type { Step, Transaction } from './history.ts'
 

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
-import type { EventBacklog } from '../../src/node/event-log/ports.ts'
+import type { EventBacklog } from '../../src/cluster/node/event-log/ports.ts'
 import { BacklogFile } from '../../src/server/backlog-file.ts'
 
 const report = { kind: 'admin', atMs: 1, message: 'm', cause: 'c', key: 'k' } as const

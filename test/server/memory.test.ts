@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { setEngineMemory } from '../../src/commands/scripts/engine.ts'
-import { limits } from '../../src/keyspace/limits.ts'
-import { silentLogger } from '../../src/lib/logger.ts'
-import { frameLimits } from '../../src/peer/frames.ts'
-import { linkLimits } from '../../src/peer/link.ts'
+import { silentLogger } from '../../src/base/lib/logger.ts'
+import { setEngineMemory } from '../../src/core/commands/scripts/engine.ts'
+import { limits } from '../../src/core/keyspace/limits.ts'
 import { MemoryGovernor, type ProcessMemory } from '../../src/server/memory-governor.ts'
 import { memoryBytesMin, memoryLimitOf, planMemory } from '../../src/server/memory-plan.ts'
 import { grpcLimits } from '../../src/wire/grpc/limits.ts'
+import { frameLimits } from '../../src/wire/peer/frames.ts'
+import { linkLimits } from '../../src/wire/peer/link.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
-import { ScriptedNode } from '../commands/scripts/harness.ts'
-import { ManualClock } from '../lib/manual-clock.ts'
+import { ScriptedNode } from '../core/commands/scripts/harness.ts'
+import { ManualClock } from '../support/manual-clock.ts'
 
 const mebibyte = 1024 * 1024
 const none = Number.POSITIVE_INFINITY

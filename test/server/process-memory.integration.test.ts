@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { programArguments } from '../lib/program.ts'
+import { programArguments } from '../support/program.ts'
 
 function discardsCode(method: string): boolean {
   const program = programArguments(join(import.meta.dirname, 'collection-child.ts'))

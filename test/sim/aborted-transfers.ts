@@ -2,8 +2,8 @@
  * Transfers of leadership that run out of time just after Raft has rejected a proposal, while other writes wait behind that one.
  * The pipelines check that these do not overtake the retries of the rejected writes.
  */
-import type { Prng } from '../../src/lib/prng.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 const pollMs = 250

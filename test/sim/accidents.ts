@@ -3,10 +3,10 @@
  * assumes, and with it the invariants of a campaign, so each runs on its own small cluster and checks its own outcome.
  * Every function returns what went wrong, or null.
  */
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { Prng } from '../../src/lib/prng.ts'
-import { plainCall } from '../../src/node/ports.ts'
-import type { Message } from '../../src/raft/types.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
+import { plainCall } from '../../src/cluster/node/ports.ts'
+import type { Message } from '../../src/core/raft/types.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
 const settleMs = 60_000

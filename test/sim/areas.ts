@@ -2,8 +2,9 @@
  * The points at which the simulation saves geo objects, and areas around them. All points are near the equator, at five
  * longitudes, and an area covers some adjacent ones. Containment is therefore known without any geometry.
  */
-import type { Shape } from '../../src/geometry/area.ts'
-import type { Prng } from '../../src/lib/prng.ts'
+
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { Shape } from '../../src/core/geometry/area.ts'
 
 export interface DrawnArea {
   readonly shape: Shape

@@ -1,8 +1,8 @@
 /** A backup can read its shards long after the barrier. Each scenario is a reason to replace or delete their checkpoints meanwhile. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { plainCall } from '../../src/node/ports.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { plainCall } from '../../src/cluster/node/ports.ts'
 import { SimCluster } from './sim-cluster.ts'
 
 async function afterBarrier(shardCount: number) {

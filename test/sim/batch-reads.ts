@@ -2,14 +2,15 @@
  * Reads a partition of one replica from every offset, in each way and with limits that end inside batches. All must agree with
  * one read of everything, which the clients have checked (batches.ts).
  */
-import { Keyspace } from '../../src/keyspace/keyspace.ts'
-import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
-import { keepAll } from '../../src/keyspace/streams/compacted.ts'
-import { expandRun } from '../../src/keyspace/streams/expand.ts'
-import type { PartitionId, Partitions, Records } from '../../src/keyspace/streams/partitions.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { Slices } from '../../src/lib/slices.ts'
+
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { Slices } from '../../src/base/lib/slices.ts'
+import { Keyspace } from '../../src/core/keyspace/keyspace.ts'
+import type { RowStore } from '../../src/core/keyspace/rows/row-store.ts'
+import { keepAll } from '../../src/core/keyspace/streams/compacted.ts'
+import { expandRun } from '../../src/core/keyspace/streams/expand.ts'
+import type { PartitionId, Partitions, Records } from '../../src/core/keyspace/streams/partitions.ts'
 
 const all = Number.POSITIVE_INFINITY
 /** The first offsets, which are next to trimmed records. */

@@ -3,10 +3,11 @@
  * names its batch and its position there. A read must return exactly the records from its offset on, within its limit. A fetch
  * may start with earlier records of a batch, but never with trimmed ones.
  */
-import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
-import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
-import { pack } from '../../src/lib/packed.ts'
-import { Prng } from '../../src/lib/prng.ts'
+
+import { emptyBytes, fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
+import { pack } from '../../src/base/lib/packed.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
+import { decodeStored, encodeRecord } from '../../src/core/keyspace/streams/record.ts'
 import { expanded, wrongReadOf } from './batch-reads.ts'
 import type { Client, Outcome } from './client.ts'
 import { compressed, storesBatches } from './compression.ts'

@@ -7,8 +7,8 @@
  * No pending entry may be applied to the new rows, writes that the snapshot skipped have an unknown outcome, and the
  * entry after the snapshot must not be lost in the journal (shard/loop/ready.ts). The invariants check all of this.
  */
-import type { Prng } from '../../src/lib/prng.ts'
-import type { HostLimits } from '../../src/shard/loop/host-options.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { HostLimits } from '../../src/cluster/shard/loop/host-options.ts'
 import type { FaultInjector } from './fault-injector.ts'
 import { writeTail } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'

@@ -6,16 +6,17 @@
  * proposal may always pass (a limit must not stop progress), the window counts what it admits, and a checkpoint takes
  * time. The other limits have their production values.
  */
-import { changeLimits } from '../../src/keyspace/watch/changes.ts'
-import type { Node } from '../../src/node/node.ts'
-import { callBytesMax, callsMax } from '../../src/node/routing/router.ts'
-import { readsWaitingMax } from '../../src/raft/read-only.ts'
-import type { Inflights } from '../../src/raft/tracker.ts'
-import { incomingMax } from '../../src/shard/catch-up/snapshot-receiver.ts'
-import type { HostLimits } from '../../src/shard/loop/host-options.ts'
-import { queuedMax, type Replica, sendersMax } from '../../src/shard/replica/replica.ts'
-import { copiedMemtables } from '../../src/shard/upkeep/checkpointer.ts'
-import { nodeUncommittedBytesMax } from '../../src/shard/writes/proposal.ts'
+
+import type { Node } from '../../src/cluster/node/node.ts'
+import { callBytesMax, callsMax } from '../../src/cluster/node/routing/router.ts'
+import { incomingMax } from '../../src/cluster/shard/catch-up/snapshot-receiver.ts'
+import type { HostLimits } from '../../src/cluster/shard/loop/host-options.ts'
+import { queuedMax, type Replica, sendersMax } from '../../src/cluster/shard/replica/replica.ts'
+import { copiedMemtables } from '../../src/cluster/shard/upkeep/checkpointer.ts'
+import { nodeUncommittedBytesMax } from '../../src/cluster/shard/writes/proposal.ts'
+import { changeLimits } from '../../src/core/keyspace/watch/changes.ts'
+import { readsWaitingMax } from '../../src/core/raft/read-only.ts'
+import type { Inflights } from '../../src/core/raft/tracker.ts'
 import { ownEntryBytesMax } from './journal-rules.ts'
 
 /** A due checkpoint completes within this time on a healthy disk. */

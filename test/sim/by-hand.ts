@@ -1,8 +1,8 @@
 /** Steps for tests that operate a simulated cluster by hand, without random faults. */
 import assert from 'node:assert/strict'
-import type { JournalWriter } from '../../src/shard/loop/journal-writer.ts'
-import { encodeConfiguration } from '../../src/shard/replica/configuration.ts'
-import { forceConfiguration, forcedHardState } from '../../src/shard/replica/forced.ts'
+import type { JournalWriter } from '../../src/cluster/shard/loop/journal-writer.ts'
+import { encodeConfiguration } from '../../src/cluster/shard/replica/configuration.ts'
+import { forceConfiguration, forcedHardState } from '../../src/cluster/shard/replica/forced.ts'
 import { callOf, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 

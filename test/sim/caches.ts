@@ -1,8 +1,9 @@
 /** What a state machine keeps in memory must follow from its rows, above all after a snapshot has replaced them. */
-import { StateMachine } from '../../src/commands/machine/machine.ts'
-import { commands } from '../../src/commands/table.ts'
-import { databaseMax, databasePrefix, usedDatabases } from '../../src/keyspace/rows/database-rows.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import { StateMachine } from '../../src/core/commands/machine/machine.ts'
+import { commands } from '../../src/core/commands/table.ts'
+import { databaseMax, databasePrefix, usedDatabases } from '../../src/core/keyspace/rows/database-rows.ts'
 
 const machineOf = (replica: Replica) => (replica as unknown as { readonly machine: StateMachine }).machine
 

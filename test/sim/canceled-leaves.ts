@@ -2,7 +2,7 @@
  * Cancels the removal of a node, at any time or while the request that completes it is on its way. If that is acknowledged, the
  * node must stay.
  */
-import type { Prng } from '../../src/lib/prng.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
 const waitMsMax = 3_000

@@ -6,10 +6,10 @@
  * - records that the node had are not sent again, and no journal outgrows its limit;
  * - the status reports the lag, and no other node passes the stop check until stopping it is harmless.
  */
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { silentLogger } from '../../src/lib/logger.ts'
-import { Prng } from '../../src/lib/prng.ts'
-import { plainCall } from '../../src/node/ports.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { silentLogger } from '../../src/base/lib/logger.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
+import { plainCall } from '../../src/cluster/node/ports.ts'
 import { keyIn } from './fork.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 

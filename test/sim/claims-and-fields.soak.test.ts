@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { type Plain, plain } from '../commands/shard.ts'
+import { type Plain, plain } from '../core/commands/shard.ts'
 import { Client, Session } from './client.ts'
 import { SimCluster } from './sim-cluster.ts'
 

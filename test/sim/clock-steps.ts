@@ -3,7 +3,7 @@
  * before it is accepted must leave no trace: no timestamp and no node's cluster time may be ahead of the true time. A
  * lasting step is followed no faster than documented.
  */
-import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
+import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
 
 /** The maximum skew between correct clocks, including heartbeat delay and steering. */
 const slackMs = 750

@@ -3,10 +3,10 @@
  * two contents, offsets must increase, and a record may disappear only if a later one has the same key. Once a
  * change of its settings is acknowledged, no step that was planned under earlier settings may be applied.
  */
-import { featureLevels } from '../../src/feature-levels.ts'
-import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
-import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
-import { pack } from '../../src/lib/packed.ts'
+import { featureLevels } from '../../src/base/feature-levels.ts'
+import { emptyBytes, fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
+import { pack } from '../../src/base/lib/packed.ts'
+import { decodeStored, encodeRecord } from '../../src/core/keyspace/streams/record.ts'
 import type { Client, Outcome } from './client.ts'
 import { compressed, paddingHeaders, storesBatches } from './compression.ts'
 import type { SimCluster } from './sim-cluster.ts'

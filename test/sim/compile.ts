@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join, relative } from 'node:path'
 import type * as Esbuild from 'esbuild'
-import { exposeLimits } from '../lib/limits/expose.mjs'
+import { exposeLimits } from '../support/limits/expose.mjs'
 
 export const root = join(import.meta.dirname, '../..')
 

@@ -1,6 +1,6 @@
 /** Compressed batches for the stream workloads. */
-import type { Packed } from '../../src/lib/packed.ts'
-import { compressLimits, compressRecords } from '../../src/node/streams/compress.ts'
+import type { Packed } from '../../src/base/lib/packed.ts'
+import { compressLimits, compressRecords } from '../../src/cluster/node/streams/compress.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 /** A record with this header is large and repetitive enough to be compressed. */

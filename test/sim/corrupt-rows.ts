@@ -4,9 +4,9 @@
  * as LMDB's would. Rewriting a row repairs it. The bytes are not changed, because the subject is a replica with
  * unreadable rows, not the checksum.
  */
-import { RoundhouseError } from '../../src/errors.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
-import type { Random } from '../../src/lib/prng.ts'
+import { RoundhouseError } from '../../src/base/errors.ts'
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
 import { MemoryDisk } from '../storage/state/memory-state.ts'
 
 type Table = MemoryDisk['tables'] extends Map<number, infer Value> ? Value : never

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { ClusterEventKind } from '../../src/api/event-log/cluster-event.ts'
-import { thisRelease } from '../../src/commands/machine/release.ts'
-import { metaGroup } from '../../src/metadata/metadata.ts'
-import { backlogMax } from '../../src/node/event-log/event-log.ts'
+import type { ClusterEventKind } from '../../src/base/api/event-log/cluster-event.ts'
+import { backlogMax } from '../../src/cluster/node/event-log/event-log.ts'
+import { thisRelease } from '../../src/core/commands/machine/release.ts'
+import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { loggedEvents, wrongEventLog } from './event-log.ts'
 import { SimCluster, type SimMachine, type SimSettings } from './sim-cluster.ts'
 

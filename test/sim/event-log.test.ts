@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { ClusterEvent } from '../../src/api/event-log/cluster-event.ts'
+import type { ClusterEvent } from '../../src/base/api/event-log/cluster-event.ts'
 import { repeatedEvent } from './event-log.ts'
 
 /** Returns the position of the first repeated event among events of one millisecond, or null. */

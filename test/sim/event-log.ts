@@ -5,9 +5,9 @@
  * - Each event has a cause.
  * - Each operation that added a replica to a shard has left an event.
  */
-import { type ClusterEvent, clusterEventsMax } from '../../src/api/event-log/cluster-event.ts'
-import type { EventQuery } from '../../src/node/event-log/ports.ts'
-import { readEvents } from '../../src/node/event-log/read-events.ts'
+import { type ClusterEvent, clusterEventsMax } from '../../src/base/api/event-log/cluster-event.ts'
+import type { EventQuery } from '../../src/cluster/node/event-log/ports.ts'
+import { readEvents } from '../../src/cluster/node/event-log/read-events.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
 /** Returns the events in the machine's copy of the log, without its backlog. No simulated time passes. */

@@ -1,5 +1,5 @@
 /** Collections that get an expiry while they are small, and then outgrow their header row. No write of an element changes it. */
-import { packedLimits } from '../../src/keyspace/limits.ts'
+import { packedLimits } from '../../src/core/keyspace/limits.ts'
 import type { Client } from './client.ts'
 
 /** No run reaches this time. */

@@ -3,13 +3,14 @@
  * only one machine per run, and only while every group in which it votes has two other voters. No more copies of an
  * entry are ever damaged than the protocol can repair.
  */
-import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { type ClusterSettings, metaGroup } from '../../src/metadata/metadata.ts'
-import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
-import type { Node } from '../../src/node/node.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import { type Release, thisRelease } from '../../src/core/commands/machine/release.ts'
+import { type ClusterSettings, metaGroup } from '../../src/core/metadata/metadata.ts'
 import { decodeHeader, type FrameHeader, frameAlignment, sealFlag } from '../../src/storage/journal/frame.ts'
 import { loseLastPage } from './lost-pages.ts'
 import { goodNetwork } from './network.ts'

@@ -4,12 +4,12 @@
  * one with the shorter log must win, and soon, because its log ends in the later term.
  */
 
-import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
-import type { Reply } from '../../src/commands/command.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { encodeChange } from '../../src/shard/replica/configuration.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { encodeChange } from '../../src/cluster/shard/replica/configuration.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import type { Reply } from '../../src/core/commands/command.ts'
 import { textOf } from './client.ts'
 import type { FaultInjector } from './fault-injector.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'

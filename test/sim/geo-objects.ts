@@ -10,10 +10,10 @@
  * its last events may or may not have happened.
  */
 
-import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../src/api/slot.ts'
-import { shapeWords } from '../../src/keyspace/geo/fences.ts'
-import { decodeStored } from '../../src/keyspace/streams/record.ts'
-import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../src/base/api/slot.ts'
+import { emptyBytes, fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
+import { shapeWords } from '../../src/core/keyspace/geo/fences.ts'
+import { decodeStored } from '../../src/core/keyspace/streams/record.ts'
 import { type DrawnArea, Road, wholeEarth } from './areas.ts'
 import type { Client, Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'

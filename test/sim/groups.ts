@@ -9,8 +9,8 @@
  * - A member is evicted before its timeout.
  */
 
-import type { Membership } from '../../src/keyspace/groups/groups.ts'
-import { readMembership } from '../commands/membership.ts'
+import type { Membership } from '../../src/core/keyspace/groups/groups.ts'
+import { readMembership } from '../core/commands/membership.ts'
 import type { Client, Outcome } from './client.ts'
 import { itemsOf } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'

@@ -1,9 +1,9 @@
-/** The steps of test/cluster/grow.soak.test.ts on the simulator, where every invariant is checked and a failure repeats. */
+/** The steps of test/processes/grow.soak.test.ts on the simulator, where every invariant is checked and a failure repeats. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
-import { metaGroup } from '../../src/metadata/metadata.ts'
-import { plainCall } from '../../src/node/ports.ts'
+import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
+import { plainCall } from '../../src/cluster/node/ports.ts'
+import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { SimCluster } from './sim-cluster.ts'
 
 const callMs = 5_000

@@ -2,10 +2,10 @@
  * Makes the sync of a downloaded snapshot, its install, or the journal write that follows so slow that another leader offers a
  * later snapshot meanwhile. The invariants check that the replica ends with the rows and the log of one of them.
  */
-import { sum } from '../../src/lib/lists.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import type { StagedSnapshot } from '../../src/shard/ports.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+import { sum } from '../../src/base/lib/lists.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { StagedSnapshot } from '../../src/cluster/shard/ports.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
 import type { FaultInjector } from './fault-injector.ts'
 import type { Mix } from './mix.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'

@@ -13,11 +13,12 @@
  * - Journals keep what they confirmed (journal-rules.ts), results stay true (result-checks.ts), and memory and queues are
  *   bounded (bounds.ts).
  */
-import { metaGroup } from '../../src/metadata/metadata.ts'
-import type { Node } from '../../src/node/node.ts'
-import type { PeerMessage } from '../../src/shard/ports.ts'
-import type { Configuration } from '../../src/shard/replica/configuration.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+
+import type { Node } from '../../src/cluster/node/node.ts'
+import type { PeerMessage } from '../../src/cluster/shard/ports.ts'
+import type { Configuration } from '../../src/cluster/shard/replica/configuration.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { Bounds } from './bounds.ts'
 import { JournalRules } from './journal-rules.ts'
 import { LockedKeys, wrongFlushOf } from './key-rules.ts'

@@ -6,14 +6,15 @@
  * - Confirmed data survives. No member of a group is destroyed, and a destroyed replica is never recreated.
  * - At most one configuration change is uncommitted. No timestamp is far from the voters' clocks.
  */
-import { headOf, readWrites } from '../../src/commands/effects/entry.ts'
-import { decodeEntry, isImageEntry } from '../../src/commands/machine/envelope.ts'
-import { decodeImageEntry } from '../../src/commands/machine/image-entry.ts'
-import { clock } from '../../src/commands/server/clock.ts'
-import { sweep } from '../../src/commands/server/sweep.ts'
-import type { Entry } from '../../src/raft/types.ts'
-import type { JournalRecord } from '../../src/shard/ports.ts'
-import { decodeConfiguration } from '../../src/shard/replica/configuration.ts'
+
+import type { JournalRecord } from '../../src/cluster/shard/ports.ts'
+import { decodeConfiguration } from '../../src/cluster/shard/replica/configuration.ts'
+import { headOf, readWrites } from '../../src/core/commands/effects/entry.ts'
+import { decodeEntry, isImageEntry } from '../../src/core/commands/machine/envelope.ts'
+import { decodeImageEntry } from '../../src/core/commands/machine/image-entry.ts'
+import { clock } from '../../src/core/commands/server/clock.ts'
+import { sweep } from '../../src/core/commands/server/sweep.ts'
+import type { Entry } from '../../src/core/raft/types.ts'
 import type { OpenedJournal } from '../../src/storage/journal/journal.ts'
 import { bornHash, entryHash, type GroupTruth, type ReplicaLedger } from './ledger.ts'
 import type { Ledgers } from './ledgers.ts'

@@ -16,7 +16,7 @@ import type {
   KafkaOffset,
   Outcome,
   SyncResult,
-} from '../../src/keyspace/groups/kafka/messages.ts'
+} from '../../src/core/keyspace/groups/kafka/messages.ts'
 import type { Client } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 

@@ -1,8 +1,9 @@
 /** The revisions of a replica's keys, copied from each row that it writes, so that checks of them need not read its storage. */
-import { flushedBefore } from '../../src/keyspace/flushes.ts'
-import { databaseOfRow, namespaceOfRow } from '../../src/keyspace/rows/database-rows.ts'
-import { prefixes, revisionOfHeader, systemRows } from '../../src/keyspace/rows/rows.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
+
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import { flushedBefore } from '../../src/core/keyspace/flushes.ts'
+import { databaseOfRow, namespaceOfRow } from '../../src/core/keyspace/rows/database-rows.ts'
+import { prefixes, revisionOfHeader, systemRows } from '../../src/core/keyspace/rows/rows.ts'
 
 const headerCode = prefixes.header.charCodeAt(0)
 

@@ -6,19 +6,20 @@
  * - A read across shards would notice every key that changed.
  * - The key count of each database is exact.
  */
-import type { StateMachine } from '../../src/commands/machine/machine.ts'
+
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import type { StateMachine } from '../../src/core/commands/machine/machine.ts'
 import {
   DatabaseRows,
   databaseMax,
   databaseOfRow,
   databasePrefix,
   usedDatabases,
-} from '../../src/keyspace/rows/database-rows.ts'
-import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
-import { prefixes, readCount, systemRows } from '../../src/keyspace/rows/rows.ts'
-import type { Removals } from '../../src/keyspace/transactions/versions.ts'
-import type { Change } from '../../src/keyspace/watch/changes.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+} from '../../src/core/keyspace/rows/database-rows.ts'
+import { MemoryRows } from '../../src/core/keyspace/rows/memory-rows.ts'
+import { prefixes, readCount, systemRows } from '../../src/core/keyspace/rows/rows.ts'
+import type { Removals } from '../../src/core/keyspace/transactions/versions.ts'
+import type { Change } from '../../src/core/keyspace/watch/changes.ts'
 import { inspect, keysOf } from './watched.ts'
 
 const everything = { kind: 'prefix', prefix: '', database: 'all' } as const

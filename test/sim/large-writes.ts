@@ -3,8 +3,8 @@
  * long scripts, some of which stall their shard. Each adds one unit to both counters of a pair, or sets all keys of a family.
  * No read may see a part of one, and every acknowledged write counts once.
  */
-import { shardOfDatabase } from '../../src/api/databases.ts'
-import { limits } from '../../src/keyspace/limits.ts'
+import { shardOfDatabase } from '../../src/base/api/databases.ts'
+import { limits } from '../../src/core/keyspace/limits.ts'
 import { type Client, inDatabase, itemsOf, type Outcome } from './client.ts'
 import { keyIn } from './fork.ts'
 import { longScript } from './long-runs.ts'

@@ -5,11 +5,11 @@
  * - A name is used for one creation, so it never has a second ID.
  * - A retention is used for one change, so the stream never returns to it.
  */
-import { hasCode } from '../../src/errors.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import type { Node } from '../../src/node/node.ts'
-import type { Session } from '../../src/node/ports.ts'
-import { sessionId } from '../commands/shard.ts'
+import { hasCode } from '../../src/base/errors.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
+import type { Session } from '../../src/cluster/node/ports.ts'
+import { sessionId } from '../core/commands/shard.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import { oneOf } from './transactions/calls.ts'
 

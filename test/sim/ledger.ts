@@ -3,8 +3,8 @@
  * journals and messages. A log is stored as a rolling hash. Two logs with the same hash at an index are equal up to it,
  * so a prefix is compared in one step (log matching, Raft §5.3).
  */
-import { crc32 } from '../../src/lib/crc.ts'
-import type { Entry } from '../../src/raft/types.ts'
+import { crc32 } from '../../src/base/lib/crc.ts'
+import type { Entry } from '../../src/core/raft/types.ts'
 
 export function mix(hash: number, value: number): number {
   const mixed = Math.imul(hash ^ value, 0x85ebca6b)

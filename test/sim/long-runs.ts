@@ -1,8 +1,9 @@
 /** Simulated script threads. A long run takes no simulated time, unless a workload or a scenario has asked for that. */
-import type { CommandTable } from '../../src/commands/command.ts'
-import { shortRunLimits } from '../../src/commands/scripts/supervision.ts'
-import { localLongRunner } from '../../src/shard/jobs/local-long-runner.ts'
-import type { LongRunner } from '../../src/shard/jobs/long-runner.ts'
+
+import { localLongRunner } from '../../src/cluster/shard/jobs/local-long-runner.ts'
+import type { LongRunner } from '../../src/cluster/shard/jobs/long-runner.ts'
+import type { CommandTable } from '../../src/core/commands/command.ts'
+import { shortRunLimits } from '../../src/core/commands/scripts/supervision.ts'
 import type { ProcessClock } from './world.ts'
 
 /** Returns a script that starts with more steps than the main thread allows. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { silentLogger } from '../../src/lib/logger.ts'
+import { silentLogger } from '../../src/base/lib/logger.ts'
 import { MachineLog } from './machine-log.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 import { ProcessClock, World } from './world.ts'

@@ -2,9 +2,9 @@
  * The log of a machine's processes, on a separate disk that may be full or hang. A reader must find every line, or the
  * number of missing lines in their place.
  */
-import type { Clock } from '../../src/lib/clock.ts'
-import { type LogSink, LogWriter } from '../../src/lib/log-writer.ts'
-import type { Logger } from '../../src/lib/logger.ts'
+import type { Clock } from '../../src/base/lib/clock.ts'
+import { type LogSink, LogWriter } from '../../src/base/lib/log-writer.ts'
+import type { Logger } from '../../src/base/lib/logger.ts'
 
 /** Small enough that a few lines overflow it. */
 const queueBytes = 60

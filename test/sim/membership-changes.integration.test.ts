@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { RoundhouseError } from '../../src/errors.ts'
-import { metaGroup } from '../../src/metadata/metadata.ts'
-import type { JournalWriter } from '../../src/shard/loop/journal-writer.ts'
+import { RoundhouseError } from '../../src/base/errors.ts'
+import type { JournalWriter } from '../../src/cluster/shard/loop/journal-writer.ts'
+import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import {
   assertIntact,
   boot,

@@ -2,7 +2,7 @@
  * The features that a seed mixes into its ordinary load and faults. They are drawn from a generator of their own, so a new one
  * changes only the runs that have it.
  */
-import { Prng } from '../../src/lib/prng.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 import { type Fault, type FaultKind, isTransactionSeed, type Swarm } from './swarm.ts'
 
 export interface Mix {

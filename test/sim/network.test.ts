@@ -1,7 +1,7 @@
 import { describe } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { me, peersContract } from '../peer/peers-contract.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
+import { me, peersContract } from '../wire/peer/peers-contract.ts'
 import { type Endpoint, SimNetwork } from './network.ts'
 import { World } from './world.ts'
 

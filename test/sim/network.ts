@@ -1,5 +1,5 @@
-import { RemoteError, RoundhouseError } from '../../src/errors.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
+import { RemoteError, RoundhouseError } from '../../src/base/errors.ts'
+import type { Bytes } from '../../src/base/lib/bytes.ts'
 import type {
   Call,
   CallResult,
@@ -8,10 +8,10 @@ import type {
   PeerService,
   Peers,
   Transfer,
-} from '../../src/node/ports.ts'
-import type { Service } from '../../src/node/service.ts'
-import { payloadBytes } from '../../src/raft/types.ts'
-import type { PeerMessage, RoundFrame } from '../../src/shard/ports.ts'
+} from '../../src/cluster/node/ports.ts'
+import type { Service } from '../../src/cluster/node/service.ts'
+import type { PeerMessage, RoundFrame } from '../../src/cluster/shard/ports.ts'
+import { payloadBytes } from '../../src/core/raft/types.ts'
 import type { World } from './world.ts'
 
 /** A process as the network sees it. */

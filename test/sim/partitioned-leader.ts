@@ -3,9 +3,9 @@
  * data in flight never arrives. Repeatable calls must go to the next leader as soon as there is one, and the old leader
  * must report that it has no quorum. Neither may make callers wait for their deadlines.
  */
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { plainCall } from '../../src/node/ports.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { plainCall } from '../../src/cluster/node/ports.ts'
 import { keyIn } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 

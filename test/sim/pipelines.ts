@@ -3,15 +3,16 @@
  * under their session, if they have one. The replies must be those of a sequential run: acknowledged writes are applied once
  * and in order, and rejected ones never. A call sees every earlier write and no later one, also while the key is locked.
  */
-import { atomicArgs, repliesOf } from '../../src/commands/server/atomic.ts'
-import { hasCode } from '../../src/errors.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import type { Node } from '../../src/node/node.ts'
-import { type Call, type CallResult, plainCall } from '../../src/node/ports.ts'
-import { CallOrder } from '../../src/node/routing/call-order.ts'
-import { failureOf } from '../../src/node/routing/call-outcome.ts'
-import { entryLimits } from '../../src/shard/writes/entry-writer.ts'
+
+import { hasCode } from '../../src/base/errors.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
+import { type Call, type CallResult, plainCall } from '../../src/cluster/node/ports.ts'
+import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
+import { failureOf } from '../../src/cluster/node/routing/call-outcome.ts'
+import { entryLimits } from '../../src/cluster/shard/writes/entry-writer.ts'
+import { atomicArgs, repliesOf } from '../../src/core/commands/server/atomic.ts'
 import { type Client, textOf } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 

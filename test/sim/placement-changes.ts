@@ -5,9 +5,9 @@
  * - Every shard has exactly the voters and learners of the factor, and the meta shard has its own.
  * - Every pin holds, and none names a node that has left.
  */
-import type { Prng } from '../../src/lib/prng.ts'
-import type { Node } from '../../src/node/node.ts'
-import { votersFor } from '../../src/ring/placement.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
+import { votersFor } from '../../src/core/ring/placement.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import type { Sometimes } from './sometimes.ts'
 import type { Fault, FaultKind } from './swarm.ts'

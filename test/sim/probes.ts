@@ -2,10 +2,11 @@
  * Reads from every replica of a group just after one of them has changed its role or configuration. Clients rarely read
  * within those few milliseconds, which is when a wrong quorum or commit index shows. result-checks.ts checks the results.
  */
-import { commands } from '../../src/commands/table.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import type { Random } from '../../src/lib/prng.ts'
-import { metaGroup } from '../../src/metadata/metadata.ts'
+
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
+import { commands } from '../../src/core/commands/table.ts'
+import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 const delayMsMax = 1

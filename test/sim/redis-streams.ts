@@ -2,7 +2,7 @@
  * A stream key with one consumer group. Every acknowledged entry is stored once, under the ID that was returned, and
  * IDs follow the order of the calls. The group delivers each entry once and skips none, whatever is retried.
  */
-import { type Plain, plain } from '../commands/shard.ts'
+import { type Plain, plain } from '../core/commands/shard.ts'
 import type { Client, Outcome } from './client.ts'
 
 const key = 'xs'

@@ -6,15 +6,15 @@
  * format), an older replica must stop at the first entry that it does not understand, and skip nothing.
  */
 
-import { isImageEntry } from '../../src/commands/machine/envelope.ts'
-import type { StateMachine } from '../../src/commands/machine/machine.ts'
-import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
-import { incr } from '../../src/commands/strings/strings.ts'
-import { supportedLevel } from '../../src/feature-levels.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
-import type { Random } from '../../src/lib/prng.ts'
-import type { Node } from '../../src/node/node.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+import { supportedLevel } from '../../src/base/feature-levels.ts'
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import type { Random } from '../../src/base/lib/prng.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import { isImageEntry } from '../../src/core/commands/machine/envelope.ts'
+import type { StateMachine } from '../../src/core/commands/machine/machine.ts'
+import { type Release, thisRelease } from '../../src/core/commands/machine/release.ts'
+import { incr } from '../../src/core/commands/strings/strings.ts'
 
 /** A counter like INCR that needs the next feature level. */
 export const nextCommand = 'NEXT.INCR'

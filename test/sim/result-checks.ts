@@ -8,13 +8,14 @@
  * - A follower expires keys by a time that its leader's clock has shown since the read arrived, or a later one.
  * - A write that was reported as rejected is never committed, whichever replica leads next.
  */
-import type { StateMachine } from '../../src/commands/machine/machine.ts'
-import { toLatin1 } from '../../src/lib/bytes.ts'
-import type { Node } from '../../src/node/node.ts'
-import type { ConfState, Message } from '../../src/raft/types.ts'
-import { queryCells, type RoundFrame } from '../../src/shard/ports.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
-import type { Read, Write } from '../../src/shard/writes/proposal.ts'
+
+import { toLatin1 } from '../../src/base/lib/bytes.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
+import { queryCells, type RoundFrame } from '../../src/cluster/shard/ports.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import type { Read, Write } from '../../src/cluster/shard/writes/proposal.ts'
+import type { StateMachine } from '../../src/core/commands/machine/machine.ts'
+import type { ConfState, Message } from '../../src/core/raft/types.ts'
 import { isQuorum } from './ledger.ts'
 import type { Ledgers } from './ledgers.ts'
 

@@ -2,11 +2,11 @@
  * Scenarios for retries that random faults rarely produce, because each needs several steps in a row. They run on a healed
  * cluster. Each returns what went wrong, or null, and is skipped if the cluster is too small for it.
  */
-import { sessionId } from '../../src/api/sessions.ts'
-import { limits } from '../../src/keyspace/limits.ts'
-import type { SessionUse } from '../../src/keyspace/sessions.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { CallOrder } from '../../src/node/routing/call-order.ts'
+import { sessionId } from '../../src/base/api/sessions.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
+import { limits } from '../../src/core/keyspace/limits.ts'
+import type { SessionUse } from '../../src/core/keyspace/sessions.ts'
 import { keyIn } from './fork.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'

@@ -4,7 +4,7 @@
  * disk hangs. What the follower acknowledged in the earlier term no longer exists, so it must not count toward a quorum
  * (Raft §5.3: a new leader assumes nothing about other logs).
  */
-import type { Prng } from '../../src/lib/prng.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
 import { writeTail } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 

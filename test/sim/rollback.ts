@@ -7,7 +7,7 @@
  * missing from a majority. The scenario therefore requires that all other replicas are up to date and that no election
  * happens meanwhile.
  */
-import type { Prng } from '../../src/lib/prng.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
 import type { FaultInjector } from './fault-injector.ts'
 import { writeTail } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'

@@ -6,10 +6,10 @@
  * - Every element belongs to a key, a group or a partition, or is marked as garbage.
  * - No flushed header precedes the cursor of its sweep, and there is no cursor without a flush.
  */
-import { checkPage } from '../../src/keyspace/check.ts'
-import { Keyspace } from '../../src/keyspace/keyspace.ts'
-import { usedDatabases } from '../../src/keyspace/rows/database-rows.ts'
-import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
+import { checkPage } from '../../src/core/keyspace/check.ts'
+import { Keyspace } from '../../src/core/keyspace/keyspace.ts'
+import { usedDatabases } from '../../src/core/keyspace/rows/database-rows.ts'
+import type { RowStore } from '../../src/core/keyspace/rows/row-store.ts'
 import {
   decodeHeader,
   dueKey,
@@ -20,7 +20,7 @@ import {
   hasRows,
   parseDueKey,
   prefixes,
-} from '../../src/keyspace/rows/rows.ts'
+} from '../../src/core/keyspace/rows/rows.ts'
 
 /** Partitions keep an index of their own among the nodes of trees. */
 const ownedPrefixes = elementPrefixes.filter(prefix => prefix !== prefixes.node)

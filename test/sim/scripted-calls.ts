@@ -1,8 +1,9 @@
 /** Calls for scenarios that advance the simulated time themselves. */
-import type { Reply } from '../../src/commands/command.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { type Call, plainCall } from '../../src/node/ports.ts'
-import { failureOf } from '../../src/node/routing/call-outcome.ts'
+
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
+import { failureOf } from '../../src/cluster/node/routing/call-outcome.ts'
+import type { Reply } from '../../src/core/commands/command.ts'
 import { textOf } from './client.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 

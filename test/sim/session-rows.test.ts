@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
-import { SessionTable } from '../../src/keyspace/sessions.ts'
+import { MemoryRows } from '../../src/core/keyspace/rows/memory-rows.ts'
+import { SessionTable } from '../../src/core/keyspace/sessions.ts'
 import { watchSessions } from './session-rows.ts'
 
 /** The simulator's verdict on these `[sequence, ackedBelow]` writes, bypassing the session's own check. */

@@ -3,12 +3,13 @@
  * applied write. A write whose reply is already stored was applied twice, and a mark that decreases would let others be
  * applied twice.
  */
-import { decodeResult } from '../../src/commands/shared/entry-result.ts'
-import { limits } from '../../src/keyspace/limits.ts'
-import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows/rows.ts'
-import { replyBytes, unwrittenBytesMax } from '../../src/keyspace/session-store.ts'
-import type { SessionTable } from '../../src/keyspace/sessions.ts'
-import { type Bytes, toLatin1 } from '../../src/lib/bytes.ts'
+
+import { type Bytes, toLatin1 } from '../../src/base/lib/bytes.ts'
+import { decodeResult } from '../../src/core/commands/shared/entry-result.ts'
+import { limits } from '../../src/core/keyspace/limits.ts'
+import { prefixes, readNumber, systemRows } from '../../src/core/keyspace/rows/rows.ts'
+import { replyBytes, unwrittenBytesMax } from '../../src/core/keyspace/session-store.ts'
+import type { SessionTable } from '../../src/core/keyspace/sessions.ts'
 
 /** The size of the outcome header that precedes a stored reply. */
 const responseBytesMax = 64

@@ -1,4 +1,4 @@
-import type { LimitValues } from '../lib/limits/shrink.ts'
+import type { LimitValues } from '../support/limits/shrink.ts'
 import { type RunOptions, type RunResult, runSeed } from './campaign.ts'
 import type { Fault } from './swarm.ts'
 

@@ -3,10 +3,11 @@
  * never produced, a missing acknowledged record, a gap, and a start, end, offset or timestamp that decreases. One
  * partition is written only by atomic entries that also update a count in a key, and the two must agree.
  */
-import type { Reply } from '../../src/commands/command.ts'
-import { decodeStored, encodeRecord, type RecordHeader } from '../../src/keyspace/streams/record.ts'
-import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
-import { pack } from '../../src/lib/packed.ts'
+
+import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
+import { pack } from '../../src/base/lib/packed.ts'
+import type { Reply } from '../../src/core/commands/command.ts'
+import { decodeStored, encodeRecord, type RecordHeader } from '../../src/core/keyspace/streams/record.ts'
 import type { Client, Outcome } from './client.ts'
 import { compressed, paddingHeaders, storesBatches } from './compression.ts'
 import type { SimCluster } from './sim-cluster.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { verdictOf } from '../../src/api/health/verdict.ts'
-import { clockEnvelope } from '../../src/commands/machine/machine.ts'
+import { verdictOf } from '../../src/base/api/health/verdict.ts'
+import { clockEnvelope } from '../../src/core/commands/machine/machine.ts'
 import { statusMessage } from '../../src/wire/admin/status-messages.ts'
 import { SimCluster } from './sim-cluster.ts'
 

@@ -3,8 +3,8 @@
  * rates are zero, because a run without some kind of fault reaches states that a run with all kinds never does (swarm
  * testing, Groce et al. 2012). Limits are shrunk so far that a run of seconds hits what production hits in months.
  */
-import type { Prng } from '../../src/lib/prng.ts'
-import type { HostLimits } from '../../src/shard/loop/host-options.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import type { HostLimits } from '../../src/cluster/shard/loop/host-options.ts'
 import type { SimSettings } from './sim-cluster.ts'
 
 /** Faults that start and end at scheduled times. */

@@ -1,5 +1,5 @@
 /** Gives a machine's journal and rows one limited volume, which the real code for disk space manages. */
-import { silentLogger as log } from '../../src/lib/logger.ts'
+import { silentLogger as log } from '../../src/base/lib/logger.ts'
 import { DiskSpace } from '../../src/storage/disk-space.ts'
 import type { Journal } from '../../src/storage/journal/journal.ts'
 import { SpaceReclaimer } from '../../src/storage/space-reclaimer.ts'

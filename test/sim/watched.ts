@@ -3,16 +3,16 @@
  * replica's rows. It patches the objects' own methods instead of putting a wrapper between a port and its user.
  */
 
-import type { Keyspace } from '../../src/keyspace/keyspace.ts'
-import { rowInDatabase } from '../../src/keyspace/rows/database-rows.ts'
-import { bytesOf } from '../../src/keyspace/rows/long-row.ts'
-import { isPlainString, prefixes } from '../../src/keyspace/rows/rows.ts'
-import type { SessionStore } from '../../src/keyspace/session-store.ts'
-import type { SessionTable } from '../../src/keyspace/sessions.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
-import { crc32 } from '../../src/lib/crc.ts'
-import type { Journal, JournalRecord, ReplicaState, StateStore } from '../../src/shard/ports.ts'
-import type { Replica } from '../../src/shard/replica/replica.ts'
+import type { Bytes } from '../../src/base/lib/bytes.ts'
+import { crc32 } from '../../src/base/lib/crc.ts'
+import type { Journal, JournalRecord, ReplicaState, StateStore } from '../../src/cluster/shard/ports.ts'
+import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import type { Keyspace } from '../../src/core/keyspace/keyspace.ts'
+import { rowInDatabase } from '../../src/core/keyspace/rows/database-rows.ts'
+import { bytesOf } from '../../src/core/keyspace/rows/long-row.ts'
+import { isPlainString, prefixes } from '../../src/core/keyspace/rows/rows.ts'
+import type { SessionStore } from '../../src/core/keyspace/session-store.ts'
+import type { SessionTable } from '../../src/core/keyspace/sessions.ts'
 import { KeyMirror } from './key-mirror.ts'
 import { mix } from './ledger.ts'
 

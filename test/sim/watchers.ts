@@ -3,12 +3,13 @@
  * change with two contents, a cursor that moves backward, and a cursor that skips a change that any replica applied,
  * unless the watch reported COMPACTED. The applied changes are read from the replicas' own rings.
  */
-import type { Change } from '../../src/keyspace/watch/changes.ts'
-import { emptyBytes } from '../../src/lib/bytes.ts'
-import { Prng } from '../../src/lib/prng.ts'
-import { metaGroup } from '../../src/metadata/metadata.ts'
-import type { Node } from '../../src/node/node.ts'
-import type { OpenWatch } from '../../src/node/watch/ports.ts'
+
+import { emptyBytes } from '../../src/base/lib/bytes.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
+import type { OpenWatch } from '../../src/cluster/node/watch/ports.ts'
+import type { Change } from '../../src/core/keyspace/watch/changes.ts'
+import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
 const everything = { kind: 'prefix', prefix: '' } as const

@@ -1,18 +1,18 @@
 /**
  * The client workload of a simulated cluster, and its expectations. Registers, counters and strings go into a history
- * that is checked for linearizability afterward (src/bench/linearizability). The other families have their own rules,
+ * that is checked for linearizability afterward (src/tools/bench/linearizability). The other families have their own rules,
  * which need no search: nothing acknowledged is missing, nothing is duplicated or was never written, and nothing
  * deleted reappears.
  */
 
-import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
-import { check } from '../../src/bench/linearizability/check.ts'
-import { kvModel } from '../../src/bench/linearizability/kv-model.ts'
-import type { Value } from '../../src/bench/linearizability/operation.ts'
-import { commands } from '../../src/commands/table.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
-import type { Prng } from '../../src/lib/prng.ts'
-import { randomCall } from '../commands/redis/random-calls.ts'
+import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { Prng } from '../../src/base/lib/prng.ts'
+import { commands } from '../../src/core/commands/table.ts'
+import { check } from '../../src/tools/bench/linearizability/check.ts'
+import { kvModel } from '../../src/tools/bench/linearizability/kv-model.ts'
+import type { Value } from '../../src/tools/bench/linearizability/operation.ts'
+import { randomCall } from '../core/commands/redis/random-calls.ts'
 import { Backups } from './backups.ts'
 import { Batches } from './batches.ts'
 import { type CallCounters, Client, History, itemsOf, type Outcome, Session } from './client.ts'

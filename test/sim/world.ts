@@ -1,5 +1,5 @@
-import type { Clock } from '../../src/lib/clock.ts'
-import { Prng } from '../../src/lib/prng.ts'
+import type { Clock } from '../../src/base/lib/clock.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 
 /**
  * The time and randomness of a simulated cluster: one event queue and one seed. Only scheduled events happen, so the

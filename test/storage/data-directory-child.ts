@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { writeSync } from 'node:fs'
 import { createInterface } from 'node:readline'
-import { isError } from '../../src/errors.ts'
+import { isError } from '../../src/base/errors.ts'
 import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts'
 
 /**

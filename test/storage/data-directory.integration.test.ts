@@ -19,11 +19,11 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { after, describe, it } from 'node:test'
 import fc from 'fast-check'
-import { isError } from '../../src/errors.ts'
-import { Prng } from '../../src/lib/prng.ts'
+import { isError } from '../../src/base/errors.ts'
+import { Prng } from '../../src/base/lib/prng.ts'
 import { openDataDirectory, parseIdentity } from '../../src/storage/data-directory.ts'
 import { lockDirectory } from '../../src/storage/directory-lock.ts'
-import { programArguments } from '../lib/program.ts'
+import { programArguments } from '../support/program.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'data-'))
 const random = { next: Math.random, below: () => 0, bytes: (length: number) => randomBytes(length) }
@@ -522,7 +522,7 @@ describe('the lock of a data directory', () => {
   it('does not keep its process alive', () => {
     const script = `
       import { openDataDirectory } from ${JSON.stringify(join(import.meta.dirname, '../../src/storage/data-directory.ts'))}
-      import { Prng } from ${JSON.stringify(join(import.meta.dirname, '../../src/lib/prng.ts'))}
+      import { Prng } from ${JSON.stringify(join(import.meta.dirname, '../../src/base/lib/prng.ts'))}
       await openDataDirectory({ path: ${JSON.stringify(newPath())}, nodeId: 'node1', random: new Prng(1) })
       console.log('opened')`
     const args = ['--import', 'tsx', '--input-type=module', '--eval', script]

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { deflateSync } from 'node:zlib'
-import { Intervals } from '../../src/lib/intervals.ts'
-import { silentLogger } from '../../src/lib/logger.ts'
+import { Intervals } from '../../src/base/lib/intervals.ts'
+import { silentLogger } from '../../src/base/lib/logger.ts'
 import { DiskSpace } from '../../src/storage/disk-space.ts'
-import { SimDisk } from '../lib/sim-disk.ts'
 import { ProcessClock, World } from '../sim/world.ts'
+import { SimDisk } from '../support/sim-disk.ts'
 
 const mebibyte = 2 ** 20
 const reserveBytes = 8 * mebibyte

@@ -8,14 +8,14 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
-import { systemClock } from '../../src/lib/clock.ts'
-import { systemRandom } from '../../src/lib/prng.ts'
-import { FileDisk } from '../../src/log/file-disk.ts'
+import { systemClock } from '../../src/base/lib/clock.ts'
+import { systemRandom } from '../../src/base/lib/prng.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { Journal } from '../../src/storage/journal/journal.ts'
+import { FileDisk } from '../../src/storage/log/file-disk.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
 import { examineCrash } from '../../src/storage/state/upkeep/crash-examination.ts'
-import { extractArchive } from '../lib/archive.ts'
+import { extractArchive } from '../support/archive.ts'
 
 const path = mkdtempSync(join(tmpdir(), 'earlier-release-'))
 after(() => rmSync(path, { recursive: true }))

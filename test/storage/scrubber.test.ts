@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { silentLogger } from '../../src/lib/logger.ts'
+import { silentLogger } from '../../src/base/lib/logger.ts'
 import { Scrubber, type ScrubberOptions } from '../../src/storage/scrubber.ts'
 import { ProcessClock, World } from '../sim/world.ts'
 import { Harness, record } from './journal/journal-harness.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { silentLogger } from '../../src/lib/logger.ts'
+import { silentLogger } from '../../src/base/lib/logger.ts'
 import { SpaceReclaimer } from '../../src/storage/space-reclaimer.ts'
 import { ProcessClock, World } from '../sim/world.ts'
 

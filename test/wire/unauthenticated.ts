@@ -1,8 +1,8 @@
 /** Authentication for tests of the protocols that are not about authentication. */
 import type { Socket } from 'node:net'
-import { type Credentials, fixedCredentials } from '../../src/auth/authenticator.ts'
-import { trustedPrincipal } from '../../src/auth/principal.ts'
-import type { NodeService } from '../../src/node/node-service.ts'
+import type { NodeService } from '../../src/cluster/node/node-service.ts'
+import { type Credentials, fixedCredentials } from '../../src/wire/auth/authenticator.ts'
+import { trustedPrincipal } from '../../src/wire/auth/principal.ts'
 import { AcceptedSocket } from '../../src/wire/shared/connection-table.ts'
 import { Connection, type Connections } from '../../src/wire/shared/connections.ts'
 import { FakePeerService, FakeService } from './grpc/fake-service.ts'

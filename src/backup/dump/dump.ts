@@ -1,15 +1,16 @@
-import { jsonOf } from '../../api/json/bytes.ts'
-import { readHeaders, recordJson } from '../../api/json/record.ts'
-import { scoreText } from '../../commands/shared/score.ts'
-import { damageOf } from '../../keyspace/check.ts'
-import { damagedKey } from '../../keyspace/damage.ts'
-import { shapeWords } from '../../keyspace/geo/fences.ts'
-import { Keys } from '../../keyspace/keys.ts'
-import { Keyspace } from '../../keyspace/keyspace.ts'
-import { itemsOf } from '../../keyspace/redis-streams/items.ts'
-import { Stream } from '../../keyspace/redis-streams/stream.ts'
-import { nameOf } from '../../keyspace/rows/element-names.ts'
-import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { jsonOf } from '../../base/api/json/bytes.ts'
+import { readHeaders, recordJson } from '../../base/api/json/record.ts'
+import { type Bytes, fromLatin1 } from '../../base/lib/bytes.ts'
+import { scoreText } from '../../core/commands/shared/score.ts'
+import { damageOf } from '../../core/keyspace/check.ts'
+import { damagedKey } from '../../core/keyspace/damage.ts'
+import { shapeWords } from '../../core/keyspace/geo/fences.ts'
+import { Keys } from '../../core/keyspace/keys.ts'
+import { Keyspace } from '../../core/keyspace/keyspace.ts'
+import { itemsOf } from '../../core/keyspace/redis-streams/items.ts'
+import { Stream } from '../../core/keyspace/redis-streams/stream.ts'
+import { nameOf } from '../../core/keyspace/rows/element-names.ts'
+import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import {
   decodeField,
   decodeHeader,
@@ -23,11 +24,10 @@ import {
   readCount,
   readNumber,
   systemRows,
-} from '../../keyspace/rows/rows.ts'
-import { packedElements } from '../../keyspace/scan.ts'
-import type { Partition, PartitionId } from '../../keyspace/streams/partitions.ts'
-import { decodeStored, type StoredRecord } from '../../keyspace/streams/record.ts'
-import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
+} from '../../core/keyspace/rows/rows.ts'
+import { packedElements } from '../../core/keyspace/scan.ts'
+import type { Partition, PartitionId } from '../../core/keyspace/streams/partitions.ts'
+import { decodeStored, type StoredRecord } from '../../core/keyspace/streams/record.ts'
 import type { Element, FenceLine, GeoObjectLine, GroupLine, KeyLine, PartitionLine } from '../format/lines.ts'
 import type { RangeEntry } from '../format/manifest.ts'
 

@@ -1,5 +1,5 @@
 /** Lets a backup copy the next shards while the last requests for earlier ones are still in flight. */
-import { inParallel } from '../../lib/in-parallel.ts'
+import { inParallel } from '../../base/lib/in-parallel.ts'
 
 const mib = 1024 * 1024
 /** An upload holds at most two parts. The lower bound limits the number of requests. */

@@ -1,11 +1,11 @@
 import { rm } from 'node:fs/promises'
-import type { Bytes } from '../../lib/bytes.ts'
-import { emptyBytes } from '../../lib/bytes.ts'
-import { systemClock } from '../../lib/clock.ts'
-import { PullPace } from '../../shard/catch-up/pull-pace.ts'
-import type { ReplicaState, StateStore } from '../../shard/ports.ts'
-import { downloadStaged, type Source } from '../../transfer/download.ts'
-import type { Part } from '../../transfer/parts.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { emptyBytes } from '../../base/lib/bytes.ts'
+import { systemClock } from '../../base/lib/clock.ts'
+import { downloadStaged, type Source } from '../../base/transfer/download.ts'
+import type { Part } from '../../base/transfer/parts.ts'
+import { PullPace } from '../../cluster/shard/catch-up/pull-pace.ts'
+import type { ReplicaState, StateStore } from '../../cluster/shard/ports.ts'
 
 /** A copy of a shard that a node holds for this backup. */
 export interface CopyOfShard {

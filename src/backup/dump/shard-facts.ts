@@ -3,13 +3,13 @@
  * block has rows of only one namespace if the next block starts in the same one. Only a few small namespaces are needed.
  */
 
-import { Keyspace } from '../../keyspace/keyspace.ts'
-import { databaseOfRow, rowInDatabase } from '../../keyspace/rows/database-rows.ts'
-import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
-import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import { prefixes } from '../../keyspace/rows/rows.ts'
-import { recordCount } from '../../keyspace/streams/partitions.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { Keyspace } from '../../core/keyspace/keyspace.ts'
+import { databaseOfRow, rowInDatabase } from '../../core/keyspace/rows/database-rows.ts'
+import { MemoryRows } from '../../core/keyspace/rows/memory-rows.ts'
+import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
+import { prefixes } from '../../core/keyspace/rows/rows.ts'
+import { recordCount } from '../../core/keyspace/streams/partitions.ts'
 import { unpackRows } from '../../storage/state/row-codec.ts'
 import { BlockSplitter } from '../format/block-splitter.ts'
 import type { ShardEntry } from '../format/manifest.ts'

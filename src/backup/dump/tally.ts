@@ -1,4 +1,4 @@
-import type { Part } from '../../transfer/parts.ts'
+import type { Part } from '../../base/transfer/parts.ts'
 import { type ShardEntry, sizeOf } from '../format/manifest.ts'
 import type { Amounts } from '../progress.ts'
 

@@ -1,5 +1,5 @@
-import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import { lastTransactedIn, preparedIn } from '../../keyspace/transactions/rows.ts'
+import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
+import { lastTransactedIn, preparedIn } from '../../core/keyspace/transactions/rows.ts'
 
 /**
  * Whether a shard's copy could disagree with the other copies about a transaction across shards. A backup for whose

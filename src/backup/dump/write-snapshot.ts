@@ -1,15 +1,21 @@
 /** Writes a shard's copy into a physical backup (format/snapshot-file.ts) as it arrives from the node. */
 
-import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Storage } from '../../objects/storage.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import {
+  damagedPart,
+  downloadPart,
+  noPrefix,
+  type Prefix,
+  type Source,
+} from '../../base/transfer/download.ts'
+import type { Part } from '../../base/transfer/parts.ts'
+import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
-import { damagedPart, downloadPart, noPrefix, type Prefix, type Source } from '../../transfer/download.ts'
-import type { Part } from '../../transfer/parts.ts'
 import { takeOver } from '../format/checks.ts'
 import { FrameEncoder, frameBytesMax } from '../format/frames.ts'
 import { type PartEntry, type PieceEntry, type ShardEntry, shardName } from '../format/manifest.ts'
 import { type FileEntry, type NewFile, writeNewFile } from '../format/new-file.ts'
+import type { Storage } from '../objects/storage.ts'
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, type ReadCopy, sourceOf } from './pull.ts'
 import { FactRows } from './shard-facts.ts'

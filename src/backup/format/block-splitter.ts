@@ -1,5 +1,5 @@
-import { RoundhouseError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
 import { bufferOf } from '../../storage/state/row-codec.ts'
 import { blockBytesMax, blockHeadBytes, headerBytes } from '../../storage/state/snapshots/snapshot-format.ts'
 

@@ -1,11 +1,11 @@
 /** Compares the files of a backup with its manifest, and copies those that are intact. */
 import { createHash } from 'node:crypto'
-import { RoundhouseError } from '../../errors.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
-import { inParallel } from '../../lib/in-parallel.ts'
-import { isUnreadable } from '../../objects/encryption.ts'
-import { isLostFile, StorageError, type Write } from '../../objects/ports.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import { disposable, dispose } from '../../base/lib/disposable.ts'
+import { inParallel } from '../../base/lib/in-parallel.ts'
+import { isUnreadable } from '../objects/encryption.ts'
+import { isLostFile, StorageError, type Write } from '../objects/ports.ts'
+import type { Storage } from '../objects/storage.ts'
 import { filesOf, type ShardEntry } from './manifest.ts'
 import { type FileEntry, TakenOver } from './new-file.ts'
 

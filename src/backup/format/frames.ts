@@ -11,10 +11,10 @@ import { closeSync, openSync, read } from 'node:fs'
 import { promisify } from 'node:util'
 import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import { crc32 } from '@node-rs/crc32'
-import { RoundhouseError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { ChunkReader } from '../../objects/chunk-reader.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { ChunkReader } from '../objects/chunk-reader.ts'
+import type { Storage } from '../objects/storage.ts'
 
 export const frameBytesMax = 1024 * 1024
 export const headBytes = 12

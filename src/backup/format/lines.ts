@@ -1,13 +1,13 @@
-import { databaseCount, isDatabase } from '../../api/databases.ts'
-import { bytesOfJson, type JsonBytes } from '../../api/json/bytes.ts'
-import { keepJsonText, type Numbering, type OnIgnoredField } from '../../api/json/fields.ts'
-import { recordFields } from '../../api/json/record.ts'
-import { isPartitioner, type Partitioner, partitioners } from '../../api/streams/partitioner.ts'
-import { invalid } from '../../errors.ts'
-import { parseItem } from '../../keyspace/redis-streams/items.ts'
-import { Malformed } from '../../lib/byte-reader.ts'
-import { isCount } from '../../lib/shape.ts'
-import { isTopicConfigs, type TopicConfigs } from '../../metadata/topic-configs.ts'
+import { databaseCount, isDatabase } from '../../base/api/databases.ts'
+import { bytesOfJson, type JsonBytes } from '../../base/api/json/bytes.ts'
+import { keepJsonText, type Numbering, type OnIgnoredField } from '../../base/api/json/fields.ts'
+import { recordFields } from '../../base/api/json/record.ts'
+import { isPartitioner, type Partitioner, partitioners } from '../../base/api/streams/partitioner.ts'
+import { invalid } from '../../base/errors.ts'
+import { Malformed } from '../../base/lib/byte-reader.ts'
+import { isCount } from '../../base/lib/shape.ts'
+import { parseItem } from '../../core/keyspace/redis-streams/items.ts'
+import { isTopicConfigs, type TopicConfigs } from '../../core/metadata/topic-configs.ts'
 
 /**
  * The lines of a backup, one JSON object each. `export` prints the same lines, and `import` reads them. Bytes are a string

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
-import { RoundhouseError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { type Fill, StorageError } from '../../objects/ports.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { type Fill, StorageError } from '../objects/ports.ts'
+import type { Storage } from '../objects/storage.ts'
 
 /** The length and the checksum are those of the content, before any encryption. */
 export interface FileEntry {

@@ -4,9 +4,9 @@
  */
 
 import { createHash } from 'node:crypto'
-import type { Storage } from '../../objects/storage.ts'
 import type { DumpedPartition } from '../dump/dump.ts'
 import type { Pace } from '../dump/pace.ts'
+import type { Storage } from '../objects/storage.ts'
 import { takeOver } from './checks.ts'
 import type { RangeEntry } from './manifest.ts'
 import { writeLines } from './shard-file.ts'

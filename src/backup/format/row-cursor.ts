@@ -1,6 +1,6 @@
-import { RoundhouseError } from '../../errors.ts'
-import { databaseAt, namespaceAt } from '../../keyspace/rows/image.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { databaseAt, namespaceAt } from '../../core/keyspace/rows/image.ts'
 import { headBytes } from '../../storage/state/row-codec.ts'
 
 const checksumBytes = 4

@@ -1,9 +1,9 @@
 /** Finds rows in a shard of a physical backup. Rows are sorted, so the first row of a part or block bounds the one before. */
 
-import { endOf } from '../../keyspace/rows/rows.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Storage } from '../../objects/storage.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { endOf } from '../../core/keyspace/rows/rows.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
+import type { Storage } from '../objects/storage.ts'
 import type { PartEntry, ShardEntry } from './manifest.ts'
 import { RowCursor } from './row-cursor.ts'
 import { readRowBlocks } from './snapshot-file.ts'

@@ -2,9 +2,9 @@ import { constants } from 'node:buffer'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
-import { textLinesOf } from '../../lib/saved-text.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { textLinesOf } from '../../base/lib/saved-text.ts'
 import type { Pace } from '../dump/pace.ts'
+import type { Storage } from '../objects/storage.ts'
 import { type FileEntry, writeNewFile } from './new-file.ts'
 
 /** A shard's lines in a compressed file. The checksum covers the bytes on disk. */

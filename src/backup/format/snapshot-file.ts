@@ -5,10 +5,10 @@
  * pieces. They grow at their ends and never change otherwise, so the next backup links the pieces and adds one.
  */
 
-import { RoundhouseError } from '../../errors.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import { disposable, dispose } from '../../base/lib/disposable.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
+import type { Storage } from '../objects/storage.ts'
 import { BlockSplitter } from './block-splitter.ts'
 import { frameReader } from './frames.ts'
 import type { PartEntry, ShardEntry } from './manifest.ts'

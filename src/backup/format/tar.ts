@@ -6,7 +6,7 @@ import { createReadStream } from 'node:fs'
 import { stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { RoundhouseError } from '../../errors.ts'
+import { RoundhouseError } from '../../base/errors.ts'
 
 /** Loaded on demand, because most commands and all nodes never need it. */
 const loadTar = async () => (await import('tar-stream')).default

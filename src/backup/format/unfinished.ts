@@ -6,9 +6,9 @@
  * complete backup deletes its steps, and its manifest is the fence from then on. A process that starts writes its step and then
  * looks for a manifest, and one that ends writes its manifest and then looks for a step, so at least one of two sees the other.
  */
-import { isError, RoundhouseError } from '../../errors.ts'
-import { inParallel } from '../../lib/in-parallel.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { isError, RoundhouseError } from '../../base/errors.ts'
+import { inParallel } from '../../base/lib/in-parallel.ts'
+import type { Storage } from '../objects/storage.ts'
 import { type Manifest, manifestName, readManifest, type ShardEntry, writeManifest } from './manifest.ts'
 import { TakenOver } from './new-file.ts'
 

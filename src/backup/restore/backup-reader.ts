@@ -1,13 +1,13 @@
 import { tmpdir } from 'node:os'
-import { RoundhouseError } from '../../errors.ts'
-import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import { type DumpChoice, dump } from '../dump/dump.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from '../dump/pull.ts'
 import type { ShardEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { readLines } from '../format/shard-file.ts'
 import { readPart } from '../format/snapshot-file.ts'
+import type { Storage } from '../objects/storage.ts'
 import { createTemporaryDirectory } from '../temporary-directory.ts'
 
 /** Reads the shards of a backup without a cluster. Those of a physical backup are installed into a temporary state store. */

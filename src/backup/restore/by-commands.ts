@@ -1,10 +1,10 @@
 /** A cluster below feature level 7 has no open images and no staged streams, so it is restored like an import. */
 
-import type { Compression } from '../../api/streams/compression.ts'
-import type { Partitioner } from '../../api/streams/partitioner.ts'
-import { hasCode, invalid } from '../../errors.ts'
-import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
-import type { TopicConfigs } from '../../metadata/topic-configs.ts'
+import type { Compression } from '../../base/api/streams/compression.ts'
+import type { Partitioner } from '../../base/api/streams/partitioner.ts'
+import { hasCode, invalid } from '../../base/errors.ts'
+import type { Outcome } from '../../core/keyspace/groups/kafka/messages.ts'
+import type { TopicConfigs } from '../../core/metadata/topic-configs.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
 import { type StreamEntry, sizeOf } from '../format/manifest.ts'
 import { BackupReader } from './backup-reader.ts'

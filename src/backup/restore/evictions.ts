@@ -2,7 +2,7 @@
  * Keeps a restore or import from reporting success for keys that are gone. It does not write into a database that evicts, because
  * the eviction that it causes can come after its last check. In the end, it checks that eviction was not turned on meanwhile.
  */
-import { RoundhouseError } from '../../errors.ts'
+import { RoundhouseError } from '../../base/errors.ts'
 
 /** The result of DATABASE.EVICTIONS: null while eviction is on. */
 export type EvictionsOf = (database: number) => Promise<number | null>

@@ -1,4 +1,4 @@
-import type { Bytes } from '../../lib/bytes.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
 
 /** What to restore. If nothing is selected, everything is restored. */
 export interface Choice {

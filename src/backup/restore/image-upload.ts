@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import { crc32 } from '@node-rs/crc32'
-import { hasCode } from '../../errors.ts'
-import type { ImageKind } from '../../keyspace/rows/image.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
-import type { ImageService, InstallOutcome } from '../../node/backup/ports.ts'
+import { hasCode } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { disposable, dispose } from '../../base/lib/disposable.ts'
+import type { ImageService, InstallOutcome } from '../../cluster/node/backup/ports.ts'
+import type { ImageKind } from '../../core/keyspace/rows/image.ts'
 
 /** The size at which the pieces of a part are sent. */
 const chunkBytes = 1024 * 1024

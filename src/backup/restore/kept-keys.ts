@@ -1,4 +1,4 @@
-import { decodeHeader, type Header, prefixes } from '../../keyspace/rows/rows.ts'
+import { decodeHeader, type Header, prefixes } from '../../core/keyspace/rows/rows.ts'
 import { RowCursor } from '../format/row-cursor.ts'
 
 export interface KeptKey {

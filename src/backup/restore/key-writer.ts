@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto'
-import { hashTag, slotOf, tagOfSlot } from '../../api/slot.ts'
-import { limits } from '../../keyspace/limits.ts'
-import { encodeWhole, type WholeValue } from '../../keyspace/types/whole-value.ts'
-import { Arena } from '../../lib/arena.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { hashTag, slotOf, tagOfSlot } from '../../base/api/slot.ts'
+import { Arena } from '../../base/lib/arena.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { limits } from '../../core/keyspace/limits.ts'
+import { encodeWhole, type WholeValue } from '../../core/keyspace/types/whole-value.ts'
 import type { CallWindow } from './call-window.ts'
 
 export interface KeyTarget {

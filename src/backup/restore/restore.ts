@@ -1,9 +1,8 @@
 /** Decides whether a restore may start or resume, and runs its stages: keys, streams, fences. */
 
-import { bytesOfJson } from '../../api/json/bytes.ts'
-import { hasCode, RoundhouseError } from '../../errors.ts'
-import { featureLevels } from '../../feature-levels.ts'
-import type { Storage } from '../../objects/storage.ts'
+import { bytesOfJson } from '../../base/api/json/bytes.ts'
+import { hasCode, RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { FenceLine } from '../format/lines.ts'
 import {
   bytesOf,
@@ -15,6 +14,7 @@ import {
   sizeOf,
 } from '../format/manifest.ts'
 import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
+import type { Storage } from '../objects/storage.ts'
 import { requireTemporarySpace } from '../temporary-directory.ts'
 import { type CommandTarget, restoreByCommands } from './by-commands.ts'
 import { EvictionGuard, type EvictionsOf } from './evictions.ts'

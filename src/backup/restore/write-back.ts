@@ -1,9 +1,9 @@
-import { bytesOfJson, type JsonBytes, jsonOf } from '../../api/json/bytes.ts'
-import type { Numbering, OnIgnoredField } from '../../api/json/fields.ts'
-import { type GivenRecord, NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
-import { invalid, RoundhouseError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { pack } from '../../lib/packed.ts'
+import { bytesOfJson, type JsonBytes, jsonOf } from '../../base/api/json/bytes.ts'
+import type { Numbering, OnIgnoredField } from '../../base/api/json/fields.ts'
+import { type GivenRecord, NoRecord, recordForm, recordOf } from '../../base/api/json/record.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { pack } from '../../base/lib/packed.ts'
 import {
   type BackupLine,
   type Element,

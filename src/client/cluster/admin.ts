@@ -1,5 +1,5 @@
 /** `client.admin`: every RPC of roundhouse.v1.Admin, with the messages of proto/roundhouse/v1/admin.proto. */
-import { AdminClient, AdminService } from '../../gen/roundhouse/v1/admin.ts'
+import { AdminClient, AdminService } from '../../base/gen/roundhouse/v1/admin.ts'
 import type { Engine } from '../core/engine.ts'
 import type { UnaryMethod } from '../core/node-connection.ts'
 import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'

@@ -6,8 +6,8 @@ import {
   parseNewNode,
   type RebalancePlan,
   replicationFactorMax,
-} from '../../api/placement.ts'
-import { shardCountMax } from '../../api/slot.ts'
+} from '../../base/api/placement.ts'
+import { shardCountMax } from '../../base/api/slot.ts'
 import { flag, integer, type Kind, optionsOf, text } from '../core/options.ts'
 import type { AdminOf } from './admin.ts'
 

@@ -6,8 +6,8 @@ import {
   type SlowPart,
   slowCallSorts,
   wereFiltersIgnored,
-} from '../../api/slow-calls.ts'
-import type { SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
+} from '../../base/api/slow-calls.ts'
+import type { SlowCall as ProtoCall } from '../../base/gen/roundhouse/v1/admin.ts'
 import type { Duration } from '../core/input.ts'
 import { duration, integer, oneOf, optionsOf, text } from '../core/options.ts'
 import type { AdminOf } from './admin.ts'

@@ -3,8 +3,8 @@ import {
   type AtomicResponse,
   type Operation as ProtoOperation,
   Read,
-} from '../../gen/clusterpb/cluster.ts'
-import { groupBy } from '../../lib/lists.ts'
+} from '../../base/gen/clusterpb/cluster.ts'
+import { groupBy } from '../../base/lib/lists.ts'
 import { carriedBy } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Input, toBytes } from '../core/input.ts'

@@ -1,5 +1,5 @@
 /** The description of a typed method, from which both the client and its pipelines define the method itself. */
-import type { KeyPositions, ResultKind } from '../../api/command-facts.ts'
+import type { KeyPositions, ResultKind } from '../../base/api/command-facts.ts'
 import type { Input } from '../core/input.ts'
 import { commandFacts } from './generated/facts.ts'
 

@@ -2,7 +2,7 @@
  * A pipeline collects calls and sends them together. Calls to one shard are applied in the order they were added, and
  * calls to different shards run concurrently. It is not a transaction: each call succeeds or fails independently.
  */
-import type { ResultKind } from '../../api/command-facts.ts'
+import type { ResultKind } from '../../base/api/command-facts.ts'
 import type { AnyMethodSpec, MethodSpec } from './method.ts'
 import type { ReplyTypes } from './reply.ts'
 import { type commands, defineMethods } from './table.ts'

@@ -1,7 +1,7 @@
 /** Converts replies to JavaScript values. Each method has one kind of reply, and therefore one result type. */
-import type { ResultKind } from '../../api/command-facts.ts'
-import { convertNested } from '../../api/nested.ts'
-import type { CommandResponse, KeyValue, Nested } from '../../gen/clusterpb/cluster.ts'
+import type { ResultKind } from '../../base/api/command-facts.ts'
+import { convertNested } from '../../base/api/nested.ts'
+import type { CommandResponse, KeyValue, Nested } from '../../base/gen/clusterpb/cluster.ts'
 import { CallError } from '../core/call-error.ts'
 import { type StreamReplyTypes, streamReaders } from '../redis-streams/replies.ts'
 

@@ -7,10 +7,10 @@
  * If nothing is committed, the tokens are checked one by one. Each was valid from its read until its check, so all were
  * valid at the moment before the first check, and the function saw the state of that moment.
  */
-import { keysAmong, type ResultKind } from '../../api/command-facts.ts'
-import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { pause } from '../../lib/clock.ts'
-import { groupBy } from '../../lib/lists.ts'
+import { keysAmong, type ResultKind } from '../../base/api/command-facts.ts'
+import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
+import { pause } from '../../base/lib/clock.ts'
+import { groupBy } from '../../base/lib/lists.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'

@@ -1,5 +1,5 @@
 /** Parses node addresses: `127.0.0.1:8081,8082`, a list of such strings, a bare host, or a host and a port. */
-import { isBareNumber } from '../../net/address.ts'
+import { isBareNumber } from '../../base/net/address.ts'
 
 /** The three nodes of `npm start`, followed by the default port of `serve`. */
 export const defaultNodes = '127.0.0.1:8081,8082,8083,8080'

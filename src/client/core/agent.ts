@@ -1,4 +1,4 @@
-import { programVersion } from '../../lib/version.ts'
+import { programVersion } from '../../base/lib/version.ts'
 
 /** Identifies this program to the nodes. */
 export function agentOf(program: 'client' | 'cli'): string {

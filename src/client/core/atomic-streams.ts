@@ -2,7 +2,11 @@
  * Sends transactions to one node on StreamAtomic calls that stay open, which costs a third of a unary call each. A
  * transaction may wait for a lock, so each stream carries one at a time and none waits behind another.
  */
-import { type AtomicRequest, type AtomicResponse, ClusterNodeClient } from '../../gen/clusterpb/cluster.ts'
+import {
+  type AtomicRequest,
+  type AtomicResponse,
+  ClusterNodeClient,
+} from '../../base/gen/clusterpb/cluster.ts'
 import { CommandStream } from './command-stream.ts'
 import { type Attempt, brokenOff, type Failure, inBandFailure, isUnsupported } from './failure.ts'
 import type { NodeConnection } from './node-connection.ts'

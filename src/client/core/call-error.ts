@@ -2,7 +2,7 @@
  * The error that a call rejects with. `outcome` says whether a write may have been applied, `code` is for programs to
  * branch on, and `message` is for display.
  */
-import type { ErrorCode } from '../../errors.ts'
+import type { ErrorCode } from '../../base/errors.ts'
 
 /** The codes of the nodes and of the client itself. A newer node may send codes that this client does not know. */
 export type CallErrorCode =

@@ -1,7 +1,7 @@
 /** One pending call: its request, its progress, and the errors that it can end with. */
 
-import type { SequenceNumber } from '../../api/sessions.ts'
-import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import type { SequenceNumber } from '../../base/api/sessions.ts'
+import type { CommandRequest, CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { CallError, type CallErrorCode, type Outcome } from './call-error.ts'
 import type { CallQueue } from './call-queue.ts'
 import type { CommandStream } from './command-stream.ts'

@@ -1,4 +1,4 @@
-import { pause } from '../../lib/clock.ts'
+import { pause } from '../../base/lib/clock.ts'
 import { rejectionOf } from './call.ts'
 import { CallError } from './call-error.ts'
 import type { Engine } from './engine.ts'

@@ -5,7 +5,7 @@
  * requests a map first (node-link.ts). That covers nodes of release 0.9 and earlier, and shows who has the address now, from
  * which this class recognizes the replacement of a lost cluster.
  */
-import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 
 /** Beyond this, the address that has been silent for longest is forgotten. */
 const addressesMax = 4_096

@@ -5,9 +5,9 @@
  * program that makes one call and exits opens only one connection.
  */
 
-import type { ClusterTime } from '../../api/cluster-time.ts'
-import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
-import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
+import type { ClusterTime } from '../../base/api/cluster-time.ts'
+import type { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
+import { ShardsClient } from '../../base/gen/roundhouse/v1/shards.ts'
 import { aborted, rejectionOf } from './call.ts'
 import type { ClusterIdentity } from './cluster-identity.ts'
 import { Discovery } from './discovery.ts'

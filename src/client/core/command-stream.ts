@@ -4,8 +4,8 @@
  * therefore carry only commands that the node does not forward, and a stream that stops responding is retired.
  */
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js'
-import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { Fifo } from '../../lib/fifo.ts'
+import type { CommandRequest, CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
+import { Fifo } from '../../base/lib/fifo.ts'
 import { type Attempt, brokenOff, type Failure, statusFailure } from './failure.ts'
 
 export type Listener<Response = CommandResponse> = (attempt: Attempt<Response>) => void

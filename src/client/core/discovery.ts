@@ -7,9 +7,9 @@
  * keeps the process alive.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { addressesIn, nextMapWaitMs } from '../../api/next-map.ts'
-import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
-import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
+import { addressesIn, nextMapWaitMs } from '../../base/api/next-map.ts'
+import type { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
+import { ShardsClient } from '../../base/gen/roundhouse/v1/shards.ts'
 import { type Failure, isUnsupported, unreachable } from './failure.ts'
 import type { NodeLink } from './node-link.ts'
 import type { ShardMap } from './shard-map.ts'

@@ -1,4 +1,4 @@
-import type { Sessions } from '../../api/sessions.ts'
+import type { Sessions } from '../../base/api/sessions.ts'
 import type { ClusterIdentity } from './cluster-identity.ts'
 import type { Security } from './tls.ts'
 

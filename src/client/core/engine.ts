@@ -10,11 +10,11 @@
  * election if necessary.
  */
 
-import { guessMs } from '../../api/cluster-time.ts'
-import { isOutsideDatabases } from '../../api/databases.ts'
-import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
-import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { Fifo } from '../../lib/fifo.ts'
+import { guessMs } from '../../base/api/cluster-time.ts'
+import { isOutsideDatabases } from '../../base/api/databases.ts'
+import { type SequenceNumber, Sessions } from '../../base/api/sessions.ts'
+import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
+import { Fifo } from '../../base/lib/fifo.ts'
 import { Aborts } from './aborts.ts'
 import { ByteWindow } from './byte-window.ts'
 import {

@@ -3,9 +3,9 @@
  * call was interrupted at an unknown point.
  */
 import { type ServiceError, status } from '@grpc/grpc-js'
-import { isErrorCode, kindOf } from '../../errors.ts'
-import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { errorInfoOf } from '../../net/grpc/error-info.ts'
+import { isErrorCode, kindOf } from '../../base/errors.ts'
+import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
+import { errorInfoOf } from '../../base/net/grpc/error-info.ts'
 import type { CallErrorCode } from './call-error.ts'
 
 export interface Failure {

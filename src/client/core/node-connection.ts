@@ -11,10 +11,10 @@ import {
   type Metadata,
   type ServiceError,
 } from '@grpc/grpc-js'
-import { clusterHeader } from '../../api/cluster-header.ts'
-import { headerInterceptor } from '../../net/grpc/call-header.ts'
-import { HandshakeLimit } from '../../net/grpc/handshake-limit.ts'
-import { proxyOptionFor } from '../../net/no-proxy.ts'
+import { clusterHeader } from '../../base/api/cluster-header.ts'
+import { headerInterceptor } from '../../base/net/grpc/call-header.ts'
+import { HandshakeLimit } from '../../base/net/grpc/handshake-limit.ts'
+import { proxyOptionFor } from '../../base/net/no-proxy.ts'
 import { SocketRefs } from './socket-refs.ts'
 import type { Security } from './tls.ts'
 

@@ -13,8 +13,8 @@ import {
   ClusterNodeClient,
   CommandRequest,
   type CommandResponse,
-} from '../../gen/clusterpb/cluster.ts'
-import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
+} from '../../base/gen/clusterpb/cluster.ts'
+import { ShardsClient } from '../../base/gen/roundhouse/v1/shards.ts'
 import { AtomicStreams, failureIn } from './atomic-streams.ts'
 import { ClusterIdentity } from './cluster-identity.ts'
 import { CommandStream, type Listener } from './command-stream.ts'

@@ -3,7 +3,7 @@
  * omitting an option. An unknown name is an error, because ignoring it could leave a lock without an expiry or a stream
  * without retention.
  */
-import { parseAge, parseSize } from '../../lib/units.ts'
+import { parseAge, parseSize } from '../../base/lib/units.ts'
 import type { Input } from './input.ts'
 
 /** The values that an option accepts. */

@@ -5,8 +5,8 @@
  */
 
 import { Metadata } from '@grpc/grpc-js'
-import { type SequenceNumber, sessionHeader, sessionText } from '../../api/sessions.ts'
-import { featureLevels } from '../../feature-levels.ts'
+import { type SequenceNumber, sessionHeader, sessionText } from '../../base/api/sessions.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import { Aborts } from './aborts.ts'
 import { type AttemptResult, aborted, destroyedError, givenUp } from './call.ts'
 import { CallError } from './call-error.ts'

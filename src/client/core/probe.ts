@@ -3,9 +3,9 @@
  * find out whether the port is wrong, the name is unknown, or only one side uses TLS.
  */
 import { connect } from 'node:net'
-import { splitAddress } from '../../net/address.ts'
-import type { Certificates } from '../../net/tls/certificates.ts'
-import { tlsProblem } from '../../net/tls/problem.ts'
+import { splitAddress } from '../../base/net/address.ts'
+import type { Certificates } from '../../base/net/tls/certificates.ts'
+import { tlsProblem } from '../../base/net/tls/problem.ts'
 
 const probeMsMax = 1_000
 

@@ -4,10 +4,10 @@
  * provide, the client learns the leader of each slot from redirects.
  */
 
-import { shardOfDatabase } from '../../api/databases.ts'
-import { addressesIn } from '../../api/next-map.ts'
-import { isShardCount, shardOfSlot, slotCount, slotOf } from '../../api/slot.ts'
-import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
+import { shardOfDatabase } from '../../base/api/databases.ts'
+import { addressesIn } from '../../base/api/next-map.ts'
+import { isShardCount, shardOfSlot, slotCount, slotOf } from '../../base/api/slot.ts'
+import type { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 
 interface Member {
   readonly nodeId: string

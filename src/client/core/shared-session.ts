@@ -19,7 +19,7 @@
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
-import { type SequenceNumber, Sessions, sessionId } from '../../api/sessions.ts'
+import { type SequenceNumber, Sessions, sessionId } from '../../base/api/sessions.ts'
 
 const periodMs = 30 * 60_000
 /** Calls with a longer timeout get their own session. */

@@ -3,7 +3,7 @@
  * and has no option against that, so the channel gets credentials that intercept the references of its sockets.
  */
 import { Socket } from 'node:net'
-import { type Connect, ConnectorCredentials } from '../../net/grpc/connector-credentials.ts'
+import { type Connect, ConnectorCredentials } from '../../base/net/grpc/connector-credentials.ts'
 
 export class SocketRefs extends ConnectorCredentials {
   /** The number of sockets that the channel has connected. */

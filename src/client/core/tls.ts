@@ -1,8 +1,8 @@
 /** The client's TLS certificates, from files or from PEM in memory, and its credentials. */
 import { createSecureContext } from 'node:tls'
 import { type ChannelCredentials, credentials } from '@grpc/grpc-js'
-import { type Certificates, loadCertificates } from '../../net/tls/certificates.ts'
-import { TlsChannelCredentials } from '../../net/tls/channel.ts'
+import { type Certificates, loadCertificates } from '../../base/net/tls/certificates.ts'
+import { TlsChannelCredentials } from '../../base/net/tls/channel.ts'
 
 export interface TlsOptions {
   /** The CA of the nodes, as a path or as PEM. The default is the certificate authorities that Node.js trusts. */

@@ -1,5 +1,5 @@
 /** Writes geo objects in the file formats that file.ts reads. */
-import { jsonOf } from '../../api/json/bytes.ts'
+import { jsonOf } from '../../base/api/json/bytes.ts'
 import type { GeoObject } from './types.ts'
 
 export const geoFormats = ['csv', 'geojson', 'jsonl'] as const

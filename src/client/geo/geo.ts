@@ -1,5 +1,5 @@
 /** The geo API, `client.geo`. Positions are stored exactly, and distances are in meters. */
-import { textOf } from '../../lib/saved-text.ts'
+import { textOf } from '../../base/lib/saved-text.ts'
 import type { Page, Value } from '../commands/reply.ts'
 import type { Duration, Input } from '../commands/table.ts'
 import { amount, flag, integer, oneOf, optionsOf, text, wordsOf } from '../core/options.ts'

@@ -1,5 +1,5 @@
 /** Reads geo objects from GeoJSON, a JSON array, or JSON lines (including RFC 8142 sequences). */
-import { JsonError, JsonNumber, JsonObject, type JsonValue, parseJson } from '../../api/json/parse.ts'
+import { JsonError, JsonNumber, JsonObject, type JsonValue, parseJson } from '../../base/api/json/parse.ts'
 import {
   columnError,
   findColumns,

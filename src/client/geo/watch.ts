@@ -1,5 +1,5 @@
 /** Watches the geo objects of a namespace as they move, relative to an area. */
-import type { WatchCursor } from '../../api/watch-cursor.ts'
+import type { WatchCursor } from '../../base/api/watch-cursor.ts'
 import type { WatchEvent, Watcher } from '../watch/watch.ts'
 import type { GeoArea, GeoFenceEvent, GeoObject } from './types.ts'
 

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
-import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'

@@ -4,7 +4,7 @@
  * records in between. A member therefore records a start for every partition of the stream before it joins, and the first
  * start that reaches the group's shard holds for all members.
  */
-import { ConsumeRequest, From, LogClient } from '../../gen/log/v1/log.ts'
+import { ConsumeRequest, From, LogClient } from '../../base/gen/log/v1/log.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'

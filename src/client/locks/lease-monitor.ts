@@ -2,7 +2,7 @@
  * Waits for a lease to end. A watch reports a release at once, but it reports an expiry only after the next sweep. So the
  * monitor also reads the remaining time and sets its own timer. Both are hints: the caller always checks the key itself.
  */
-import { isTransient } from '../../errors.ts'
+import { isTransient } from '../../base/errors.ts'
 import { decodeBytes } from '../commands/reply.ts'
 import { Aborts } from '../core/aborts.ts'
 import { rejectionOf } from '../core/call.ts'

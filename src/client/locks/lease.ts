@@ -10,7 +10,7 @@
  * earlier holders.
  */
 import { randomBytes } from 'node:crypto'
-import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'
 

@@ -5,10 +5,10 @@
  * losing the wait cannot lose an element, and a retried pop returns the element that its first attempt removed. The signal
  * does not apply to the pop: once it is sent, the caller gets its result.
  */
-import { isBlockingPop, type PlainPop, parseBlockingPop } from '../../api/pubsub/blocking-pops.ts'
-import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
-import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { WaitForElementRequest_Type } from '../../gen/roundhouse/v1/pubsub.ts'
+import { isBlockingPop, type PlainPop, parseBlockingPop } from '../../base/api/pubsub/blocking-pops.ts'
+import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
+import { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
+import { WaitForElementRequest_Type } from '../../base/gen/roundhouse/v1/pubsub.ts'
 import { aborted, type CallSpec, type EngineReply, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'

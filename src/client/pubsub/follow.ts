@@ -1,6 +1,6 @@
 /** A streaming call of the PubSub service that moves to another node when its node fails or stops responding. */
 import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js'
-import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
+import { keepAliveMs } from '../../base/api/pubsub/keep-alive.ts'
 import { Aborts } from '../core/aborts.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'

@@ -1,5 +1,5 @@
 /** The client's methods for channels and blocking pops. `Client` inherits them. */
-import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { type Decode, readReply, readValue, type ScoredMember } from '../commands/reply.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Duration, type Input, toBytes } from '../core/input.ts'

@@ -2,8 +2,8 @@
  * Publishes messages at most once. Each channel has one request in flight, which keeps its messages in order and batches those
  * that are published meanwhile. A request is retried only if it certainly did not arrive.
  */
-import { PubSubClient } from '../../gen/roundhouse/v1/pubsub.ts'
-import { Fifo } from '../../lib/fifo.ts'
+import { PubSubClient } from '../../base/gen/roundhouse/v1/pubsub.ts'
+import { Fifo } from '../../base/lib/fifo.ts'
 import { Aborts } from '../core/aborts.ts'
 import { aborted, destroyedError, givenUp } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'

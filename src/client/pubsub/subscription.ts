@@ -1,5 +1,5 @@
 /** `client.subscribe`: an async iterable of published messages that resubscribes on another node after a failure. */
-import { PubSubClient, type SubscribeResponse } from '../../gen/roundhouse/v1/pubsub.ts'
+import { PubSubClient, type SubscribeResponse } from '../../base/gen/roundhouse/v1/pubsub.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'

@@ -1,4 +1,4 @@
-import { PubSubClient, WaitForElementRequest } from '../../gen/roundhouse/v1/pubsub.ts'
+import { PubSubClient, WaitForElementRequest } from '../../base/gen/roundhouse/v1/pubsub.ts'
 import { rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'

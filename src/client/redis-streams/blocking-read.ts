@@ -2,14 +2,14 @@
  * XREAD and XREADGROUP with BLOCK. Like a blocking pop (pubsub/execute.ts), such a call alternates between a plain read
  * and a wait that changes nothing. XREADGROUP therefore runs under the client's session, and a retry delivers nothing twice.
  */
-import { waitMsMax } from '../../api/pubsub/blocking-pops.ts'
+import { waitMsMax } from '../../base/api/pubsub/blocking-pops.ts'
 import {
   isLastEntry,
   type ReadArguments,
   splitRead,
   withoutBlock,
-} from '../../api/redis-streams/read-arguments.ts'
-import { WaitForElementRequest_Type } from '../../gen/roundhouse/v1/pubsub.ts'
+} from '../../base/api/redis-streams/read-arguments.ts'
+import { WaitForElementRequest_Type } from '../../base/gen/roundhouse/v1/pubsub.ts'
 import { aborted, type CallSpec, type EngineReply, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { waitForElement } from '../pubsub/wait.ts'

@@ -1,6 +1,6 @@
 /** Converts the nested replies of the commands on stream keys. IDs and names are always strings. */
-import type { Nested } from '../../gen/clusterpb/cluster.ts'
-import { Nested_Kind } from '../../gen/clusterpb/cluster.ts'
+import type { Nested } from '../../base/gen/clusterpb/cluster.ts'
+import { Nested_Kind } from '../../base/gen/clusterpb/cluster.ts'
 
 type Decode<Data> = (bytes: Buffer) => Data
 

@@ -9,7 +9,7 @@
  * A consumer that follows all partitions also reads those that the stream gains, from their first record.
  */
 
-import { isTransient } from '../../errors.ts'
+import { isTransient } from '../../base/errors.ts'
 import type { Decode } from '../commands/reply.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'

@@ -8,7 +8,7 @@ import {
   From,
   LogClient,
   type Record as ProtoRecord,
-} from '../../gen/log/v1/log.ts'
+} from '../../base/gen/log/v1/log.ts'
 import { rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'

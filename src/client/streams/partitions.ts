@@ -3,9 +3,9 @@
  * recreated with another number of them, so entries are refreshed periodically.
  */
 import xxhash from 'xxhash-wasm'
-import { tagOfSlot } from '../../api/slot.ts'
-import { type Partitioning, parsePartitioner, partitionOfKey } from '../../api/streams/partitioner.ts'
-import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { tagOfSlot } from '../../base/api/slot.ts'
+import { type Partitioning, parsePartitioner, partitionOfKey } from '../../base/api/streams/partitioner.ts'
+import { type Stream, StreamsClient } from '../../base/gen/roundhouse/v1/streams.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'

@@ -7,14 +7,14 @@
  * A unit is the records of one call for one partition, and is appended atomically. A rejected batch is sent again unit
  * by unit, so that the invalid records of one call do not fail another call.
  */
-import type { Partitioning } from '../../api/streams/partitioner.ts'
+import type { Partitioning } from '../../base/api/streams/partitioner.ts'
 import {
   LogClient,
   type ProduceRequest,
   type ProduceResponse,
   type Record as ProtoRecord,
-} from '../../gen/log/v1/log.ts'
-import { groupBy } from '../../lib/lists.ts'
+} from '../../base/gen/log/v1/log.ts'
+import { groupBy } from '../../base/lib/lists.ts'
 import { Aborts } from '../core/aborts.ts'
 import { type AttemptResult, aborted, carriedBy, destroyedError, givenUp, lateFailure } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'

@@ -1,5 +1,5 @@
 /** Converts records between the forms that callers use and the form that is sent. */
-import type { Record as ProtoRecord } from '../../gen/log/v1/log.ts'
+import type { Record as ProtoRecord } from '../../base/gen/log/v1/log.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
 import { toBytes } from '../core/input.ts'

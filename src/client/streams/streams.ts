@@ -1,16 +1,16 @@
 /** `client.streams`: manages the catalog of streams. */
-import { type Compression, compressionField, compressions } from '../../api/streams/compression.ts'
+import { type Compression, compressionField, compressions } from '../../base/api/streams/compression.ts'
 import {
   type Partitioner,
   parsePartitioner,
   partitionerField,
   partitioners,
-} from '../../api/streams/partitioner.ts'
+} from '../../base/api/streams/partitioner.ts'
 import {
   type StreamPartition as ProtoPartition,
   type Stream as ProtoStream,
   StreamsClient,
-} from '../../gen/roundhouse/v1/streams.ts'
+} from '../../base/gen/roundhouse/v1/streams.ts'
 import type { Duration } from '../commands/table.ts'
 import { rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'

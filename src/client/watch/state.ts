@@ -4,8 +4,8 @@
  * sent again.
  */
 
-import type { WatchCursor } from '../../api/watch-cursor.ts'
-import { type WatchChange, WatchChange_Kind, type WatchResponse } from '../../gen/roundhouse/v1/watch.ts'
+import type { WatchCursor } from '../../base/api/watch-cursor.ts'
+import { type WatchChange, WatchChange_Kind, type WatchResponse } from '../../base/gen/roundhouse/v1/watch.ts'
 
 export type ChangeKind = 'set' | 'delete' | 'expire'
 

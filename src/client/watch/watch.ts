@@ -9,8 +9,8 @@
  */
 
 import type { ServiceError } from '@grpc/grpc-js'
-import { parseCursor, type WatchCursor } from '../../api/watch-cursor.ts'
-import { WatchClient, WatchRequest, type WatchResponse } from '../../gen/roundhouse/v1/watch.ts'
+import { parseCursor, type WatchCursor } from '../../base/api/watch-cursor.ts'
+import { WatchClient, WatchRequest, type WatchResponse } from '../../base/gen/roundhouse/v1/watch.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
 import { aborted, rejectionOf } from '../core/call.ts'

@@ -1,10 +1,11 @@
 /** What the main thread and a script thread exchange. */
-import type { Effects, Job, LongJob, ReadJob } from '../../commands/effects/job.ts'
-import type { KnownPositions } from '../../commands/scripts/cursors.ts'
-import type { FactsOf } from '../../errors.ts'
-import { ByteReader } from '../../lib/byte-reader.ts'
-import { ByteWriter } from '../../lib/byte-writer.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+
+import type { FactsOf } from '../../base/errors.ts'
+import { ByteReader } from '../../base/lib/byte-reader.ts'
+import { ByteWriter } from '../../base/lib/byte-writer.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Effects, Job, LongJob, ReadJob } from '../../core/commands/effects/job.ts'
+import type { KnownPositions } from '../../core/commands/scripts/cursors.ts'
 import type { ViewSource } from '../../storage/state/lmdb/read-view.ts'
 import type { Environment } from '../../storage/state/lmdb/state-worker-port.ts'
 

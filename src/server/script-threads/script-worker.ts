@@ -2,10 +2,10 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { parentPort, workerData } from 'node:worker_threads'
-import { runLongJob } from '../../commands/effects/long-job.ts'
-import { recentPositions, rememberPositions } from '../../commands/scripts/cursors.ts'
-import { commands } from '../../commands/table.ts'
-import { isError } from '../../errors.ts'
+import { isError } from '../../base/errors.ts'
+import { runLongJob } from '../../core/commands/effects/long-job.ts'
+import { recentPositions, rememberPositions } from '../../core/commands/scripts/cursors.ts'
+import { commands } from '../../core/commands/table.ts'
 import { ViewReader } from '../../storage/state/lmdb/read-view.ts'
 import {
   type RunOutcome,

@@ -1,6 +1,6 @@
 /** Supervises one run in a script thread: it obeys the main thread's stop flag, and keeps the run within its memory. */
 import { getHeapStatistics } from 'node:v8'
-import type { Supervisor } from '../../commands/scripts/supervision.ts'
+import type { Supervisor } from '../../core/commands/scripts/supervision.ts'
 import type { ThreadData } from './messages.ts'
 
 export class Stopped {

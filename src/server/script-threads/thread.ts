@@ -1,8 +1,8 @@
 /** The main thread's handle on one script thread. The thread starts with the first run, and exits when it has been idle. */
 import type { Worker } from 'node:worker_threads'
-import { rememberPositions } from '../../commands/scripts/cursors.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { startThread } from '../../lib/thread.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { startThread } from '../../base/lib/thread.ts'
+import { rememberPositions } from '../../core/commands/scripts/cursors.ts'
 import {
   type RunOutcome,
   type ThreadData,

@@ -4,13 +4,13 @@
  *     length u32, little-endian | packed rows (state/row-codec.ts)
  */
 import { crc32 } from '@node-rs/crc32'
-import { RoundhouseError } from '../../errors.ts'
-import { type Image, imageParts, namespaceAt } from '../../keyspace/rows/image.ts'
-import { prefixes, writeNumber } from '../../keyspace/rows/rows.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { crc32Combined, crc32Short } from '../../lib/crc.ts'
-import { disposable } from '../../lib/disposable.ts'
-import type { Disk, File } from '../../log/ports.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { crc32Combined, crc32Short } from '../../base/lib/crc.ts'
+import { disposable } from '../../base/lib/disposable.ts'
+import { type Image, imageParts, namespaceAt } from '../../core/keyspace/rows/image.ts'
+import { prefixes, writeNumber } from '../../core/keyspace/rows/rows.ts'
+import type { Disk, File } from '../log/ports.ts'
 import { bufferOf, headBytes } from '../state/row-codec.ts'
 
 const lengthBytes = 4

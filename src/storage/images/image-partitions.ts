@@ -1,8 +1,14 @@
 /** The partitions of an image of that kind (keyspace/streams/partition-loads.ts). */
 
-import { RoundhouseError } from '../../errors.ts'
-import { imageParts, type LogsLoad } from '../../keyspace/rows/image.ts'
-import { type ImagePartition, imagePartitionOf, withFile } from '../../keyspace/streams/partition-loads.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import { type Bytes, equalBytes } from '../../base/lib/bytes.ts'
+import type { Part } from '../../base/transfer/parts.ts'
+import { imageParts, type LogsLoad } from '../../core/keyspace/rows/image.ts'
+import {
+  type ImagePartition,
+  imagePartitionOf,
+  withFile,
+} from '../../core/keyspace/streams/partition-loads.ts'
 import {
   decodePartition,
   encodePartition,
@@ -10,9 +16,7 @@ import {
   partitionIdOf,
   partitionLog,
   partitionRow,
-} from '../../keyspace/streams/partitions.ts'
-import { type Bytes, equalBytes } from '../../lib/bytes.ts'
-import type { Part } from '../../transfer/parts.ts'
+} from '../../core/keyspace/streams/partitions.ts'
 import { isNoSpace } from '../no-space.ts'
 import { parseRecordPartName, type RecordLogs } from '../records/record-logs.ts'
 import { checkedLogs, damagedImage } from './image-blocks.ts'

@@ -1,7 +1,10 @@
 import { crc32 } from '@node-rs/crc32'
-import { RoundhouseError } from '../../errors.ts'
-import { featureLevels } from '../../feature-levels.ts'
-import { databaseMax } from '../../keyspace/rows/database-rows.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { crc32Combined, rowChecksum } from '../../base/lib/crc.ts'
+import type { ImageStore, ImageUpload } from '../../cluster/shard/ports.ts'
+import { databaseMax } from '../../core/keyspace/rows/database-rows.ts'
 import {
   addToDigest,
   databaseAt,
@@ -11,13 +14,10 @@ import {
   isGenerationCode,
   isImageRow,
   namespaceAt,
-} from '../../keyspace/rows/image.ts'
-import { generationAt, hasRowsAt, isPackedAt, prefixes, readNumber } from '../../keyspace/rows/rows.ts'
-import { soundHeader } from '../../keyspace/rows/sound-header.ts'
-import { decodePartition, partitionIdOf } from '../../keyspace/streams/partitions.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { crc32Combined, rowChecksum } from '../../lib/crc.ts'
-import type { ImageStore, ImageUpload } from '../../shard/ports.ts'
+} from '../../core/keyspace/rows/image.ts'
+import { generationAt, hasRowsAt, isPackedAt, prefixes, readNumber } from '../../core/keyspace/rows/rows.ts'
+import { soundHeader } from '../../core/keyspace/rows/sound-header.ts'
+import { decodePartition, partitionIdOf } from '../../core/keyspace/streams/partitions.ts'
 import { parseRecordPartName } from '../records/record-logs.ts'
 import { bufferOf, headBytes, keyBytesMax, packedChecksum, unpackRows } from '../state/row-codec.ts'
 import { blockHead, headerBytesMin } from './image-blocks.ts'

@@ -21,11 +21,11 @@
  * stores it as `previousCrc`. Each byte is checksummed once. Checksums are seeded with the segment's incarnation, so
  * stale bytes in a recycled file fail the check.
  */
-import { assert } from '../../lib/assert.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { crc32, crc32OfView } from '../../lib/crc.ts'
-import { indexIn, shortList } from '../../lib/short-list.ts'
-import type { Entry, HardState } from '../../raft/types.ts'
+import { assert } from '../../base/lib/assert.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { crc32, crc32OfView } from '../../base/lib/crc.ts'
+import { indexIn, shortList } from '../../base/lib/short-list.ts'
+import type { Entry, HardState } from '../../core/raft/types.ts'
 
 export const frameAlignment = 512
 /** The unit in which file systems and disks lose data. */

@@ -3,7 +3,7 @@
  * part of one batch. It is evicted when its replica releases it, or oldest first when the cache is over its limit.
  * Blocks that are not yet on disk are never evicted for space, because the cache has the only readable copy.
  */
-import type { Entry } from '../../raft/types.ts'
+import type { Entry } from '../../core/raft/types.ts'
 
 /** The memory overhead per entry: the object and its array slot. */
 const entryOverheadBytes = 96

@@ -3,7 +3,7 @@
  * compacted yet, the few remaining entries are rewritten as `copy` records and the segment is freed. Copies only
  * restate existing entries, so they never truncate the log on replay.
  */
-import type { Entry } from '../../raft/types.ts'
+import type { Entry } from '../../core/raft/types.ts'
 import type { FrameRecord } from './frame.ts'
 import type { SegmentReferences } from './journal-index.ts'
 import { segmentKey } from './journal-index.ts'

@@ -4,7 +4,7 @@
  * A *hole* is an entry that is known to exist but is unreadable: its frame is corrupt, or replay has not reached its
  * copy yet. A dropped or overwritten entry releases its segment, and a segment without references can be freed.
  */
-import { BrokenInvariant } from '../../lib/assert.ts'
+import { BrokenInvariant } from '../../base/lib/assert.ts'
 
 const holeKey = 0
 const keyLimit = 2 ** 24

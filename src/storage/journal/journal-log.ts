@@ -9,9 +9,9 @@
  * - the hard state, which it replaces;
  * - the configuration, if its sequence number shows that none is missing.
  */
-import { assert } from '../../lib/assert.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Entry, HardState } from '../../raft/types.ts'
+import { assert } from '../../base/lib/assert.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Entry, HardState } from '../../core/raft/types.ts'
 import {
   type DirectoryRow,
   type FrameRecord,

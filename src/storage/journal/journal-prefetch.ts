@@ -2,7 +2,7 @@
  * Loads old entries into the page cache before a leader sends them to a follower that is behind. A replica's entries lie
  * between those of all others, which that follower needs too, so whole regions of a segment are loaded.
  */
-import type { LoadFile } from '../../system/page-cache.ts'
+import type { LoadFile } from '../../base/system/page-cache.ts'
 import { segmentKey } from './journal-index.ts'
 import type { ReplicaLog } from './journal-log.ts'
 import type { SegmentFiles } from './journal-segments.ts'

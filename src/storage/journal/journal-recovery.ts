@@ -5,7 +5,7 @@
  * invalid, it is a torn write and is discarded. Any other invalid frame is corruption, which is reported and never
  * discarded. A seal follows the last data frame in a later page (`journal-seals.ts`), so that it is no longer the last.
  */
-import type { File } from '../../log/ports.ts'
+import type { File } from '../log/ports.ts'
 import {
   align,
   type DirectoryRow,

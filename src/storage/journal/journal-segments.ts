@@ -7,9 +7,9 @@
  *
  * File sizes double up to a maximum, so that a node with little data uses little space.
  */
-import { emptyBytes } from '../../lib/bytes.ts'
-import type { Disk, File } from '../../log/ports.ts'
-import { zeroFill } from '../../log/store.ts'
+import { emptyBytes } from '../../base/lib/bytes.ts'
+import type { Disk, File } from '../log/ports.ts'
+import { zeroFill } from '../log/store.ts'
 import { isNoSpace } from '../no-space.ts'
 import { align, frameAlignment } from './frame.ts'
 

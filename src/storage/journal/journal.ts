@@ -12,17 +12,17 @@
  */
 
 import { setImmediate } from 'node:timers/promises'
-import { isError, RoundhouseError } from '../../errors.ts'
-import { assert, BrokenInvariant } from '../../lib/assert.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { Durations } from '../../lib/durations.ts'
-import type { Random } from '../../lib/prng.ts'
-import { shortList } from '../../lib/short-list.ts'
-import type { Disk } from '../../log/ports.ts'
-import type { Entry } from '../../raft/types.ts'
-import type { JournalRecord, ReplicaRecovery } from '../../shard/ports.ts'
-import type { LoadFile } from '../../system/page-cache.ts'
+import { isError, RoundhouseError } from '../../base/errors.ts'
+import { assert, BrokenInvariant } from '../../base/lib/assert.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { Durations } from '../../base/lib/durations.ts'
+import type { Random } from '../../base/lib/prng.ts'
+import { shortList } from '../../base/lib/short-list.ts'
+import type { LoadFile } from '../../base/system/page-cache.ts'
+import type { JournalRecord, ReplicaRecovery } from '../../cluster/shard/ports.ts'
+import type { Entry } from '../../core/raft/types.ts'
+import type { Disk } from '../log/ports.ts'
 import { isNoSpace } from '../no-space.ts'
 import {
   encodeFrame,

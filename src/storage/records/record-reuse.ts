@@ -5,11 +5,11 @@
  * (log/store.ts). Given its header, however, a file is a function of its records. The receiver therefore downloads the header
  * and appends its own records to it. Nothing here is trusted, since the result must match the sender's checksum of the file.
  */
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Disk } from '../../log/ports.ts'
-import { overheadBytes, RecordBlock } from '../../log/record-block.ts'
-import { baseOffsetOf } from '../../log/segment-context.ts'
-import { Store, type StoreLocation, storeHeaderBytes } from '../../log/store.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Disk } from '../log/ports.ts'
+import { overheadBytes, RecordBlock } from '../log/record-block.ts'
+import { baseOffsetOf } from '../log/segment-context.ts'
+import { Store, type StoreLocation, storeHeaderBytes } from '../log/store.ts'
 
 export interface RecordSource {
   readonly path: string

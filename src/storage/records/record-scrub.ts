@@ -1,15 +1,15 @@
-import { isError, RoundhouseError } from '../../errors.ts'
+import { isError, RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
 import {
   decodePartition,
   logStart,
   type Partition,
   partitionIdOf,
   partitionLog,
-} from '../../keyspace/streams/partitions.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Disk } from '../../log/ports.ts'
-import { baseOffsetOf, segmentName, storeSuffix } from '../../log/segment-context.ts'
-import { Store, storeHeaderBytes } from '../../log/store.ts'
+} from '../../core/keyspace/streams/partitions.ts'
+import type { Disk } from '../log/ports.ts'
+import { baseOffsetOf, segmentName, storeSuffix } from '../log/segment-context.ts'
+import { Store, storeHeaderBytes } from '../log/store.ts'
 
 /**
  * Verifies every record that a checkpointed partition row references, and returns the number of bytes read. It writes

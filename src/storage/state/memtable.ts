@@ -6,12 +6,12 @@
  * read, so sweeping the expiry index does not slow down writes to other namespaces.
  */
 import { randomInt } from 'node:crypto'
-import { Cursor, noRows, Row } from '../../keyspace/rows/cursor.ts'
-import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
-import { type Lots, layeredLots } from '../../keyspace/rows/lots.ts'
-import { BrokenInvariant } from '../../lib/assert.ts'
-import { type Bytes, copyBytes, latin1Of, writeLatin1 } from '../../lib/bytes.ts'
-import { reserve, transient, transientCopy } from '../../lib/transient.ts'
+import { BrokenInvariant } from '../../base/lib/assert.ts'
+import { type Bytes, copyBytes, latin1Of, writeLatin1 } from '../../base/lib/bytes.ts'
+import { reserve, transient, transientCopy } from '../../base/lib/transient.ts'
+import { Cursor, noRows, Row } from '../../core/keyspace/rows/cursor.ts'
+import { bytesOf, type RowValue } from '../../core/keyspace/rows/long-row.ts'
+import { type Lots, layeredLots } from '../../core/keyspace/rows/lots.ts'
 import { endOfNamespace, namespaceOf } from './namespaces.ts'
 import { keyBytesMax, unpackRows } from './row-codec.ts'
 import { RowMemory } from './row-memory.ts'

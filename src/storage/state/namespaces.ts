@@ -2,8 +2,8 @@
  * Groups row keys by their kind: the first character and, in a database other than 0, the two that follow it
  * (keyspace/rows/database-rows.ts). Namespaces are contiguous, and their numbers are in the order of their keys.
  */
-import { databasePrefixLength } from '../../keyspace/rows/database-rows.ts'
-import { endOf, prefixes } from '../../keyspace/rows/rows.ts'
+import { databasePrefixLength } from '../../core/keyspace/rows/database-rows.ts'
+import { endOf, prefixes } from '../../core/keyspace/rows/rows.ts'
 
 const databaseCode = prefixes.database.charCodeAt(0)
 

@@ -1,5 +1,5 @@
-import type { Bytes } from '../../lib/bytes.ts'
-import { crc32OfView, rowChecksum } from '../../lib/crc.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { crc32OfView, rowChecksum } from '../../base/lib/crc.ts'
 
 /**
  * The encoding, checksums and digest of rows.

@@ -10,10 +10,11 @@
  *
  * Invariant: no view of `bytes` leaves the memtable, because a write may change or free them. Readers get copies.
  */
-import { bytesOf, LongRow, type RowValue } from '../../keyspace/rows/long-row.ts'
-import { assert } from '../../lib/assert.ts'
-import { type Bytes, compareRanges, copyBytes, emptyBytes, withoutExcess } from '../../lib/bytes.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
+
+import { assert } from '../../base/lib/assert.ts'
+import { type Bytes, compareRanges, copyBytes, emptyBytes, withoutExcess } from '../../base/lib/bytes.ts'
+import { disposable, dispose } from '../../base/lib/disposable.ts'
+import { bytesOf, LongRow, type RowValue } from '../../core/keyspace/rows/long-row.ts'
 import { checksumBytes, headBytes, tombstone } from './row-codec.ts'
 
 /** A longer value is kept as it is given, because reads could not afford to copy it. */

@@ -5,7 +5,6 @@
  * memory, and return nothing.
  */
 import type { DatabaseOptions } from 'lmdb'
-import { Cursor, Row } from '../../keyspace/rows/cursor.ts'
 import {
   type Bytes,
   copyWords,
@@ -14,8 +13,9 @@ import {
   viewOf,
   wordsBytesMax,
   writeLatin1,
-} from '../../lib/bytes.ts'
-import { reserve, transient } from '../../lib/transient.ts'
+} from '../../base/lib/bytes.ts'
+import { reserve, transient } from '../../base/lib/transient.ts'
+import { Cursor, Row } from '../../core/keyspace/rows/cursor.ts'
 import { corruptRow, type Root, type Rows, rowSalt, rowsName } from './lmdb/lmdb-env.ts'
 import { checksumBytes, keyBytesMax, packedChecksum } from './row-codec.ts'
 

@@ -1,16 +1,7 @@
-import { hasCode, isError, RoundhouseError } from '../../errors.ts'
-import { type Cursor, merged, noRows } from '../../keyspace/rows/cursor.ts'
-import type { AwaitedLoad, Image, ImageLoad } from '../../keyspace/rows/image.ts'
-import { allRows } from '../../keyspace/rows/image.ts'
-import { bytesOf, type LongRow, type RowValue } from '../../keyspace/rows/long-row.ts'
-import { type Lots, noLots } from '../../keyspace/rows/lots.ts'
-import { type BlockCounts, rankLimits } from '../../keyspace/rows/ranks.ts'
-import type { RecordStore } from '../../keyspace/rows/row-store.ts'
-import { encodeHeader, endOf, prefixes } from '../../keyspace/rows/rows.ts'
-import { isPutOnce } from '../../keyspace/sessions.ts'
-import { assert } from '../../lib/assert.ts'
-import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
-import type { Pausable } from '../../lib/pausable.ts'
+import { hasCode, isError, RoundhouseError } from '../../base/errors.ts'
+import { assert } from '../../base/lib/assert.ts'
+import { type Bytes, emptyBytes } from '../../base/lib/bytes.ts'
+import type { Pausable } from '../../base/lib/pausable.ts'
 import type {
   CheckpointMeta,
   ImageStore,
@@ -21,7 +12,16 @@ import type {
   SnapshotManifest,
   StagedSnapshot,
   StateStore,
-} from '../../shard/ports.ts'
+} from '../../cluster/shard/ports.ts'
+import { type Cursor, merged, noRows } from '../../core/keyspace/rows/cursor.ts'
+import type { AwaitedLoad, Image, ImageLoad } from '../../core/keyspace/rows/image.ts'
+import { allRows } from '../../core/keyspace/rows/image.ts'
+import { bytesOf, type LongRow, type RowValue } from '../../core/keyspace/rows/long-row.ts'
+import { type Lots, noLots } from '../../core/keyspace/rows/lots.ts'
+import { type BlockCounts, rankLimits } from '../../core/keyspace/rows/ranks.ts'
+import type { RecordStore } from '../../core/keyspace/rows/row-store.ts'
+import { encodeHeader, endOf, prefixes } from '../../core/keyspace/rows/rows.ts'
+import { isPutOnce } from '../../core/keyspace/sessions.ts'
 import { ImageFiles } from '../images/image-files.ts'
 import { adoptLogs, type PartitionRows } from '../images/image-partitions.ts'
 import {

@@ -1,9 +1,9 @@
 /** The calls that `backup --follow` makes. */
-import { singleShardDatabases } from '../../api/databases.ts'
-import type { Checks } from '../../auth/checks.ts'
-import { adminChange } from '../../auth/operation.ts'
-import { keyObject } from '../../auth/rules/rights.ts'
-import { invalid } from '../../errors.ts'
+import { singleShardDatabases } from '../../base/api/databases.ts'
+import { invalid } from '../../base/errors.ts'
+import type { Checks } from '../auth/checks.ts'
+import { adminChange } from '../auth/operation.ts'
+import { keyObject } from '../auth/rules/rights.ts'
 import { readsAll } from './backup.ts'
 import type { AdminCalls } from './call.ts'
 

@@ -1,14 +1,14 @@
 /** The calls that `backup` and `restore` make. */
 
-import type { Checks } from '../../auth/checks.ts'
-import { usedDatabasesOf } from '../../auth/databases.ts'
-import type { Administrator } from '../../auth/operation.ts'
-import { keyObject, objectOf } from '../../auth/rules/rights.ts'
-import { invalid } from '../../errors.ts'
-import { dispose } from '../../lib/disposable.ts'
-import { metaGroup } from '../../metadata/metadata.ts'
-import { checkedPartitioner } from '../../metadata/streams.ts'
-import type { NodeService } from '../../node/node-service.ts'
+import { invalid } from '../../base/errors.ts'
+import { dispose } from '../../base/lib/disposable.ts'
+import type { NodeService } from '../../cluster/node/node-service.ts'
+import { metaGroup } from '../../core/metadata/metadata.ts'
+import { checkedPartitioner } from '../../core/metadata/streams.ts'
+import type { Checks } from '../auth/checks.ts'
+import { usedDatabasesOf } from '../auth/databases.ts'
+import type { Administrator } from '../auth/operation.ts'
+import { keyObject, objectOf } from '../auth/rules/rights.ts'
 import type { AdminCalls } from './call.ts'
 
 const jobIdMax = 64

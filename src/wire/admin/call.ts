@@ -5,9 +5,10 @@
  * Clients retry every call. One that changes the cluster metadata passes the caller's session on, so that it acts once. Running
  * any other twice must be harmless.
  */
-import type { Operation } from '../../auth/operation.ts'
-import type { AdminService } from '../../gen/roundhouse/v1/admin.ts'
-import type { ClusterStatus } from '../../node/cluster/ports.ts'
+
+import type { AdminService } from '../../base/gen/roundhouse/v1/admin.ts'
+import type { ClusterStatus } from '../../cluster/node/control/ports.ts'
+import type { Operation } from '../auth/operation.ts'
 import type { Parameter } from './parameters.ts'
 
 export interface AdminCall<Request, Response> extends Operation<Request, Response> {

@@ -1,10 +1,15 @@
 /** The calls on the numbered databases and their size limits. */
-import { type DatabaseLimit, databaseCount, evictionPolicies, parseMaxSize } from '../../api/databases.ts'
-import { adminChange } from '../../auth/operation.ts'
-import { checkDatabase } from '../../commands/shared/databases.ts'
-import { invalid } from '../../errors.ts'
-import type { ChangeDatabaseRequest } from '../../gen/roundhouse/v1/admin.ts'
-import { formatSize } from '../../lib/units.ts'
+import {
+  type DatabaseLimit,
+  databaseCount,
+  evictionPolicies,
+  parseMaxSize,
+} from '../../base/api/databases.ts'
+import { invalid } from '../../base/errors.ts'
+import type { ChangeDatabaseRequest } from '../../base/gen/roundhouse/v1/admin.ts'
+import { formatSize } from '../../base/lib/units.ts'
+import { checkDatabase } from '../../core/commands/shared/databases.ts'
+import { adminChange } from '../auth/operation.ts'
 import type { AdminCalls } from './call.ts'
 import { integer, type Parameter, text } from './parameters.ts'
 

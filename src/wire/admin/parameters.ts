@@ -1,6 +1,6 @@
 /** How the text of a query or path parameter becomes a field of a request message. */
-import { parseEventTime } from '../../api/event-log/filters.ts'
-import { parseDuration } from '../../lib/units.ts'
+import { parseEventTime } from '../../base/api/event-log/filters.ts'
+import { parseDuration } from '../../base/lib/units.ts'
 
 export interface Parameter<Value> {
   readonly name: string

@@ -1,11 +1,11 @@
 /** The call that reads the slow log. */
-import { slowLogJson } from '../../api/json/slow-calls.ts'
-import { partsOf, slowCallSorts, slowCallsLimit } from '../../api/slow-calls.ts'
-import type { Operation } from '../../auth/operation.ts'
-import { keyObject, knowsStream, type Rights } from '../../auth/rules/rights.ts'
-import { invalid } from '../../errors.ts'
-import type { SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
-import type { SlowCall, SlowCalls, SlowCallsQuery, Subject } from '../../node/slow-log/ports.ts'
+import { slowLogJson } from '../../base/api/json/slow-calls.ts'
+import { partsOf, slowCallSorts, slowCallsLimit } from '../../base/api/slow-calls.ts'
+import { invalid } from '../../base/errors.ts'
+import type { SlowCall as ProtoCall } from '../../base/gen/roundhouse/v1/admin.ts'
+import type { SlowCall, SlowCalls, SlowCallsQuery, Subject } from '../../cluster/node/slow-log/ports.ts'
+import type { Operation } from '../auth/operation.ts'
+import { keyObject, knowsStream, type Rights } from '../auth/rules/rights.ts'
 import type { AdminCalls } from './call.ts'
 import { integer, microseconds, text, time, timeForms } from './parameters.ts'
 

@@ -1,5 +1,5 @@
 /** Converts the cluster's status to its protobuf messages. */
-import { missingVoters } from '../../api/cluster-readiness.ts'
+import { missingVoters } from '../../base/api/cluster-readiness.ts'
 import type {
   MapResponse,
   StopBlocker as ProtoBlocker,
@@ -8,14 +8,14 @@ import type {
   RebalanceStatus as ProtoRebalance,
   ShardStatus as ProtoShard,
   StatusResponse,
-} from '../../gen/roundhouse/v1/admin.ts'
+} from '../../base/gen/roundhouse/v1/admin.ts'
 import type {
   ClusterStatus,
   NodeStatus,
   RebalanceStatus,
   ShardStatus,
   StopBlocker,
-} from '../../node/cluster/ports.ts'
+} from '../../cluster/node/control/ports.ts'
 
 export function mapMessage(status: ClusterStatus): MapResponse {
   const { clusterId, epoch, shardCount, nodes, shards, timeMs, lagging } = status

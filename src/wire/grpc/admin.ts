@@ -4,10 +4,10 @@ import {
   type ReadCopyResponse,
   type StatsResponse,
   WriteImageRequest,
-} from '../../gen/roundhouse/v1/admin.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
-import { type Decoder, decodeMessage, encodeWith, strictReader } from '../../net/grpc/proto-io.ts'
+} from '../../base/gen/roundhouse/v1/admin.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { disposable, dispose } from '../../base/lib/disposable.ts'
+import { type Decoder, decodeMessage, encodeWith, strictReader } from '../../base/net/grpc/proto-io.ts'
 import { adminCalls } from '../admin/calls.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'

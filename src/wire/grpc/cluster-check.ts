@@ -1,6 +1,6 @@
 /** Rejects calls that are meant for another cluster. A client cannot rule them out, because a proxy may change its target at any time. */
-import { RemoteError } from '../../errors.ts'
-import { requireJoined } from '../../node/require.ts'
+import { RemoteError } from '../../base/errors.ts'
+import { requireJoined } from '../../cluster/node/require.ts'
 
 /** Throws WRONG_CLUSTER or NOT_READY. */
 export type ClusterCheck = (expectedId: string, path: string) => void

@@ -5,11 +5,9 @@
 
 import { setMaxListeners } from 'node:events'
 import { crc32 } from '@node-rs/crc32'
-import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
-import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
-import { type Caller, requireIdentity, requireNode } from '../../auth/caller.ts'
-import type { Principal } from '../../auth/principal.ts'
-import { invalid, RoundhouseError } from '../../errors.ts'
+import { isBlockingPop } from '../../base/api/pubsub/blocking-pops.ts'
+import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
 import {
   AtomicRequest,
   AtomicResponse,
@@ -18,15 +16,17 @@ import {
   CommandResponse,
   HeartbeatRequest,
   HeartbeatResponse,
-} from '../../gen/clusterpb/cluster.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
-import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import type { Respond } from '../../net/grpc/server-call.ts'
-import { factsOf, isExpected, statusOf } from '../../net/grpc/status.ts'
-import type { Call, CallReceiver, CallResult, Session } from '../../node/ports.ts'
-import { CallOrder } from '../../node/routing/call-order.ts'
-import type { Service } from '../../node/service.ts'
-import { Trace } from '../../node/slow-log/trace.ts'
+} from '../../base/gen/clusterpb/cluster.ts'
+import { disposable, dispose } from '../../base/lib/disposable.ts'
+import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import type { Respond } from '../../base/net/grpc/server-call.ts'
+import { factsOf, isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import type { Call, CallReceiver, CallResult, Session } from '../../cluster/node/ports.ts'
+import { CallOrder } from '../../cluster/node/routing/call-order.ts'
+import type { Service } from '../../cluster/node/service.ts'
+import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { type Caller, requireIdentity, requireNode } from '../auth/caller.ts'
+import type { Principal } from '../auth/principal.ts'
 import {
   decodeRequest,
   encodeResponse,
@@ -35,8 +35,8 @@ import {
   readTransfer,
   writeChunk,
   writeErrorResponse,
-} from '../../peer/call-codec.ts'
-import { readMembers, writeMember } from '../../peer/member-codec.ts'
+} from '../peer/call-codec.ts'
+import { readMembers, writeMember } from '../peer/member-codec.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { startCall } from '../shared/start-call.ts'
 import { readAtomic, writeAtomic } from './atomic.ts'

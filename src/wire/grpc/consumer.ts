@@ -1,11 +1,11 @@
 /** One ConsumeStream call: follows a partition as fast as the client reads. */
 
-import type { Bytes } from '../../lib/bytes.ts'
-import { extended } from '../../lib/extended.ts'
-import type { PartitionLocation } from '../../metadata/partition-slots.ts'
-import type { GrpcStatus } from '../../net/grpc/status.ts'
-import { Trace } from '../../node/slow-log/trace.ts'
-import type { StreamService } from '../../node/streams/ports.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { extended } from '../../base/lib/extended.ts'
+import type { GrpcStatus } from '../../base/net/grpc/status.ts'
+import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import type { StreamService } from '../../cluster/node/streams/ports.ts'
+import type { PartitionLocation } from '../../core/metadata/partition-slots.ts'
 import { follow, type Position, startOf } from '../shared/follow.ts'
 import type { Call } from './call.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'

@@ -1,4 +1,4 @@
-import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 
 /** Holds a request while its password is checked. Meanwhile the client can send no more than the stream's window. */
 export class DeferredReceiver implements StreamReceiver {

@@ -4,9 +4,9 @@
  */
 import { createRequire } from 'node:module'
 import type { HealthImplementation } from 'grpc-health-check'
-import { RoundhouseError } from '../../errors.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { statusOf } from '../../net/grpc/status.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { statusOf } from '../../base/net/grpc/status.ts'
 import type { Call } from './call.ts'
 import type { GrpcCalls } from './calls.ts'
 import { libraryServer } from './library-service.ts'

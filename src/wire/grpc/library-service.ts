@@ -1,6 +1,6 @@
 /** Serves the health and reflection libraries, which are written for the server of grpc-js. */
 import { Metadata, type ServiceDefinition, status } from '@grpc/grpc-js'
-import type { GrpcStatus } from '../../net/grpc/status.ts'
+import type { GrpcStatus } from '../../base/net/grpc/status.ts'
 import type { Call, Handler } from './call.ts'
 import type { GrpcCalls } from './calls.ts'
 

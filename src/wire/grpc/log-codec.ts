@@ -4,15 +4,15 @@
  * first and then written into a buffer of the exact size.
  */
 import type { BinaryReader } from '@bufbuild/protobuf/wire'
-import type { ProduceRequest, Record } from '../../gen/log/v1/log.ts'
-import type { RecordHeader } from '../../keyspace/streams/record.ts'
-import { RecordPositions } from '../../keyspace/streams/record-positions.ts'
-import { ByteReader } from '../../lib/byte-reader.ts'
-import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import { varintBytes } from '../../lib/varint.ts'
-import { type Decoder, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import { produceLimits } from '../../node/streams/batch.ts'
-import type { Produced, ProducedRecord } from '../../node/streams/ports.ts'
+import type { ProduceRequest, Record } from '../../base/gen/log/v1/log.ts'
+import { ByteReader } from '../../base/lib/byte-reader.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
+import { varintBytes } from '../../base/lib/varint.ts'
+import { type Decoder, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import { produceLimits } from '../../cluster/node/streams/batch.ts'
+import type { Produced, ProducedRecord } from '../../cluster/node/streams/ports.ts'
+import type { RecordHeader } from '../../core/keyspace/streams/record.ts'
+import { RecordPositions } from '../../core/keyspace/streams/record-positions.ts'
 
 /** A decoded ProduceRequest. */
 export interface ArrivedBatch extends Pick<ProduceRequest, 'stream' | 'session' | 'sequence' | 'ackedBelow'> {

@@ -4,25 +4,25 @@
  */
 
 import { setMaxListeners } from 'node:events'
-import { invalid, RoundhouseError } from '../../errors.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
 import {
   ConsumeRequest,
   From,
   GetServersRequest,
   GetServersResponse,
   LogService,
-} from '../../gen/log/v1/log.ts'
-import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import type { PartitionLocation } from '../../metadata/partition-slots.ts'
-import { defaultStream } from '../../metadata/streams.ts'
-import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import { type GrpcStatus, isExpected, statusOf } from '../../net/grpc/status.ts'
-import { plainCall, type Session } from '../../node/ports.ts'
-import { CallOrder } from '../../node/routing/call-order.ts'
-import type { Service } from '../../node/service.ts'
-import { Trace } from '../../node/slow-log/trace.ts'
-import { type Batch, offsetAt } from '../../node/streams/ports.ts'
-import { callLimits } from '../../peer/call-codec.ts'
+} from '../../base/gen/log/v1/log.ts'
+import { fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
+import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import { type GrpcStatus, isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import { plainCall, type Session } from '../../cluster/node/ports.ts'
+import { CallOrder } from '../../cluster/node/routing/call-order.ts'
+import type { Service } from '../../cluster/node/service.ts'
+import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { type Batch, offsetAt } from '../../cluster/node/streams/ports.ts'
+import type { PartitionLocation } from '../../core/metadata/partition-slots.ts'
+import { defaultStream } from '../../core/metadata/streams.ts'
+import { callLimits } from '../peer/call-codec.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import { type Position, startOf } from '../shared/follow.ts'
 import type { ProtocolOptions } from '../shared/options.ts'

@@ -3,7 +3,7 @@
  * What depends on the message, such as the node that a peer claims to be, is checked by the handler. An
  * administrative call has its need in its definition.
  */
-import type { Need } from '../../auth/principal.ts'
+import type { Need } from '../auth/principal.ts'
 
 const needOfService: ReadonlyMap<string, Need> = new Map([
   ['clusterpb.ClusterNode', 'client'],

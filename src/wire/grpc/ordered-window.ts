@@ -9,9 +9,9 @@
  *
  *   requests in → [ done | running | done | running ] → responses out, from the left, up to the first running one
  */
-import { dispose } from '../../lib/disposable.ts'
-import type { ServerCall } from '../../net/grpc/server-call.ts'
-import type { GrpcStatus } from '../../net/grpc/status.ts'
+import { dispose } from '../../base/lib/disposable.ts'
+import type { ServerCall } from '../../base/net/grpc/server-call.ts'
+import type { GrpcStatus } from '../../base/net/grpc/status.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { Pace } from '../shared/pace.ts'
 

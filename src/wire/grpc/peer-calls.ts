@@ -4,13 +4,13 @@
  * its response.
  */
 
-import type { Outcome } from '../../commands/machine/call-codec.ts'
-import { bytesOfReply } from '../../commands/machine/operations.ts'
-import { RoundhouseError } from '../../errors.ts'
-import { shortList } from '../../lib/short-list.ts'
-import { isExpected, statusOf } from '../../net/grpc/status.ts'
-import type { Call, CallReceiver } from '../../node/ports.ts'
-import { decodeCalls, inFlightCallsMax, PackedWriter } from '../../peer/call-messages.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import { shortList } from '../../base/lib/short-list.ts'
+import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import type { Call, CallReceiver } from '../../cluster/node/ports.ts'
+import type { Outcome } from '../../core/commands/machine/call-codec.ts'
+import { bytesOfReply } from '../../core/commands/machine/operations.ts'
+import { decodeCalls, inFlightCallsMax, PackedWriter } from '../peer/call-messages.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { startCall } from '../shared/start-call.ts'

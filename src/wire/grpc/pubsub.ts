@@ -1,8 +1,8 @@
 /** roundhouse.v1.PubSub: channels, and the waiting half of a blocking pop. */
-import type { PublishedMessage } from '../../api/json/message.ts'
-import { waitMsMax } from '../../api/pubsub/blocking-pops.ts'
-import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
-import { invalid, RoundhouseError } from '../../errors.ts'
+import type { PublishedMessage } from '../../base/api/json/message.ts'
+import { waitMsMax } from '../../base/api/pubsub/blocking-pops.ts'
+import { keepAliveMs } from '../../base/api/pubsub/keep-alive.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
 import {
   PublishRequest,
   PublishResponse,
@@ -12,11 +12,11 @@ import {
   WaitForElementRequest,
   WaitForElementRequest_Type,
   WaitForElementResponse,
-} from '../../gen/roundhouse/v1/pubsub.ts'
-import { encodeMessage } from '../../net/grpc/proto-io.ts'
-import { isExpected, statusOf } from '../../net/grpc/status.ts'
-import { waitForElement } from '../../node/pubsub/commands.ts'
-import { waitForEntry } from '../../node/redis-streams/wait-for-entry.ts'
+} from '../../base/gen/roundhouse/v1/pubsub.ts'
+import { encodeMessage } from '../../base/net/grpc/proto-io.ts'
+import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import { waitForElement } from '../../cluster/node/pubsub/commands.ts'
+import { waitForEntry } from '../../cluster/node/redis-streams/wait-for-entry.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { Subscription } from '../shared/subscription.ts'
 import type { Call, Handlers } from './call.ts'

@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module'
 import { BinaryReader } from '@bufbuild/protobuf/wire'
 import type { ReflectionService } from '@grpc/reflection'
-import { image } from '../../gen/image.ts'
+import { image } from '../../base/gen/image.ts'
 import type { GrpcCalls } from './calls.ts'
 import { libraryServer } from './library-service.ts'
 

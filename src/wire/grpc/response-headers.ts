@@ -1,7 +1,7 @@
 /** The header blocks of gRPC responses. They use no HPACK state, so the same bytes work on every connection. */
 
-import type { GrpcStatus } from '../../net/grpc/status.ts'
-import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
+import type { GrpcStatus } from '../../base/net/grpc/status.ts'
+import { encodeHeaders, type HeaderList } from '../../base/net/http2/hpack.ts'
 
 const responseFields = [':status', '200', 'content-type', 'application/grpc+proto']
 

@@ -3,10 +3,10 @@
  * health, reflection.
  */
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js'
-import { isExpected, statusOf } from '../../net/grpc/status.ts'
-import type { HeaderList } from '../../net/http2/hpack.ts'
-import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
-import { PeerHandlers, peerMethods } from '../../peer/service.ts'
+import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import type { HeaderList } from '../../base/net/http2/hpack.ts'
+import type { Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
+import { PeerHandlers, peerMethods } from '../peer/service.ts'
 import type { Connection, Connections } from '../shared/connections.ts'
 import type { RequestService } from '../shared/http2.ts'
 import type { ProtocolOptions } from '../shared/options.ts'

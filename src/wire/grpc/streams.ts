@@ -1,8 +1,8 @@
 /** roundhouse.v1.Streams: creates, lists, changes and deletes streams. */
 
-import { compressionField } from '../../api/streams/compression.ts'
-import { partitionerField } from '../../api/streams/partitioner.ts'
-import { invalid } from '../../errors.ts'
+import { compressionField } from '../../base/api/streams/compression.ts'
+import { partitionerField } from '../../base/api/streams/partitioner.ts'
+import { invalid } from '../../base/errors.ts'
 import {
   ChangeStreamRequest,
   ChangeStreamResponse,
@@ -20,11 +20,11 @@ import {
   StreamsService,
   TruncateStreamRequest,
   TruncateStreamResponse,
-} from '../../gen/roundhouse/v1/streams.ts'
-import { checkedPartitioner } from '../../metadata/streams.ts'
-import { compressionOf, configsField, withCompression } from '../../metadata/topic-configs.ts'
-import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import type { PartitionStatus, StreamService } from '../../node/streams/ports.ts'
+} from '../../base/gen/roundhouse/v1/streams.ts'
+import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import type { PartitionStatus, StreamService } from '../../cluster/node/streams/ports.ts'
+import { checkedPartitioner } from '../../core/metadata/streams.ts'
+import { compressionOf, configsField, withCompression } from '../../core/metadata/topic-configs.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
 import { producedRecordOf } from './log-codec.ts'

@@ -1,6 +1,6 @@
 /** The errors for bytes that are not a gRPC request. */
-import { invalid, RoundhouseError } from '../../errors.ts'
-import type { Unreadable } from '../../net/grpc/reader.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
+import type { Unreadable } from '../../base/net/grpc/reader.ts'
 
 export function notOneMessage(): RoundhouseError {
   const accepted = 'one gRPC message: a zero byte, a 4-byte length and the payload'

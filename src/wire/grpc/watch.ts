@@ -6,7 +6,7 @@
  * unread messages when a status arrives. Such a client uses the cursor in the status or starts a new watch.
  */
 import { setMaxListeners } from 'node:events'
-import { invalid, isError, RoundhouseError } from '../../errors.ts'
+import { invalid, isError, RoundhouseError } from '../../base/errors.ts'
 import {
   type WatchChange,
   WatchChange_Kind,
@@ -14,12 +14,12 @@ import {
   type WatchCursor,
   WatchRequest,
   WatchResponse,
-} from '../../gen/roundhouse/v1/watch.ts'
-import { fromLatin1 } from '../../lib/bytes.ts'
-import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import { isExpected, statusOf } from '../../net/grpc/status.ts'
-import type { Service } from '../../node/service.ts'
-import type { OpenWatch, WatchOptions, WatchResult } from '../../node/watch/ports.ts'
+} from '../../base/gen/roundhouse/v1/watch.ts'
+import { fromLatin1 } from '../../base/lib/bytes.ts'
+import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import type { Service } from '../../cluster/node/service.ts'
+import type { OpenWatch, WatchOptions, WatchResult } from '../../cluster/node/watch/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Call, Handlers } from './call.ts'
 import { type Arrived, rawMethod } from './method.ts'

@@ -3,8 +3,8 @@
  * closest Node.js ones: the heap size for total allocations, and calls in flight for goroutines.
  */
 
-import type { NodeStatus } from '../../node/cluster/ports.ts'
-import type { NodeService } from '../../node/node-service.ts'
+import type { NodeStatus } from '../../cluster/node/control/ports.ts'
+import type { NodeService } from '../../cluster/node/node-service.ts'
 import { json } from './exchange.ts'
 import type { Route } from './service.ts'
 

@@ -1,8 +1,8 @@
 /** Serves the administrative calls (admin/call.ts) that have routes. */
-import { snakeJson } from '../../api/json/snake.ts'
-import { invalid } from '../../errors.ts'
-import { AdminService } from '../../gen/roundhouse/v1/admin.ts'
-import type { Clock } from '../../lib/clock.ts'
+import { snakeJson } from '../../base/api/json/snake.ts'
+import { invalid } from '../../base/errors.ts'
+import { AdminService } from '../../base/gen/roundhouse/v1/admin.ts'
+import type { Clock } from '../../base/lib/clock.ts'
 import { adminCalls } from '../admin/calls.ts'
 import type { Parameter } from '../admin/parameters.ts'
 import { json } from './exchange.ts'

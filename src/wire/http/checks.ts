@@ -3,8 +3,8 @@
  * would fix nothing else. A node is ready if it has joined and can serve, even if other nodes are down: a lost quorum
  * must not take all nodes out of service at once. One whose credentials the others reject is not ready.
  */
-import { missingVoters } from '../../api/cluster-readiness.ts'
-import { stopText } from '../../api/health/lag.ts'
+import { missingVoters } from '../../base/api/cluster-readiness.ts'
+import { stopText } from '../../base/api/health/lag.ts'
 import { blockerMessage, statusMessage } from '../admin/status-messages.ts'
 import { isLoopback } from '../shared/advertised.ts'
 import type { NodeView, ProtocolOptions } from '../shared/options.ts'

@@ -2,9 +2,9 @@
  * Server-sent events (`text/event-stream`). The event ID is the stream's cursor, and a reconnecting client sends the
  * last one in `Last-Event-ID` to resume. Nothing is lost, but events after that ID may be delivered twice.
  */
-import { toUtf8 } from '../../lib/bytes.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { factsOf } from '../../net/grpc/status.ts'
+import { toUtf8 } from '../../base/lib/bytes.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { factsOf } from '../../base/net/grpc/status.ts'
 import type { HttpRequest, HttpResponse, IncomingRequest, ResponseSink } from './exchange.ts'
 
 const eventLimits = {

@@ -1,7 +1,7 @@
 /** The request and response types that routes use, independent of the HTTP version. */
-import { jsonText } from '../../api/json/text.ts'
-import type { Principal } from '../../auth/principal.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { jsonText } from '../../base/api/json/text.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Principal } from '../auth/principal.ts'
 import type { Connection } from '../shared/connections.ts'
 
 /** A request whose caller has been authorized for its route. */

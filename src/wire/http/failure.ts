@@ -2,8 +2,8 @@
  * Converts errors to responses. The kind determines the status. The code and facts are in the body, so clients need not
  * match on text.
  */
-import { type ErrorCode, type ErrorKind, RoundhouseError } from '../../errors.ts'
-import { factsOf } from '../../net/grpc/status.ts'
+import { type ErrorCode, type ErrorKind, RoundhouseError } from '../../base/errors.ts'
+import { factsOf } from '../../base/net/grpc/status.ts'
 import { type HttpResponse, json } from './exchange.ts'
 
 const statusOfKind = {

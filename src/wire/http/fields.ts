@@ -1,6 +1,6 @@
 /** Rejects parts of a request that no route reads, if ignoring them could silently change the request's effect. */
-import { invalid, type RoundhouseError } from '../../errors.ts'
-import { nearest } from '../../lib/nearest.ts'
+import { invalid, type RoundhouseError } from '../../base/errors.ts'
+import { nearest } from '../../base/lib/nearest.ts'
 import type { IncomingRequest } from './exchange.ts'
 
 const nameCharsMax = 100

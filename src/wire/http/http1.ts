@@ -1,7 +1,7 @@
 /** HTTP/1.1, implemented by node:http on connections that the listener hands over. */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
-import { invalid, RoundhouseError } from '../../errors.ts'
-import { toLatin1 } from '../../lib/bytes.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { toLatin1 } from '../../base/lib/bytes.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { Protocol, Session } from '../shared/listener.ts'
 import { Abandonment } from './abandonment.ts'

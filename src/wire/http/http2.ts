@@ -2,10 +2,10 @@
  * Serves the HTTP routes over HTTP/2, which browsers, curl and Prometheus negotiate with TLS. They share connections
  * with gRPC and receive every request that gRPC does not claim.
  */
-import { invalid, RoundhouseError } from '../../errors.ts'
-import { errorCodes } from '../../net/http2/frame.ts'
-import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
-import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { errorCodes } from '../../base/net/http2/frame.ts'
+import { encodeHeaders, type HeaderList } from '../../base/net/http2/hpack.ts'
+import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
 import { Abandonment } from './abandonment.ts'

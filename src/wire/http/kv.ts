@@ -1,11 +1,11 @@
 /** `/kv/KEY`: raw values, with the key's revision as the ETag. */
 
-import type { Operation } from '../../commands/machine/envelope.ts'
-import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
-import { hasCode, invalid } from '../../errors.ts'
-import { largeLimits } from '../../keyspace/limits.ts'
-import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
-import type { CallResult } from '../../node/ports.ts'
+import { hasCode, invalid } from '../../base/errors.ts'
+import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
+import type { CallResult } from '../../cluster/node/ports.ts'
+import type { Operation } from '../../core/commands/machine/envelope.ts'
+import { atomicArgs, repliesOf } from '../../core/commands/server/atomic.ts'
+import { largeLimits } from '../../core/keyspace/limits.ts'
 import type { HttpRequest, HttpResponse } from './exchange.ts'
 import { errorResponse } from './failure.ts'
 import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } from './preconditions.ts'

@@ -2,7 +2,7 @@
  * Conditional requests (RFC 9110, section 13). Keys have entity tags; no resource has a modification date or supports ranges,
  * so If-Modified-Since, If-Unmodified-Since and If-Range are ignored, as sections 13.1.3 to 13.1.5 require.
  */
-import { invalid } from '../../errors.ts'
+import { invalid } from '../../base/errors.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { errorResponse } from './failure.ts'
 

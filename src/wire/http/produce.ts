@@ -3,13 +3,19 @@
  * sent once all records are durable. Each partition gets its own entry; if one fails, the response lists those that
  * succeeded.
  */
-import { type GivenRecord, NoRecord, recordFields, recordForm, recordOfJson } from '../../api/json/record.ts'
-import { invalid } from '../../errors.ts'
-import { groupBy } from '../../lib/lists.ts'
-import { isBlank } from '../../lib/saved-text.ts'
-import type { Session } from '../../node/ports.ts'
-import { packBatch, produceLimits } from '../../node/streams/batch.ts'
-import type { Produced, StreamService } from '../../node/streams/ports.ts'
+import {
+  type GivenRecord,
+  NoRecord,
+  recordFields,
+  recordForm,
+  recordOfJson,
+} from '../../base/api/json/record.ts'
+import { invalid } from '../../base/errors.ts'
+import { groupBy } from '../../base/lib/lists.ts'
+import { isBlank } from '../../base/lib/saved-text.ts'
+import type { Session } from '../../cluster/node/ports.ts'
+import { packBatch, produceLimits } from '../../cluster/node/streams/batch.ts'
+import type { Produced, StreamService } from '../../cluster/node/streams/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'

@@ -3,11 +3,11 @@
  * reads one. Without a body, `GET /` returns the web UI to browsers and the list of routes to other clients.
  */
 
-import { bytesOfBase64 } from '../../api/json/bytes.ts'
-import { invalid, RoundhouseError } from '../../errors.ts'
-import { decodeStored } from '../../keyspace/streams/record.ts'
-import { defaultStream } from '../../metadata/streams.ts'
-import { offsetAt } from '../../node/streams/ports.ts'
+import { bytesOfBase64 } from '../../base/api/json/bytes.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { offsetAt } from '../../cluster/node/streams/ports.ts'
+import { decodeStored } from '../../core/keyspace/streams/record.ts'
+import { defaultStream } from '../../core/metadata/streams.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
 import { fieldsOf, jsonOfBody } from './fields.ts'

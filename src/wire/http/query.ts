@@ -1,6 +1,6 @@
 /** Parses numbers in a query string. */
-import { databaseCount } from '../../api/databases.ts'
-import { invalid } from '../../errors.ts'
+import { databaseCount } from '../../base/api/databases.ts'
+import { invalid } from '../../base/errors.ts'
 
 /** Throws INVALID_ARGUMENT. */
 export function integerOf<Absent>(

@@ -1,6 +1,6 @@
 /** The route table, shared by both HTTP versions. */
 
-import type { NodeService } from '../../node/node-service.ts'
+import type { NodeService } from '../../cluster/node/node-service.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { adminRoutes } from './admin.ts'

@@ -1,10 +1,10 @@
 /** Runs commands on behalf of routes. */
 
-import { viewHeader } from '../../api/slow-calls.ts'
-import { invalid } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Call, CallResult, Session } from '../../node/ports.ts'
-import { Trace } from '../../node/slow-log/trace.ts'
+import { viewHeader } from '../../base/api/slow-calls.ts'
+import { invalid } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Call, CallResult, Session } from '../../cluster/node/ports.ts'
+import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { HttpRequest } from './exchange.ts'
 import { databaseOf } from './query.ts'

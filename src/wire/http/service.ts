@@ -1,9 +1,9 @@
 /** Dispatches a request to its route and converts the result or error to a response. */
 
-import type { Need } from '../../auth/principal.ts'
-import { isError } from '../../errors.ts'
-import { extended } from '../../lib/extended.ts'
-import { isExpected } from '../../net/grpc/status.ts'
+import { isError } from '../../base/errors.ts'
+import { extended } from '../../base/lib/extended.ts'
+import { isExpected } from '../../base/net/grpc/status.ts'
+import type { Need } from '../auth/principal.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, rejectionOf } from './browsers.ts'
 import { keepingEventSource } from './events.ts'

@@ -1,7 +1,7 @@
 /** `GET /subscribe`: published messages as server-sent events. */
-import { messageJson } from '../../api/json/message.ts'
-import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
-import { fromUtf8 } from '../../lib/bytes.ts'
+import { messageJson } from '../../base/api/json/message.ts'
+import { keepAliveMs } from '../../base/api/pubsub/keep-alive.ts'
+import { fromUtf8 } from '../../base/lib/bytes.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { Subscription } from '../shared/subscription.ts'
 import { encodeEvents, eventStream } from './events.ts'

@@ -1,10 +1,10 @@
 /** `GET /watch`: changes of a key or key prefix, as server-sent events. */
 
-import { changeJson } from '../../api/json/change.ts'
-import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
-import { invalid, isError } from '../../errors.ts'
-import { fromLatin1, fromUtf8 } from '../../lib/bytes.ts'
-import type { WatchOptions } from '../../node/watch/ports.ts'
+import { changeJson } from '../../base/api/json/change.ts'
+import { cursorText, parseCursor } from '../../base/api/watch-cursor.ts'
+import { invalid, isError } from '../../base/errors.ts'
+import { fromLatin1, fromUtf8 } from '../../base/lib/bytes.ts'
+import type { WatchOptions } from '../../cluster/node/watch/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom } from './events.ts'
 import type { HttpRequest } from './exchange.ts'

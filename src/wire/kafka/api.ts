@@ -1,8 +1,9 @@
 /** The interface between a Kafka connection and the handlers of its requests. */
-import type { Principal } from '../../auth/principal.ts'
-import type { CallOrder } from '../../node/routing/call-order.ts'
-import type { Service } from '../../node/service.ts'
-import type { Trace } from '../../node/slow-log/trace.ts'
+
+import type { CallOrder } from '../../cluster/node/routing/call-order.ts'
+import type { Service } from '../../cluster/node/service.ts'
+import type { Trace } from '../../cluster/node/slow-log/trace.ts'
+import type { Principal } from '../auth/principal.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { PacedRead } from '../shared/read-budget.ts'

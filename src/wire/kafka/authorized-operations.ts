@@ -1,5 +1,5 @@
 /** The caller's rights, as the bit sets of Kafka's ACL operations. */
-import { type Action, objectOf } from '../../auth/rules/rights.ts'
+import { type Action, objectOf } from '../auth/rules/rights.ts'
 import type { RequestContext } from './api.ts'
 import { mayAdminister } from './topics/lookup.ts'
 

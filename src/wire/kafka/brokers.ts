@@ -1,9 +1,9 @@
 /** The nodes as Kafka brokers. Every node serves every request, so a stale leader costs only a forwarded call. */
 import { createHash } from 'node:crypto'
-import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import { featureLevels } from '../../feature-levels.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { ClusterStatus, NodeStatus, ShardStatus } from '../../node/cluster/ports.ts'
+import { shardOfSlot, slotOf } from '../../base/api/slot.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { ClusterStatus, NodeStatus, ShardStatus } from '../../cluster/node/control/ports.ts'
 
 export interface Broker {
   readonly nodeId: number

@@ -1,5 +1,5 @@
 /** Kafka's error codes, and the mapping of our errors to them. */
-import { type ErrorCode, type ErrorKind, hasCode } from '../../errors.ts'
+import { type ErrorCode, type ErrorKind, hasCode } from '../../base/errors.ts'
 
 export const errorCodes = {
   UNKNOWN_SERVER_ERROR: -1,

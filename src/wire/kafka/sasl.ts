@@ -1,7 +1,8 @@
 /** SASL/PLAIN (RFC 4616), checked against the users file. */
-import type { Credentials } from '../../auth/authenticator.ts'
-import type { Principal } from '../../auth/principal.ts'
-import { hasCode } from '../../errors.ts'
+
+import { hasCode } from '../../base/errors.ts'
+import type { Credentials } from '../auth/authenticator.ts'
+import type { Principal } from '../auth/principal.ts'
 import { defineApi, type SaslExchange } from './api.ts'
 import { defineSchema } from './codec/message.ts'
 import { array, bytes, int16, int64, nullableString, string, struct } from './codec/schema.ts'

@@ -1,6 +1,6 @@
 /** The read and write ports of the Loggerhead protocol. */
-import { Sessions } from '../../api/sessions.ts'
-import type { RoundhouseError } from '../../errors.ts'
+import { Sessions } from '../../base/api/sessions.ts'
+import type { RoundhouseError } from '../../base/errors.ts'
 import type { Connection } from '../shared/connections.ts'
 import { type Protocol, reject, type Session } from '../shared/listener.ts'
 import { type LoggerheadLimits, loggerheadLimits, type ProtocolOptions } from '../shared/options.ts'

@@ -1,5 +1,5 @@
-import { eastwards } from '../../geometry/area.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { eastwards } from '../../core/geometry/area.ts'
+import { limits } from '../../core/keyspace/limits.ts'
 import { parseFloat64 } from './numbers.ts'
 
 /**

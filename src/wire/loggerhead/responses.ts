@@ -1,4 +1,4 @@
-import type { ListItem } from '../../commands/command.ts'
+import type { ListItem } from '../../core/commands/command.ts'
 import { formatFloat } from './numbers.ts'
 
 /**

@@ -1,6 +1,6 @@
-import { isError, RoundhouseError } from '../../errors.ts'
-import { fromLatin1 } from '../../lib/bytes.ts'
-import type { GeoWatchService, OpenWatch } from '../../node/watch/ports.ts'
+import { isError, RoundhouseError } from '../../base/errors.ts'
+import { fromLatin1 } from '../../base/lib/bytes.ts'
+import type { GeoWatchService, OpenWatch } from '../../cluster/node/watch/ports.ts'
 import type { Query } from './queries.ts'
 import { areaLines } from './responses.ts'
 

@@ -1,10 +1,10 @@
 /** The blocking pops for Redis clients: command metadata, reply shapes and blocking of the connection. */
-import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { commands, parseSpanningCall } from '../../commands/table.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { checkMove, firstReady, splitPop } from '../../node/pubsub/commands.ts'
-import { lengthCommands } from '../../node/pubsub/waiting-pops.ts'
+import { isBlockingPop } from '../../base/api/pubsub/blocking-pops.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { checkMove, firstReady, splitPop } from '../../cluster/node/pubsub/commands.ts'
+import { lengthCommands } from '../../cluster/node/pubsub/waiting-pops.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { commands, parseSpanningCall } from '../../core/commands/table.ts'
 import { describe, type OwnCommand, type Run } from './own-command.ts'
 import { array, RespError } from './values.ts'
 

@@ -1,7 +1,8 @@
 /** Connection commands, including the HELLO and AUTH handshake. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { isError } from '../../errors.ts'
-import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
+
+import { isError } from '../../base/errors.ts'
+import { toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
 import type { RespClient } from './client.ts'
 import {
   container,

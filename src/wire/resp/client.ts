@@ -1,12 +1,12 @@
 /** The state of one Redis connection. The pipeline and concurrency.ts keep its commands in order. */
 import { setMaxListeners } from 'node:events'
-import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
-import type { Principal } from '../../auth/principal.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { type Bytes, fromLatin1, toName } from '../../lib/bytes.ts'
-import { CallOrder } from '../../node/routing/call-order.ts'
-import { subjectOf } from '../../node/slow-log/subject.ts'
-import { Trace } from '../../node/slow-log/trace.ts'
+import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
+import { type Bytes, fromLatin1, toName } from '../../base/lib/bytes.ts'
+import { CallOrder } from '../../cluster/node/routing/call-order.ts'
+import { subjectOf } from '../../cluster/node/slow-log/subject.ts'
+import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import type { Principal } from '../auth/principal.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import {
   type ConcurrencyClass,

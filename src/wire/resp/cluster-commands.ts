@@ -1,10 +1,10 @@
 /** CLUSTER, which Redis Cluster clients use to find the node for a key. */
 
-import { slotCount, slotOf } from '../../api/slot.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { toLatin1 } from '../../lib/bytes.ts'
-import { splitAddress } from '../../net/address.ts'
-import type { ClusterStatus } from '../../node/cluster/ports.ts'
+import { slotCount, slotOf } from '../../base/api/slot.ts'
+import { toLatin1 } from '../../base/lib/bytes.ts'
+import { splitAddress } from '../../base/net/address.ts'
+import type { ClusterStatus } from '../../cluster/node/control/ports.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import type { RespClient } from './client.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'

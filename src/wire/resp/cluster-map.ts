@@ -3,9 +3,9 @@
  * after it has been stable for a while. Clients need not follow every election, and misdirected commands are forwarded.
  */
 import { createHash } from 'node:crypto'
-import { shardOfSlot } from '../../api/slot.ts'
-import type { Clock } from '../../lib/clock.ts'
-import type { NodeStatus, ShardStatus } from '../../node/cluster/ports.ts'
+import { shardOfSlot } from '../../base/api/slot.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import type { NodeStatus, ShardStatus } from '../../cluster/node/control/ports.ts'
 import type { NodeAddresses } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 

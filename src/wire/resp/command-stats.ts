@@ -1,6 +1,7 @@
 /** Counts and times the commands that this node receives from Redis clients, for INFO and LATENCY HISTOGRAM. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { hasCode } from '../../errors.ts'
+
+import { hasCode } from '../../base/errors.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { RespError } from './values.ts'
 
 /** Buckets per doubling of the duration, which makes a percentile at most 9% too high. */

@@ -6,14 +6,14 @@
  * Libraries send unrelated requests through one connection, and a strict order across shards would limit it to one Raft
  * round at a time.
  */
-import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
-import { slotOf } from '../../api/slot.ts'
-import type { Command } from '../../commands/command.ts'
-import { usesDatabase } from '../../commands/shared/databases.ts'
-import { parseSafeInteger } from '../../commands/shared/integer.ts'
-import { keysOf } from '../../commands/shared/scatter.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { ScriptMode } from '../../node/scripts/ports.ts'
+import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
+import { slotOf } from '../../base/api/slot.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { ScriptMode } from '../../cluster/node/scripts/ports.ts'
+import type { Command } from '../../core/commands/command.ts'
+import { usesDatabase } from '../../core/commands/shared/databases.ts'
+import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
+import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { type ConcurrencyClass, exclusiveClass, localClass } from '../shared/pipeline.ts'
 import type { RespClient } from './client.ts'
 import { isScan, withKnownPosition } from './cursors.ts'

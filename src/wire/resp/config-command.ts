@@ -3,12 +3,12 @@
  * it accepts current or irrelevant values.
  */
 
-import { databaseCount } from '../../api/databases.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { Glob } from '../../commands/shared/glob.ts'
-import { parseSafeInteger } from '../../commands/shared/integer.ts'
-import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { slowLogLimits } from '../../node/slow-log/slow-log.ts'
+import { databaseCount } from '../../base/api/databases.ts'
+import { fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
+import { slowLogLimits } from '../../cluster/node/slow-log/slow-log.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { Glob } from '../../core/commands/shared/glob.ts'
+import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
 import type { RespClient } from './client.ts'
 import { selectedDatabase } from './maxmemory.ts'
 import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'

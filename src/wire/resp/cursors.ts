@@ -2,10 +2,11 @@
  * Scans on the Redis ports. Positions are translated to numeric cursors (node/routing/scan-cursors.ts), and on the
  * cluster port a scan covers only this node's shards.
  */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { readKeyCursor, scanEnd, writeKeyCursor } from '../../commands/shared/cursor.ts'
-import { type Bytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
-import type { Scan } from '../../node/ports.ts'
+
+import { type Bytes, equalBytes, toLatin1 } from '../../base/lib/bytes.ts'
+import type { Scan } from '../../cluster/node/ports.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { readKeyCursor, scanEnd, writeKeyCursor } from '../../core/commands/shared/cursor.ts'
 import type { RespClient } from './client.ts'
 import { array, text } from './values.ts'
 

@@ -3,12 +3,12 @@
  * A large count is therefore reused for a time that grows with it, which keeps the cost per second constant.
  */
 import { LRUCache } from 'lru-cache'
-import type { Principal } from '../../auth/principal.ts'
-import { expiring } from '../../commands/server/server.ts'
-import { integerBytes } from '../../commands/shared/integer.ts'
-import { limits } from '../../keyspace/limits.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { plainCall } from '../../node/ports.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { plainCall } from '../../cluster/node/ports.ts'
+import { expiring } from '../../core/commands/server/server.ts'
+import { integerBytes } from '../../core/commands/shared/integer.ts'
+import { limits } from '../../core/keyspace/limits.ts'
+import type { Principal } from '../auth/principal.ts'
 
 /** Up to this many are counted for each call. */
 const freshKeysMax = 500

@@ -1,9 +1,10 @@
 /** The subcommand HELP of the commands that otherwise run on a shard. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { type Subcommands, wordOf } from '../../commands/redis-streams/arguments.ts'
-import { xgroupSubcommands } from '../../commands/redis-streams/xgroup.ts'
-import { xinfoSubcommands } from '../../commands/redis-streams/xinfo.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { type Subcommands, wordOf } from '../../core/commands/redis-streams/arguments.ts'
+import { xgroupSubcommands } from '../../core/commands/redis-streams/xgroup.ts'
+import { xinfoSubcommands } from '../../core/commands/redis-streams/xinfo.ts'
 import { helpOf } from './own-command.ts'
 
 const formsOf = (subcommands: Subcommands) =>

@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { arch, platform, release, totalmem, type } from 'node:os'
-import { engineUsage } from '../../commands/scripts/engine.ts'
+import { engineUsage } from '../../core/commands/scripts/engine.ts'
 import type { RespClient } from './client.ts'
 import { cpuTimes } from './cpu-times.ts'
 import { selectedDatabase } from './maxmemory.ts'

@@ -1,5 +1,5 @@
 /** INFO. Every number is measured; one that is not known is left out. */
-import { plainCall } from '../../node/ports.ts'
+import { plainCall } from '../../cluster/node/ports.ts'
 import type { RespClient } from './client.ts'
 import { shardsCovered } from './cursors.ts'
 import { keyCountsByDatabase } from './databases.ts'

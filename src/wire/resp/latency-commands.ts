@@ -1,6 +1,7 @@
 /** LATENCY. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { toLatin1 } from '../../lib/bytes.ts'
+
+import { toLatin1 } from '../../base/lib/bytes.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'
 import { array, integer, text } from './values.ts'
 

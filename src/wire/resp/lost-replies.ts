@@ -1,7 +1,7 @@
-import type { Command, Reply } from '../../commands/command.ts'
-import { shapeOf } from '../../commands/redis/reply.ts'
-import { RoundhouseError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Command, Reply } from '../../core/commands/command.ts'
+import { shapeOf } from '../../core/commands/redis/reply.ts'
 
 /**
  * A session stores long replies as plain successes (commands/shared/entry-result.ts), and the node's own retry gets those. A

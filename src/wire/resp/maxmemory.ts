@@ -1,5 +1,5 @@
-import { noLimit } from '../../api/databases.ts'
-import type { DatabaseUsage } from '../../node/eviction/ports.ts'
+import { noLimit } from '../../base/api/databases.ts'
+import type { DatabaseUsage } from '../../cluster/node/eviction/ports.ts'
 import type { RespClient } from './client.ts'
 
 /** Redis has one limit per server. INFO and CONFIG report that of the connection's database in its place. */

@@ -1,10 +1,10 @@
 /** Commands that the protocol layer implements itself instead of sending them to a shard. */
 
-import type { RedisGroup } from '../../commands/command.ts'
-import type { RedisCommandInfo } from '../../commands/redis/facts.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { parseSafeInteger } from '../../commands/shared/integer.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { RedisGroup } from '../../core/commands/command.ts'
+import type { RedisCommandInfo } from '../../core/commands/redis/facts.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
 import type { RespClient } from './client.ts'
 import type { Handler, LocalCommand, RespReply } from './ports.ts'
 import { RespError } from './values.ts'

@@ -1,10 +1,11 @@
 /** Parses Redis commands from a byte stream: arrays of bulk strings, or inline commands. */
-import { tooMany } from '../../commands/table.ts'
-import { RoundhouseError } from '../../errors.ts'
-import { commandLimits } from '../../keyspace/limits.ts'
-import { ByteReader } from '../../lib/byte-reader.ts'
-import { toName } from '../../lib/bytes.ts'
-import { ChunkReader } from '../../lib/chunk-reader.ts'
+
+import { RoundhouseError } from '../../base/errors.ts'
+import { ByteReader } from '../../base/lib/byte-reader.ts'
+import { toName } from '../../base/lib/bytes.ts'
+import { ChunkReader } from '../../base/lib/chunk-reader.ts'
+import { tooMany } from '../../core/commands/table.ts'
+import { commandLimits } from '../../core/keyspace/limits.ts'
 import { splitLine } from './inline.ts'
 import { RespError } from './values.ts'
 

@@ -2,13 +2,14 @@
  * What a connection needs from its dispatcher, its transaction and its tracking. They need the connection in turn, so
  * it is the type parameter `Client` here. The classes that implement these ports document their members.
  */
-import type { Command, Reply } from '../../commands/command.ts'
-import type { redisCommand } from '../../commands/redis/call.ts'
-import type { RedisCommandInfo } from '../../commands/redis/facts.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { SlowLog } from '../../node/slow-log/slow-log.ts'
-import type { Trace } from '../../node/slow-log/trace.ts'
+
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
+import type { Trace } from '../../cluster/node/slow-log/trace.ts'
+import type { Command, Reply } from '../../core/commands/command.ts'
+import type { redisCommand } from '../../core/commands/redis/call.ts'
+import type { RedisCommandInfo } from '../../core/commands/redis/facts.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'

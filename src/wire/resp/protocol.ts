@@ -1,6 +1,7 @@
 /** The Redis protocol. On a shared port it takes every connection whose first line no other protocol has claimed. */
-import { redisError } from '../../commands/redis/error.ts'
-import type { RoundhouseError } from '../../errors.ts'
+
+import type { RoundhouseError } from '../../base/errors.ts'
+import { redisError } from '../../core/commands/redis/error.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { Protocol, Session } from '../shared/listener.ts'
 import { RespClient } from './client.ts'

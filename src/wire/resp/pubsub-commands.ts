@@ -1,9 +1,10 @@
 /** SUBSCRIBE, PUBLISH, PUBSUB and their variants for Redis clients. Delivery is in node/pubsub/channels.ts. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
-import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
-import { publishInOrder } from '../../node/routing/call-order.ts'
+
+import { fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
+import { isKeyspaceChannel } from '../../cluster/node/pubsub/channels.ts'
+import type { ChannelKind, ChannelQuery } from '../../cluster/node/pubsub/ports.ts'
+import { publishInOrder } from '../../cluster/node/routing/call-order.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
 import type { RespClient } from './client.ts'
 import {
   container,

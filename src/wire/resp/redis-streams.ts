@@ -1,10 +1,11 @@
 /** XREAD and XREADGROUP with BLOCK, which no shard runs. */
-import { redisValue } from '../../commands/redis/reply.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { keysOf } from '../../commands/shared/scatter.ts'
-import { commands } from '../../commands/table.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { startRead } from '../../node/redis-streams/blocking-read.ts'
+
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { startRead } from '../../cluster/node/redis-streams/blocking-read.ts'
+import { redisValue } from '../../core/commands/redis/reply.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { keysOf } from '../../core/commands/shared/scatter.ts'
+import { commands } from '../../core/commands/table.ts'
 import type { RespClient } from './client.ts'
 import { RespError } from './values.ts'
 

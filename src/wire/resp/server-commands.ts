@@ -1,10 +1,11 @@
 /** Server introspection commands for clients and tools. */
-import { categoriesOf, type RedisCommandInfo, redisInfo } from '../../commands/redis/facts.ts'
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { Glob } from '../../commands/shared/glob.ts'
-import { keysOf } from '../../commands/shared/scatter.ts'
-import { commands } from '../../commands/table.ts'
-import { toLatin1 } from '../../lib/bytes.ts'
+
+import { toLatin1 } from '../../base/lib/bytes.ts'
+import { categoriesOf, type RedisCommandInfo, redisInfo } from '../../core/commands/redis/facts.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { Glob } from '../../core/commands/shared/glob.ts'
+import { keysOf } from '../../core/commands/shared/scatter.ts'
+import { commands } from '../../core/commands/table.ts'
 import { config } from './config-command.ts'
 import { infoText } from './info.ts'
 import { latency } from './latency-commands.ts'

@@ -1,6 +1,6 @@
 /** What the slow log keeps of a Redis command for SLOWLOG GET. */
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { LoggedCall } from '../../node/slow-log/slow-log.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
+import type { LoggedCall } from '../../cluster/node/slow-log/slow-log.ts'
 
 /** Redis's limits for the words of an entry, including the command's name. */
 const wordsMax = 32

@@ -1,10 +1,10 @@
 /** The channels and patterns that one connection subscribes to. */
 
-import { slotOf } from '../../api/slot.ts'
-import type { Principal } from '../../auth/principal.ts'
-import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
-import { notifiedKey } from '../../node/pubsub/key-notifications.ts'
-import type { ChannelKind, ChannelService, Subscriber } from '../../node/pubsub/ports.ts'
+import { slotOf } from '../../base/api/slot.ts'
+import { type Bytes, fromLatin1 } from '../../base/lib/bytes.ts'
+import { notifiedKey } from '../../cluster/node/pubsub/key-notifications.ts'
+import type { ChannelKind, ChannelService, Subscriber } from '../../cluster/node/pubsub/ports.ts'
+import type { Principal } from '../auth/principal.ts'
 import type { ClusterMap } from './cluster-map.ts'
 import type { RedisMode } from './ports.ts'
 import type { Sentinel } from './sentinel/sentinel.ts'

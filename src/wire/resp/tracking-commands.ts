@@ -1,8 +1,9 @@
 /** CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. The logic is in client-tracking.ts. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { parseSafeInteger } from '../../commands/shared/integer.ts'
-import { limits } from '../../keyspace/limits.ts'
-import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+
+import { fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
+import { limits } from '../../core/keyspace/limits.ts'
 import type { RespClient } from './client.ts'
 import { ClientTracking } from './client-tracking.ts'
 import type { Run } from './own-command.ts'

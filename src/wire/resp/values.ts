@@ -1,6 +1,7 @@
 /** Helpers for Redis replies and errors. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
+
+import { type Bytes, fromUtf8 } from '../../base/lib/bytes.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
 
 /** An error whose message is sent to the client verbatim. */
 export class RespError extends Error {

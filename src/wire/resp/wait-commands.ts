@@ -1,7 +1,8 @@
 /** WAIT and WAITAOF. A follower acknowledges an entry only after syncing it, so both count the same replicas. */
-import type { RedisValue } from '../../commands/redis/value.ts'
-import { parseInt64 } from '../../commands/shared/integer.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { parseInt64 } from '../../core/commands/shared/integer.ts'
 import type { RespClient } from './client.ts'
 import { describe, type OwnCommand } from './own-command.ts'
 import { array, integer, RespError } from './values.ts'

@@ -1,5 +1,5 @@
 /** Encodes replies as RESP2 or RESP3. In RESP2, maps, sets and pairs become arrays, and doubles become strings. */
-import { type RedisValue, SlicedValue } from '../../commands/redis/value.ts'
+
 import {
   type Bytes,
   copyBytes,
@@ -8,7 +8,8 @@ import {
   viewOf,
   wordsBytesMax,
   writeLatin1,
-} from '../../lib/bytes.ts'
+} from '../../base/lib/bytes.ts'
+import { type RedisValue, SlicedValue } from '../../core/commands/redis/value.ts'
 import { isWorthReference, type ResponseParts } from '../shared/response-parts.ts'
 
 export type RespVersion = 2 | 3

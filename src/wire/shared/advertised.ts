@@ -7,7 +7,7 @@ import { lookup } from 'node:dns/promises'
 import { readFileSync } from 'node:fs'
 import { BlockList, isIP, isIPv6 } from 'node:net'
 import { networkInterfaces } from 'node:os'
-import { splitAddress } from '../../net/address.ts'
+import { splitAddress } from '../../base/net/address.ts'
 
 export type AddressKind = 'peer' | 'client'
 

@@ -3,7 +3,7 @@
  * send a call to another node only if it has not sent it yet, so a node that cannot serve must refuse the connection. The main
  * port cannot do that, because probes and other nodes need it earlier.
  */
-import { type Clock, sleep } from '../../lib/clock.ts'
+import { type Clock, sleep } from '../../base/lib/clock.ts'
 import type { Listener, Protocol } from './listener.ts'
 
 const pollMs = 20

@@ -7,8 +7,8 @@
  * therefore cannot block a new caller's first request.
  */
 import type { Server, Socket } from 'node:net'
-import type { Clock } from '../../lib/clock.ts'
-import type { RejectionReporter } from '../../net/rejections.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import type { RejectionReporter } from '../../base/net/rejections.ts'
 import { type ConnectionLimits, reservedConnections } from './options.ts'
 
 /** Idle time before TCP keep-alive probes start. They close the connections of machines that have disappeared. */

@@ -1,8 +1,8 @@
 /** Reading a partition from a position and waiting at its end, for every protocol that streams records. */
-import { isError, isTransient } from '../../errors.ts'
-import type { PartitionLocation } from '../../metadata/partition-slots.ts'
-import type { Trace } from '../../node/slow-log/trace.ts'
-import { offsetAt, type ReadRecords, type StreamService } from '../../node/streams/ports.ts'
+import { isError, isTransient } from '../../base/errors.ts'
+import type { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { offsetAt, type ReadRecords, type StreamService } from '../../cluster/node/streams/ports.ts'
+import type { PartitionLocation } from '../../core/metadata/partition-slots.ts'
 import type { PacedRead } from './read-budget.ts'
 
 export type Position =

@@ -3,10 +3,10 @@
  * service takes gets status 415.
  */
 
-import { errorCodes } from '../../net/http2/frame.ts'
-import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
-import { ServerConnection } from '../../net/http2/server-connection.ts'
-import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import { errorCodes } from '../../base/net/http2/frame.ts'
+import { encodeHeaders, type HeaderList } from '../../base/net/http2/hpack.ts'
+import { ServerConnection } from '../../base/net/http2/server-connection.ts'
+import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import { grpcLimits } from '../grpc/limits.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Protocol, Session } from './listener.ts'

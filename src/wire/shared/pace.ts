@@ -1,4 +1,4 @@
-import type { Clock } from '../../lib/clock.ts'
+import type { Clock } from '../../base/lib/clock.ts'
 
 /** How long the requests that one client has in flight should take together. */
 export const paceTargetMs = 250

@@ -1,9 +1,9 @@
 import xxhash from 'xxhash-wasm'
-import { partitionOfKey } from '../../api/streams/partitioner.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import { partitionsFor } from '../../metadata/partition-growth.ts'
-import type { Session } from '../../node/ports.ts'
-import type { StreamService } from '../../node/streams/ports.ts'
+import { partitionOfKey } from '../../base/api/streams/partitioner.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Session } from '../../cluster/node/ports.ts'
+import type { StreamService } from '../../cluster/node/streams/ports.ts'
+import { partitionsFor } from '../../core/metadata/partition-growth.ts'
 
 export interface Partitioner {
   readonly partitions: number

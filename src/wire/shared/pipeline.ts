@@ -7,10 +7,10 @@
  * Input is parsed only as the request budget allows (request-budget.ts), and unparsed input pauses the socket. Everything in
  * these queues also counts toward the hard limit of the connection (connections.ts).
  */
-import type { Clock } from '../../lib/clock.ts'
-import { Fifo } from '../../lib/fifo.ts'
-import { appended } from '../../lib/short-list.ts'
-import { writeAtOnce } from '../../net/socket-write.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { Fifo } from '../../base/lib/fifo.ts'
+import { appended } from '../../base/lib/short-list.ts'
+import { writeAtOnce } from '../../base/net/socket-write.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Session } from './listener.ts'
 import { Pace } from './pace.ts'

@@ -6,9 +6,9 @@
  *   continue.
  * - A read returns at least one record, so it reserves memory for a large one too, and waits if that does not fit.
  */
-import { RoundhouseError } from '../../errors.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { Fifo } from '../../lib/fifo.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { Fifo } from '../../base/lib/fifo.ts'
 import type { ConnectionLimits } from './options.ts'
 
 export const readBudgetLimits = {

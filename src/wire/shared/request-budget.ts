@@ -13,7 +13,7 @@
  *   that exceeds the limit is read alone, and a slow sender loses its reservation to those who wait.
  * - Other nodes are exempt. What they forward is bounded by their own budgets, and slowing them could form a cycle.
  */
-import type { Clock } from '../../lib/clock.ts'
+import type { Clock } from '../../base/lib/clock.ts'
 import type { ConnectionLimits } from './options.ts'
 
 export const budgetLimits = {

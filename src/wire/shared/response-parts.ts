@@ -2,7 +2,7 @@
  * A response refers to its large values instead of copying them. One turn can finish thousands of writes that return the same
  * value, and their copies would stop the node for seconds, before any limit could free them.
  */
-import type { Bytes } from '../../lib/bytes.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
 
 export const referencedBytesMin = 64 * 1024
 

@@ -6,9 +6,9 @@
  * failed call. Whatever is still open after `revokedGraceMs` is closed by force.
  */
 import type { TLSSocket } from 'node:tls'
-import type { Clock } from '../../lib/clock.ts'
-import type { Certificates } from '../../net/tls/certificates.ts'
-import { Trust } from '../../net/tls/trust.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import type { Certificates } from '../../base/net/tls/certificates.ts'
+import { Trust } from '../../base/net/tls/trust.ts'
 import type { Connection } from './connections.ts'
 
 export const revokedGraceMs = 1_000

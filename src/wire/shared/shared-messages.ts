@@ -2,7 +2,7 @@
  * A large published message is encoded once for all its subscribers, and a node counts it once (connections.ts). With a copy for
  * each, a single PUBLISH would allocate its size times the number of subscribers before any limit could act.
  */
-import type { Bytes } from '../../lib/bytes.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
 
 /** A message of this size is shared. It is also the part that a connection copies at a time if memory is short. */
 export const sharedBytesMin = 16 * 1024

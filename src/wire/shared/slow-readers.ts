@@ -6,8 +6,8 @@
  * takes output, or if it sends input, as a blocking client does until the end of its pipeline.
  */
 import type { Socket } from 'node:net'
-import { type Readers, replyLimits } from '../../node/routing/reply-budget.ts'
-import { sendQueueOf } from '../../system/send-queue.ts'
+import { sendQueueOf } from '../../base/system/send-queue.ts'
+import { type Readers, replyLimits } from '../../cluster/node/routing/reply-budget.ts'
 
 /** Less traffic, such as that of keep-alive pings, is no progress. */
 const progressBytesMin = 1024

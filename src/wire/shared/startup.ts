@@ -6,13 +6,13 @@
  * election immediately, whereas an open port would make them wait for a timeout after every quick restart.
  */
 
-import type { Credentials } from '../../auth/authenticator.ts'
-import { RoundhouseError } from '../../errors.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { statusOf } from '../../net/grpc/status.ts'
-import { RejectionReporter } from '../../net/rejections.ts'
-import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
-import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { statusOf } from '../../base/net/grpc/status.ts'
+import { RejectionReporter } from '../../base/net/rejections.ts'
+import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
+import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
+import type { Credentials } from '../auth/authenticator.ts'
 import { isGrpc } from '../grpc/calls.ts'
 import { statusAlone } from '../grpc/response-headers.ts'
 import { keepingEventSource } from '../http/events.ts'

@@ -2,14 +2,14 @@
  * A fixed set of channels and patterns whose messages are pulled in batches, for gRPC and HTTP. Publishers never wait for a
  * subscriber: one that falls too far behind is ended with SLOW_SUBSCRIBER, so it never misses a message without an error.
  */
-import type { PublishedMessage } from '../../api/json/message.ts'
-import { invalid, RoundhouseError } from '../../errors.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { Fifo } from '../../lib/fifo.ts'
-import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
-import type { Subscriber } from '../../node/pubsub/ports.ts'
-import type { Service } from '../../node/service.ts'
+import type { PublishedMessage } from '../../base/api/json/message.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { Fifo } from '../../base/lib/fifo.ts'
+import { isKeyspaceChannel } from '../../cluster/node/pubsub/channels.ts'
+import type { Subscriber } from '../../cluster/node/pubsub/ports.ts'
+import type { Service } from '../../cluster/node/service.ts'
 import type { CallMemory } from './connections.ts'
 import { encodeOnce } from './shared-messages.ts'
 

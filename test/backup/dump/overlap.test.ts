@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { setImmediate as turn } from 'node:timers/promises'
 import { overlappingUploads } from '../../../src/backup/dump/overlap.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
+import { deferred } from '../../../src/base/lib/deferred.ts'
 
 const items = Array.from({ length: 64 }, (_, i) => i)
 

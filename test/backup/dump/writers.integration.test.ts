@@ -5,13 +5,13 @@ import { fullSpeed } from '../../../src/backup/dump/pace.ts'
 import { checkShards } from '../../../src/backup/format/checks.ts'
 import { readManifest } from '../../../src/backup/format/manifest.ts'
 import { finishedManifest } from '../../../src/backup/format/unfinished.ts'
-import { sourceOf } from '../../../src/cli/backup/backup-source.ts'
-import { Nodes } from '../../../src/cli/core/connection.ts'
+import type { ObjectStore } from '../../../src/backup/objects/ports.ts'
+import { Storage } from '../../../src/backup/objects/storage.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
-import type { ObjectStore } from '../../../src/objects/ports.ts'
-import { Storage } from '../../../src/objects/storage.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { injected, MemoryStore } from '../../objects/memory-store.ts'
+import { sourceOf } from '../../../src/tools/cli/backup/backup-source.ts'
+import { Nodes } from '../../../src/tools/cli/core/connection.ts'
+import { injected, MemoryStore } from '../objects/memory-store.ts'
 
 const { signal } = new AbortController()
 let cluster: Cluster

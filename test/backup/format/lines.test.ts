@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { lineOf } from '../../../src/backup/format/lines.ts'
-import { isError } from '../../../src/errors.ts'
-import { Prng } from '../../../src/lib/prng.ts'
+import { isError } from '../../../src/base/errors.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 
 const whole = [
   '{"key":"a","type":"string","value":"1","expires_at_ms":4000000000000}',

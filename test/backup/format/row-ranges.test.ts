@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import { RowCursor } from '../../../src/backup/format/row-cursor.ts'
 import { type RowRange, readRowBlocksIn } from '../../../src/backup/format/row-ranges.ts'
-import { Prng } from '../../../src/lib/prng.ts'
-import { directoryStorage } from '../../../src/objects/storage.ts'
+import { directoryStorage } from '../../../src/backup/objects/storage.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { rowsPartOf, writeShard } from '../rows-part.ts'
 
 const rowOf = (number: number) => `k${String(number).padStart(3, '0')}`

@@ -3,10 +3,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { it } from 'node:test'
+import { directoryStorage } from '../../../src/backup/objects/storage.ts'
 import { catalogOf } from '../../../src/backup/restore/streams/read-streams.ts'
-import { decodeGroup, groupKeys } from '../../../src/keyspace/groups/rows.ts'
-import { directoryStorage } from '../../../src/objects/storage.ts'
-import { Shard } from '../../commands/shard.ts'
+import { decodeGroup, groupKeys } from '../../../src/core/keyspace/groups/rows.ts'
+import { Shard } from '../../core/commands/shard.ts'
 import { rowsPartOf, writeShard } from '../rows-part.ts'
 
 it('reads the offsets of a group that shares its rows with a key, as release 0.6.0 could leave it', async t => {

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
-import { Nodes } from '../../../src/cli/core/connection.ts'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { supportedLevel } from '../../../src/feature-levels.ts'
-import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
-import { SessionTable } from '../../../src/keyspace/sessions.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { supportedLevel } from '../../../src/base/feature-levels.ts'
+import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
+import { SessionTable } from '../../../src/core/keyspace/sessions.ts'
+import { Nodes } from '../../../src/tools/cli/core/connection.ts'
 import { done, FakeNodes } from '../fake-nodes.ts'
 
 const hourMs = 3_600_000

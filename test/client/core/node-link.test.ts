@@ -6,7 +6,7 @@ import { engineDefaults } from '../../../src/client/core/engine-options.ts'
 import { NodeConnection } from '../../../src/client/core/node-connection.ts'
 import { NodeLink } from '../../../src/client/core/node-link.ts'
 import { securityOf } from '../../../src/client/core/tls.ts'
-import { eventually } from '../../lib/cluster-harness.ts'
+import { eventually } from '../../support/cluster-harness.ts'
 import { FakeNodes } from '../fake-nodes.ts'
 
 const waitMsMax = 10_000

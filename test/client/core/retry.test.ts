@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { RoundhouseError } from '../../../src/errors.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
 import { errorOf, FakeNodes, notLeader } from '../fake-nodes.ts'
 
 it('a write is retried just before its deadline only if its outcome is already unknown', async t => {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { MapResponse } from '../../../src/base/gen/roundhouse/v1/admin.ts'
 import { parseAddresses } from '../../../src/client/core/addresses.ts'
 import { ShardMap } from '../../../src/client/core/shard-map.ts'
-import { MapResponse } from '../../../src/gen/roundhouse/v1/admin.ts'
 
 const key = Buffer.from('k')
 const node = (name: string, state = 'alive') => ({

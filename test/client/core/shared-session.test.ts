@@ -1,14 +1,21 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
-import type { SequenceNumber } from '../../../src/api/sessions.ts'
-import { runCli } from '../../../src/cli/core/cli.ts'
-import { runSubcommand } from '../../../src/cli/keys/run.ts'
-import { setSubcommand } from '../../../src/cli/keys/set.ts'
+import type { SequenceNumber } from '../../../src/base/api/sessions.ts'
 import { sharedSequence } from '../../../src/client/core/shared-session.ts'
-import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
-import { createdAt, SessionTable } from '../../../src/keyspace/sessions.ts'
-import { count, type FakeResponses, fakeNode, fakeShell, rejection, success } from '../../cli/fake-cluster.ts'
+import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
+import { createdAt, SessionTable } from '../../../src/core/keyspace/sessions.ts'
+import { runCli } from '../../../src/tools/cli/core/cli.ts'
+import { runSubcommand } from '../../../src/tools/cli/keys/run.ts'
+import { setSubcommand } from '../../../src/tools/cli/keys/set.ts'
+import {
+  count,
+  type FakeResponses,
+  fakeNode,
+  fakeShell,
+  rejection,
+  success,
+} from '../../tools/cli/fake-cluster.ts'
 
 const minute = 60_000
 /** The start of a half hour. */

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { readGeoFile } from '../../../src/client/geo/file.ts'
 import { type GeoColumns, UnknownFormat } from '../../../src/client/geo/row.ts'
-import { Prng } from '../../../src/lib/prng.ts'
 
 /** Each object as `id latitude longitude`, followed by the errors. */
 function read(text: string, columns?: GeoColumns): string[] {

@@ -3,10 +3,10 @@ import { spawn } from 'node:child_process'
 import { resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { describe, it } from 'node:test'
-import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
 import { connect, type Lock } from '../../../src/client/entry.ts'
-import { Cluster, eventually, fastFlags } from '../../lib/cluster-harness.ts'
-import { programArguments } from '../../lib/program.ts'
+import { Cluster, eventually, fastFlags } from '../../support/cluster-harness.ts'
+import { programArguments } from '../../support/program.ts'
 
 const shardCount = 2
 const timeoutMs = 60_000

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { connect } from '../../../src/client/entry.ts'
-import { RedisConnection } from '../../commands/redis/real-redis.ts'
-import { Cluster, eventually, fastFlags } from '../../lib/cluster-harness.ts'
+import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
+import { Cluster, eventually, fastFlags } from '../../support/cluster-harness.ts'
 
 const timeoutMs = 60_000
 

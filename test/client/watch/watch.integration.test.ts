@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { WatchChange, type WatchRequest, WatchResponse } from '../../../src/base/gen/roundhouse/v1/watch.ts'
+import { statusOf } from '../../../src/base/net/grpc/status.ts'
 import type { Engine } from '../../../src/client/core/engine.ts'
 import {
   CallError,
@@ -12,10 +15,7 @@ import {
 } from '../../../src/client/entry.ts'
 import { WatchState } from '../../../src/client/watch/state.ts'
 import { Watcher as WatcherOf, type WatcherOptions } from '../../../src/client/watch/watch.ts'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { WatchChange, type WatchRequest, WatchResponse } from '../../../src/gen/roundhouse/v1/watch.ts'
-import { statusOf } from '../../../src/net/grpc/status.ts'
-import type { WatchResult } from '../../../src/node/watch/ports.ts'
+import type { WatchResult } from '../../../src/cluster/node/watch/ports.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { until } from '../../wire/grpc/harness.ts'
 import { count, FakeNodes } from '../fake-nodes.ts'

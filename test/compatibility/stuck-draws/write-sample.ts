@@ -12,9 +12,9 @@ import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { Redis } from 'ioredis'
 import { type Client, connect } from '../../../src/client/entry.ts'
-import { archived } from '../../archive/cli.ts'
-import { eventually } from '../../lib/cluster-harness.ts'
-import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../../lib/cluster-node.ts'
+import { archived } from '../../backup/archive/cli.ts'
+import { eventually } from '../../support/cluster-harness.ts'
+import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../../support/cluster-node.ts'
 import { keys, membersOf, poppedOf } from './sets.ts'
 
 const checkout = process.argv[2]

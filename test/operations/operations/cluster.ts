@@ -2,9 +2,9 @@
 
 import { deepStrictEqual, equal } from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expectedReplicas, unsettledReason } from '../../../src/api/cluster-readiness.ts'
-import { fetchStatus } from '../../../src/cli/core/calls.ts'
-import { AdminClient, LeaveRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { expectedReplicas, unsettledReason } from '../../../src/base/api/cluster-readiness.ts'
+import { AdminClient, LeaveRequest } from '../../../src/base/gen/roundhouse/v1/admin.ts'
+import { fetchStatus } from '../../../src/tools/cli/core/calls.ts'
 import { eventually } from '../fault.ts'
 import type { Member } from '../machines.ts'
 import { withQuietClients } from '../quiet-clients.ts'

@@ -3,7 +3,7 @@
 import { deepStrictEqual, equal } from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import kafkajs from 'kafkajs'
-import { fetchStatus } from '../../../src/cli/core/calls.ts'
+import { fetchStatus } from '../../../src/tools/cli/core/calls.ts'
 import { eventually, Fault } from '../fault.ts'
 import type { Shape, Site } from '../site.ts'
 import type { Operation, World } from '../world.ts'

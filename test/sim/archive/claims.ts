@@ -6,11 +6,11 @@
  * - Entries are reported as lost only after each member has found them missing, because a silent one may have them.
  */
 
-import { membersOf, metaGroup } from '../../../src/metadata/metadata.ts'
-import type { LocalLogs } from '../../../src/node/archive/local-logs.ts'
-import type { Node } from '../../../src/node/node.ts'
-import { decodeExcerpts, type ReadExcerpt } from '../../../src/shard/archive/excerpts.ts'
-import type { Replica } from '../../../src/shard/replica/replica.ts'
+import type { LocalLogs } from '../../../src/cluster/node/archive/local-logs.ts'
+import type { Node } from '../../../src/cluster/node/node.ts'
+import { decodeExcerpts, type ReadExcerpt } from '../../../src/cluster/shard/archive/excerpts.ts'
+import type { Replica } from '../../../src/cluster/shard/replica/replica.ts'
+import { membersOf, metaGroup } from '../../../src/core/metadata/metadata.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import type { Timeline } from './timeline.ts'
 

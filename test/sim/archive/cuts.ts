@@ -1,13 +1,13 @@
 /** Chooses where one log of an archive ends early (roll-checks.ts). Skewed clocks alone move an end by a few entries only. */
-import { readBlocks } from '../../../src/archive/format.ts'
-import type { Range } from '../../../src/archive/ranges.ts'
-import { decodeEntry, isEffectsEntry, isImageEntry } from '../../../src/commands/machine/envelope.ts'
-import { finish } from '../../../src/commands/transactions/commands.ts'
-import { decodeFinish } from '../../../src/commands/transactions/messages.ts'
-import type { Prng } from '../../../src/lib/prng.ts'
-import type { Storage } from '../../../src/objects/storage.ts'
-import type { Entry } from '../../../src/raft/types.ts'
-import { entriesOf } from '../../../src/shard/archive/excerpts.ts'
+import { readBlocks } from '../../../src/backup/archive/format.ts'
+import type { Range } from '../../../src/backup/archive/ranges.ts'
+import type { Storage } from '../../../src/backup/objects/storage.ts'
+import type { Prng } from '../../../src/base/lib/prng.ts'
+import { entriesOf } from '../../../src/cluster/shard/archive/excerpts.ts'
+import { decodeEntry, isEffectsEntry, isImageEntry } from '../../../src/core/commands/machine/envelope.ts'
+import { finish } from '../../../src/core/commands/transactions/commands.ts'
+import { decodeFinish } from '../../../src/core/commands/transactions/messages.ts'
+import type { Entry } from '../../../src/core/raft/types.ts'
 import type { Backup, Cut } from './roll-checks.ts'
 
 /**

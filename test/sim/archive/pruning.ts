@@ -1,9 +1,9 @@
-import { parseImageName } from '../../../src/archive/names.ts'
-import { prune } from '../../../src/archive/pruning.ts'
-import { type Base, type Range, rangesOf } from '../../../src/archive/ranges.ts'
-import { survey } from '../../../src/archive/survey.ts'
-import { Storage } from '../../../src/objects/storage.ts'
-import type { MemoryStore } from '../../objects/memory-store.ts'
+import { parseImageName } from '../../../src/backup/archive/names.ts'
+import { prune } from '../../../src/backup/archive/pruning.ts'
+import { type Base, type Range, rangesOf } from '../../../src/backup/archive/ranges.ts'
+import { survey } from '../../../src/backup/archive/survey.ts'
+import { Storage } from '../../../src/backup/objects/storage.ts'
+import type { MemoryStore } from '../../backup/objects/memory-store.ts'
 
 const textOf = (ranges: readonly Range<Base>[]) =>
   ranges.map(({ fromMs, throughMs, files }) => `${fromMs} to ${throughMs} from ${files[0]!.name}`).join(', ')

@@ -8,20 +8,20 @@
  * All but the second also hold if one log ends early, as it does when its leader's clock jumps ahead.
  */
 
-import type { Base, Range } from '../../../src/archive/ranges.ts'
-import { RollForward } from '../../../src/archive/roll-forward.ts'
-import type { RowStore } from '../../../src/keyspace/rows/row-store.ts'
-import { prefixes, readNumber, systemRows } from '../../../src/keyspace/rows/rows.ts'
+import type { Base, Range } from '../../../src/backup/archive/ranges.ts'
+import { RollForward } from '../../../src/backup/archive/roll-forward.ts'
+import type { Storage } from '../../../src/backup/objects/storage.ts'
+import { type Excerpt, entriesOf, packEntries } from '../../../src/cluster/shard/archive/excerpts.ts'
+import type { ReplicaState, Snapshot } from '../../../src/cluster/shard/ports.ts'
+import type { RowStore } from '../../../src/core/keyspace/rows/row-store.ts'
+import { prefixes, readNumber, systemRows } from '../../../src/core/keyspace/rows/rows.ts'
 import {
   decodeOutcome,
   type Outcome,
   outcomesIn,
   preparedIn,
-} from '../../../src/keyspace/transactions/rows.ts'
-import { metaGroup } from '../../../src/metadata/metadata.ts'
-import type { Storage } from '../../../src/objects/storage.ts'
-import { type Excerpt, entriesOf, packEntries } from '../../../src/shard/archive/excerpts.ts'
-import type { ReplicaState, Snapshot } from '../../../src/shard/ports.ts'
+} from '../../../src/core/keyspace/transactions/rows.ts'
+import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { installCopy, scratchStore } from '../backups.ts'
 import { wrongRowsIn } from '../row-rules.ts'
 import type { SimCluster } from '../sim-cluster.ts'

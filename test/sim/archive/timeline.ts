@@ -2,7 +2,7 @@
  * Relates a moment to what was committed by then, without assuming anything about the clocks. If no leader has yet read a time at
  * or after the moment, everything that is committed was acknowledged "before" it on every clock that counts, and must be restored.
  */
-import type { Replica } from '../../../src/shard/replica/replica.ts'
+import type { Replica } from '../../../src/cluster/shard/replica/replica.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 
 export class Timeline {

@@ -1,8 +1,9 @@
 /** The storage of an archive, which all processes share. It can be slow, hang, fill up, lose a response, and store an object late. */
-import type { Prng } from '../../../src/lib/prng.ts'
-import type { ObjectStore } from '../../../src/objects/ports.ts'
-import { Storage } from '../../../src/objects/storage.ts'
-import { injected, MemoryStore } from '../../objects/memory-store.ts'
+
+import type { ObjectStore } from '../../../src/backup/objects/ports.ts'
+import { Storage } from '../../../src/backup/objects/storage.ts'
+import type { Prng } from '../../../src/base/lib/prng.ts'
+import { injected, MemoryStore } from '../../backup/objects/memory-store.ts'
 import type { ProcessClock, World } from '../world.ts'
 
 const faultMsMax = 5_000

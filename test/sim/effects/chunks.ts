@@ -1,9 +1,10 @@
 /** Scenarios around a write whose effects travel in chunks. See races.ts. */
-import type { Reply } from '../../../src/commands/command.ts'
-import { commands } from '../../../src/commands/table.ts'
-import { systemRows } from '../../../src/keyspace/rows/rows.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import type { Replica } from '../../../src/shard/replica/replica.ts'
+
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { Replica } from '../../../src/cluster/shard/replica/replica.ts'
+import type { Reply } from '../../../src/core/commands/command.ts'
+import { commands } from '../../../src/core/commands/table.ts'
+import { systemRows } from '../../../src/core/keyspace/rows/rows.ts'
 import { type Sent, send } from '../scripted-calls.ts'
 import { evalOf, type Scene, withLongRuns } from './scene.ts'
 

@@ -2,11 +2,11 @@
  * Scenarios in which something happens in the middle of a batch of reads, writes and scripts. They run on a healed cluster. Each
  * returns what went wrong, or null.
  */
-import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { sha1Hex } from '../../../src/lib/digest.ts'
-import type { Prng } from '../../../src/lib/prng.ts'
-import { batchedReplyBytesMax } from '../../../src/shard/jobs/computed-batch.ts'
+import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { sha1Hex } from '../../../src/base/lib/digest.ts'
+import type { Prng } from '../../../src/base/lib/prng.ts'
+import { batchedReplyBytesMax } from '../../../src/cluster/shard/jobs/computed-batch.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send } from '../scripted-calls.ts'
 import type { SimCluster } from '../sim-cluster.ts'

@@ -2,13 +2,14 @@
  * Races around the scripts that a leader runs by itself, which random faults rarely produce. Each returns what went wrong, or
  * null. The clients of the workload may still be running, so a call that fails proves nothing and passes every check.
  */
-import { runsScript } from '../../../src/commands/scripts/run.ts'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { limits } from '../../../src/keyspace/limits.ts'
-import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
-import type { Prng } from '../../../src/lib/prng.ts'
-import { CallOrder } from '../../../src/node/routing/call-order.ts'
-import type { Write } from '../../../src/shard/writes/proposal.ts'
+
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { Prng } from '../../../src/base/lib/prng.ts'
+import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
+import type { Write } from '../../../src/cluster/shard/writes/proposal.ts'
+import { runsScript } from '../../../src/core/commands/scripts/run.ts'
+import { limits } from '../../../src/core/keyspace/limits.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import { reloadBetweenChunks, watchLargeWrite } from './chunks.ts'

@@ -1,8 +1,9 @@
 /** Flushes and restores beside single writes, transactions across shards and guards on the same keys. model.ts has the rules. */
-import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
-import { reportedKeysMax } from '../../../src/keyspace/keyspace.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
+
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { deferred } from '../../../src/base/lib/deferred.ts'
+import { atomicArgs, repliesOf } from '../../../src/core/commands/server/atomic.ts'
+import { reportedKeysMax } from '../../../src/core/keyspace/keyspace.ts'
 import { type Argument, type CallCounters, Client, inDatabase, type Outcome, textOf } from '../client.ts'
 import type { Mix } from '../mix.ts'
 import type { SimCluster } from '../sim-cluster.ts'

@@ -3,9 +3,9 @@
  * names, and must keep them. In the end, eviction is turned off while the other nodes still have the old setting.
  */
 
-import { sleep } from '../../../src/lib/clock.ts'
-import { Prng } from '../../../src/lib/prng.ts'
-import { drawLimits, setLimits } from '../../lib/limits/shrink.ts'
+import { sleep } from '../../../src/base/lib/clock.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import { drawLimits, setLimits } from '../../support/limits/shrink.ts'
 import { finish, settleMs, wait } from '../by-hand.ts'
 import { SimCluster } from '../sim-cluster.ts'
 import { SimCache } from './cache.ts'

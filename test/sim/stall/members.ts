@@ -1,13 +1,13 @@
 /** Members of consumer groups that behave as clients do: each has one request in flight, and waits for as long as its node does. */
 
-import type { Reply } from '../../../src/commands/command.ts'
+import type { Reply } from '../../../src/core/commands/command.ts'
 import type {
   JoinRequest,
   JoinResult,
   Outcome,
   SyncResult,
-} from '../../../src/keyspace/groups/kafka/messages.ts'
-import { readMembership } from '../../commands/membership.ts'
+} from '../../../src/core/keyspace/groups/kafka/messages.ts'
+import { readMembership } from '../../core/commands/membership.ts'
 import { itemsOf, textOf } from '../client.ts'
 import { callOf } from '../scripted-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'

@@ -4,8 +4,9 @@
  *
  * Any fault could excuse a failed call or a lost member, so this runs on its own cluster without faults.
  */
-import type { KafkaDescription } from '../../../src/keyspace/groups/kafka/messages.ts'
-import { Prng } from '../../../src/lib/prng.ts'
+
+import { Prng } from '../../../src/base/lib/prng.ts'
+import type { KafkaDescription } from '../../../src/core/keyspace/groups/kafka/messages.ts'
 import { keyIn } from '../fork.ts'
 import { longScript } from '../long-runs.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'

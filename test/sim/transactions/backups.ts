@@ -1,11 +1,12 @@
 /** Copies all shards as `backup` does, with and without a barrier. Copies that it would accept must have the right total. */
-import { slotsOfShard, tagOfSlot } from '../../../src/api/slot.ts'
+
 import { maySplitTransaction } from '../../../src/backup/dump/transactions.ts'
-import type { RowStore } from '../../../src/keyspace/rows/row-store.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import type { Node } from '../../../src/node/node.ts'
-import { plainCall } from '../../../src/node/ports.ts'
-import type { ReplicaState } from '../../../src/shard/ports.ts'
+import { slotsOfShard, tagOfSlot } from '../../../src/base/api/slot.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { Node } from '../../../src/cluster/node/node.ts'
+import { plainCall } from '../../../src/cluster/node/ports.ts'
+import type { ReplicaState } from '../../../src/cluster/shard/ports.ts'
+import type { RowStore } from '../../../src/core/keyspace/rows/row-store.ts'
 import { linesOf } from '../../backup/one-shard.ts'
 import { copyShard, withinTime } from '../backups.ts'
 import type { Client } from '../client.ts'

@@ -1,10 +1,11 @@
 /** What the workloads of transactions share: building calls, reading replies, and reporting. */
-import type { Reply } from '../../../src/commands/command.ts'
-import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
-import { commands } from '../../../src/commands/table.ts'
-import type { ErrorCode } from '../../../src/errors.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import type { Prng } from '../../../src/lib/prng.ts'
+
+import type { ErrorCode } from '../../../src/base/errors.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { Prng } from '../../../src/base/lib/prng.ts'
+import type { Reply } from '../../../src/core/commands/command.ts'
+import { atomicArgs, repliesOf } from '../../../src/core/commands/server/atomic.ts'
+import { commands } from '../../../src/core/commands/table.ts'
 import { type Argument, type Client, inDatabase, itemsOf, type Outcome } from '../client.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import type { CoordinatorFaults } from './coordinators.ts'

@@ -1,8 +1,8 @@
 /** Faults that strike a coordinator between two steps of a transaction, where a random crash would rarely fall. */
-import { RoundhouseError } from '../../../src/errors.ts'
-import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
-import type { Prng } from '../../../src/lib/prng.ts'
-import { afterUnknown, failureOf } from '../../../src/node/routing/call-outcome.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import type { Prng } from '../../../src/base/lib/prng.ts'
+import { afterUnknown, failureOf } from '../../../src/cluster/node/routing/call-outcome.ts'
+import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import type { FaultInjector } from '../fault-injector.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import type { Sometimes } from '../sometimes.ts'

@@ -3,13 +3,13 @@
  * before FINISH, so random duplicates would rarely arrive in this order.
  */
 
-import { finish, prepare } from '../../../src/commands/transactions/commands.ts'
-import { decodePrepare } from '../../../src/commands/transactions/messages.ts'
-import { conflict } from '../../../src/commands/transactions/participant.ts'
-import { transactionIdBytes } from '../../../src/keyspace/transactions/rows.ts'
-import { toLatin1 } from '../../../src/lib/bytes.ts'
-import { failureOf } from '../../../src/node/routing/call-outcome.ts'
-import type { Steps } from '../../../src/node/transactions/steps.ts'
+import { toLatin1 } from '../../../src/base/lib/bytes.ts'
+import { failureOf } from '../../../src/cluster/node/routing/call-outcome.ts'
+import type { Steps } from '../../../src/cluster/node/transactions/steps.ts'
+import { finish, prepare } from '../../../src/core/commands/transactions/commands.ts'
+import { decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
+import { conflict } from '../../../src/core/commands/transactions/participant.ts'
+import { transactionIdBytes } from '../../../src/core/keyspace/transactions/rows.ts'
 import { valuesOf } from './calls.ts'
 import type { Scene } from './scene.ts'
 

@@ -2,9 +2,10 @@
  * Transactions that append to and read a few lists in different shards. Their history must be strictly serializable
  * (test/serializability). A "list" is a Redis list, a string, or the partition of a stream, as in an outbox.
  */
-import type { Reply } from '../../../src/commands/command.ts'
-import { decodeStored, encodeRecord } from '../../../src/keyspace/streams/record.ts'
-import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+
+import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { Reply } from '../../../src/core/commands/command.ts'
+import { decodeStored, encodeRecord } from '../../../src/core/keyspace/streams/record.ts'
 import { anomalyText, findAnomaly } from '../../serializability/check.ts'
 import type { Step, Transaction } from '../../serializability/history.ts'
 import { type Client, type Outcome, textOf } from '../client.ts'

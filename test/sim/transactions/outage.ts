@@ -5,8 +5,8 @@
  *
  * The clusters of a campaign rarely have both kinds of shards for long, so this runs on its own one of five to seven nodes.
  */
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { Prng } from '../../../src/lib/prng.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'

@@ -2,8 +2,9 @@
  * A read of two shards reaches one of them late. Meanwhile, a client changes the other shard and sees that the late one is
  * still unchanged, and only then does the late one change. The read must not combine the early old and the late new value.
  */
-import { readPiece } from '../../../src/commands/transactions/commands.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
+
+import { deferred } from '../../../src/base/lib/deferred.ts'
+import { readPiece } from '../../../src/core/commands/transactions/commands.ts'
 import { textOf } from '../client.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
 import { repliesIn, type Scene, together, type Words } from './scene.ts'

@@ -1,6 +1,6 @@
-import { prefixes } from '../../../src/keyspace/rows/rows.ts'
-import { decodePrepared } from '../../../src/keyspace/transactions/rows.ts'
-import type { Bytes } from '../../../src/lib/bytes.ts'
+import type { Bytes } from '../../../src/base/lib/bytes.ts'
+import { prefixes } from '../../../src/core/keyspace/rows/rows.ts'
+import { decodePrepared } from '../../../src/core/keyspace/transactions/rows.ts'
 
 /**
  * Only a later step may replace a prepared piece. A delayed copy that does so may have no visible effect, for example if its

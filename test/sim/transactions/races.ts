@@ -1,8 +1,8 @@
 /** Races between a transaction and other work on its keys that random faults rarely produce. They run on a healed cluster. */
-import { RoundhouseError } from '../../../src/errors.ts'
-import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
-import { failureOf } from '../../../src/node/routing/call-outcome.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { deferred } from '../../../src/base/lib/deferred.ts'
+import { failureOf } from '../../../src/cluster/node/routing/call-outcome.ts'
+import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { textOf } from '../client.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
 import type { SimCluster } from '../sim-cluster.ts'

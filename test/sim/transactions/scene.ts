@@ -1,6 +1,6 @@
 /** The setting of a scripted scenario about transactions: a healed cluster, and one node that coordinates all calls. */
-import type { Reply } from '../../../src/commands/command.ts'
-import { repliesOf } from '../../../src/commands/server/atomic.ts'
+import type { Reply } from '../../../src/core/commands/command.ts'
+import { repliesOf } from '../../../src/core/commands/server/atomic.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'

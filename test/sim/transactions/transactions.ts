@@ -1,7 +1,7 @@
 /** The workload of transactions across shards, and what must hold when it has ended. */
-import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
-import { deadlineOf, outcomesIn, preparedIn } from '../../../src/keyspace/transactions/rows.ts'
-import { metaGroup } from '../../../src/metadata/metadata.ts'
+import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
+import { deadlineOf, outcomesIn, preparedIn } from '../../../src/core/keyspace/transactions/rows.ts'
+import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import type { Client } from '../client.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import { BankBackups } from './backups.ts'

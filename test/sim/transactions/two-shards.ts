@@ -1,9 +1,9 @@
 /** A simulated cluster of two shards, in which a test can stop a coordinator at a chosen step. */
 import assert from 'node:assert/strict'
-import { slotsOfShard, tagOfSlot } from '../../../src/api/slot.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import type { Node } from '../../../src/node/node.ts'
-import { plainCall } from '../../../src/node/ports.ts'
+import { slotsOfShard, tagOfSlot } from '../../../src/base/api/slot.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { Node } from '../../../src/cluster/node/node.ts'
+import { plainCall } from '../../../src/cluster/node/ports.ts'
 import { textOf } from '../client.ts'
 import { SimCluster } from '../sim-cluster.ts'
 

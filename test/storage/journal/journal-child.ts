@@ -4,10 +4,10 @@
  * batch.
  */
 import { writeSync } from 'node:fs'
-import { systemClock } from '../../../src/lib/clock.ts'
-import { Prng } from '../../../src/lib/prng.ts'
-import { FileDisk } from '../../../src/log/file-disk.ts'
+import { systemClock } from '../../../src/base/lib/clock.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { Journal } from '../../../src/storage/journal/journal.ts'
+import { FileDisk } from '../../../src/storage/log/file-disk.ts'
 import { batchOf, killOptions } from './journal-kill-batches.ts'
 
 const [root, from] = [process.argv[2]!, Number(process.argv[3])]

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { Prng } from '../../../src/lib/prng.ts'
-import type { JournalRecord } from '../../../src/shard/ports.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import type { JournalRecord } from '../../../src/cluster/shard/ports.ts'
 import { sealAfterMs } from '../../../src/storage/journal/journal-seals.ts'
-import type { CrashFate, SectorFate } from '../../lib/sim-disk.ts'
+import type { CrashFate, SectorFate } from '../../support/sim-disk.ts'
 import {
   applyBatch,
   assertHolds,

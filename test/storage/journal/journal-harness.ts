@@ -5,12 +5,12 @@
 
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import type { Clock } from '../../../src/lib/clock.ts'
-import { Prng } from '../../../src/lib/prng.ts'
-import type { Entry, HardState } from '../../../src/raft/types.ts'
-import type { JournalRecord, ReplicaRecovery } from '../../../src/shard/ports.ts'
+import type { Clock } from '../../../src/base/lib/clock.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import type { JournalRecord, ReplicaRecovery } from '../../../src/cluster/shard/ports.ts'
+import type { Entry, HardState } from '../../../src/core/raft/types.ts'
 import { Journal, type OpenedJournal } from '../../../src/storage/journal/journal.ts'
-import { SimDisk } from '../../lib/sim-disk.ts'
+import { SimDisk } from '../../support/sim-disk.ts'
 
 export interface Model {
   hardState: HardState

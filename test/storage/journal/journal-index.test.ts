@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { JournalIndex, SegmentReferences } from '../../../src/storage/journal/journal-index.ts'
 
 describe('a journal index', () => {

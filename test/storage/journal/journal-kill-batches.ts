@@ -1,6 +1,6 @@
-import { Prng } from '../../../src/lib/prng.ts'
-import type { Entry } from '../../../src/raft/types.ts'
-import type { JournalRecord } from '../../../src/shard/ports.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import type { JournalRecord } from '../../../src/cluster/shard/ports.ts'
+import type { Entry } from '../../../src/core/raft/types.ts'
 
 /** Segments are small, so that the writer recycles them many times before it is killed. */
 export const killOptions = { directory: 'journal', segmentBytes: 256 * 1024, budgetBytes: 2 * 1024 * 1024 }

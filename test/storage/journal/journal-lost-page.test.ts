@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { encodeFrame, openingFlag, pageBytes, sealFlag } from '../../../src/storage/journal/frame.ts'
 import { sealAfterMs } from '../../../src/storage/journal/journal-seals.ts'
-import type { SimDisk } from '../../lib/sim-disk.ts'
+import type { SimDisk } from '../../support/sim-disk.ts'
 import { Harness, record } from './journal-harness.ts'
 
 const hardState = (term: number) => ({ term, vote: 1, commit: 0 })

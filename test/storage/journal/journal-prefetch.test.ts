@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import type { Extent } from '../../../src/base/system/page-cache.ts'
 import { Journal } from '../../../src/storage/journal/journal.ts'
-import type { Extent } from '../../../src/system/page-cache.ts'
-import { SimDisk } from '../../lib/sim-disk.ts'
 import { ProcessClock, World } from '../../sim/world.ts'
+import { SimDisk } from '../../support/sim-disk.ts'
 
 const entryBytes = 100_000
 

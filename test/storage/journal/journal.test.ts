@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { noSpaceRetryMs } from '../../../src/storage/journal/journal.ts'
 import { sealAfterMs } from '../../../src/storage/journal/journal-seals.ts'
 import { applyBatch, assertHolds, Harness, type Models, record } from './journal-harness.ts'

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import type { Bytes } from '../../../src/lib/bytes.ts'
-import { RecordBlock } from '../../../src/log/record-block.ts'
-import { segmentName } from '../../../src/log/segment-context.ts'
-import { Store, storeHeaderBytes } from '../../../src/log/store.ts'
+import type { Bytes } from '../../../src/base/lib/bytes.ts'
+import { RecordBlock } from '../../../src/storage/log/record-block.ts'
+import { segmentName } from '../../../src/storage/log/segment-context.ts'
+import { Store, storeHeaderBytes } from '../../../src/storage/log/store.ts'
 import { filesOfLog, reuseRecords } from '../../../src/storage/records/record-reuse.ts'
-import { SimDisk } from '../../lib/sim-disk.ts'
+import { SimDisk } from '../../support/sim-disk.ts'
 
 /** Writes the records [from, to) as one file, and returns its path. */
 function write(

@@ -1,18 +1,14 @@
 import sortedBtree from 'sorted-btree'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { type Cursor, ListedRows } from '../../../src/keyspace/rows/cursor.ts'
-import type { Image } from '../../../src/keyspace/rows/image.ts'
-import { type Lots, listedLots } from '../../../src/keyspace/rows/lots.ts'
-import { assert } from '../../../src/lib/assert.ts'
-import { type Bytes, emptyBytes } from '../../../src/lib/bytes.ts'
-import { crc32, rowChecksum } from '../../../src/lib/crc.ts'
-import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
-import { Prng, type Random } from '../../../src/lib/prng.ts'
-import { heapMapper } from '../../../src/log/mapped-file.ts'
-import type { Disk } from '../../../src/log/ports.ts'
-import { segmentName, storeSuffix } from '../../../src/log/segment-context.ts'
-import { WarmSegments } from '../../../src/log/warm-segments.ts'
-import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/shard/ports.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { assert } from '../../../src/base/lib/assert.ts'
+import { type Bytes, emptyBytes } from '../../../src/base/lib/bytes.ts'
+import { crc32, rowChecksum } from '../../../src/base/lib/crc.ts'
+import { type Deferred, deferred } from '../../../src/base/lib/deferred.ts'
+import { Prng, type Random } from '../../../src/base/lib/prng.ts'
+import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/cluster/shard/ports.ts'
+import { type Cursor, ListedRows } from '../../../src/core/keyspace/rows/cursor.ts'
+import type { Image } from '../../../src/core/keyspace/rows/image.ts'
+import { type Lots, listedLots } from '../../../src/core/keyspace/rows/lots.ts'
 import {
   checkedLogs,
   damagedImage,
@@ -21,6 +17,10 @@ import {
   readRows,
 } from '../../../src/storage/images/image-blocks.ts'
 import type { PartitionRows } from '../../../src/storage/images/image-partitions.ts'
+import { heapMapper } from '../../../src/storage/log/mapped-file.ts'
+import type { Disk } from '../../../src/storage/log/ports.ts'
+import { segmentName, storeSuffix } from '../../../src/storage/log/segment-context.ts'
+import { WarmSegments } from '../../../src/storage/log/warm-segments.ts'
 import { isNoSpace } from '../../../src/storage/no-space.ts'
 import {
   directoryOf,
@@ -52,7 +52,7 @@ import {
   LayeredStateStore,
   type StateBase,
 } from '../../../src/storage/state/state.ts'
-import { SimDisk } from '../../lib/sim-disk.ts'
+import { SimDisk } from '../../support/sim-disk.ts'
 
 /**
  * The in-memory counterpart of lmdb-state for simulation and tests: the same layers over a base in memory. Durable data

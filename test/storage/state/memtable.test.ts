@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { type Cursor, merged, noRows } from '../../../src/keyspace/rows/cursor.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts'
-import { Prng } from '../../../src/lib/prng.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../../src/base/lib/bytes.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import { type Cursor, merged, noRows } from '../../../src/core/keyspace/rows/cursor.ts'
 import { Memtable, rowOverheadBytes } from '../../../src/storage/state/memtable.ts'
 import { unpackRows } from '../../../src/storage/state/row-codec.ts'
 

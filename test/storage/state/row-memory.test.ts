@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { fromLatin1 } from '../../../src/lib/bytes.ts'
+import { fromLatin1 } from '../../../src/base/lib/bytes.ts'
 import { RowMemory } from '../../../src/storage/state/row-memory.ts'
 
 describe('RowMemory', () => {

@@ -1,7 +1,7 @@
 /** A page cache for simulations, in which most rows and records are missing and take a while to load. */
-import type { Random } from '../../../src/lib/prng.ts'
+import type { Random } from '../../../src/base/lib/prng.ts'
+import type { Extent, LoadFile } from '../../../src/base/system/page-cache.ts'
 import type { BaseCache } from '../../../src/storage/state/pages/probed-rows.ts'
-import type { Extent, LoadFile } from '../../../src/system/page-cache.ts'
 
 export interface SlowCacheOptions {
   readonly random: Random

@@ -1,6 +1,6 @@
 import { writeFileSync, writeSync } from 'node:fs'
-import { isError } from '../../../src/errors.ts'
-import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+import { isError } from '../../../src/base/errors.ts'
+import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 
 /**

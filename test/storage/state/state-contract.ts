@@ -1,22 +1,27 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
-import { isError } from '../../../src/errors.ts'
-import { databasePrefix } from '../../../src/keyspace/rows/database-rows.ts'
-import { LongRow } from '../../../src/keyspace/rows/long-row.ts'
-import { sampledKeys } from '../../../src/keyspace/rows/lots.ts'
-import { Overlay } from '../../../src/keyspace/rows/overlay.ts'
-import { getPaged, headerPrefixBytes, putRow, type RowStore } from '../../../src/keyspace/rows/row-store.ts'
+import { isError } from '../../../src/base/errors.ts'
+import { BrokenInvariant } from '../../../src/base/lib/assert.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../../src/cluster/shard/ports.ts'
+import { databasePrefix } from '../../../src/core/keyspace/rows/database-rows.ts'
+import { LongRow } from '../../../src/core/keyspace/rows/long-row.ts'
+import { sampledKeys } from '../../../src/core/keyspace/rows/lots.ts'
+import { Overlay } from '../../../src/core/keyspace/rows/overlay.ts'
+import {
+  getPaged,
+  headerPrefixBytes,
+  putRow,
+  type RowStore,
+} from '../../../src/core/keyspace/rows/row-store.ts'
 import {
   encodeHeader,
   endOf,
   generationOf,
   isPlainString,
   prefixes,
-} from '../../../src/keyspace/rows/rows.ts'
-import { BrokenInvariant } from '../../../src/lib/assert.ts'
-import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
-import { Prng } from '../../../src/lib/prng.ts'
-import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../../src/shard/ports.ts'
+} from '../../../src/core/keyspace/rows/rows.ts'
 import { longRowLimits, truncatedBytesMin } from '../../../src/storage/state/caches/long-rows.ts'
 
 /** A state store on a medium that outlives it. */
@@ -251,7 +256,8 @@ export function stateContract(name: string, create: () => StateHarness): void {
     it('evicts the cached prefixes of the oldest long strings, and rereads them', async () => {
       const state = store.open(1)
       const { rowsMax } = longRowLimits
-      for (let i = 0; i <= rowsMax; i++) state.put(`${prefixes.header}${i}`, new Uint8Array(truncatedBytesMin))
+      for (let i = 0; i <= rowsMax; i++)
+        state.put(`${prefixes.header}${i}`, new Uint8Array(truncatedBytesMin))
       await state.checkpoint(meta(1))
       const lengths = [0, 1].map(i => state.get(`${prefixes.header}${i}`, true)?.length)
       assert.deepEqual(lengths, [truncatedBytesMin, headerPrefixBytes])

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import fc from 'fast-check'
-import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
-import type { ReplicaState, StateStore } from '../../../src/shard/ports.ts'
+import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { ReplicaState, StateStore } from '../../../src/cluster/shard/ports.ts'
 
 /**
  * Checks a store against a model: rows in a Map, a journal of all writes, and the rows at each checkpoint. The store is

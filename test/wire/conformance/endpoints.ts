@@ -6,8 +6,8 @@ import { type ClientHttp2Stream, connect as connectHttp2, type OutgoingHttpHeade
 import { connect as connectTcp, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { status } from '@grpc/grpc-js'
-import { CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
-import { Fifo } from '../../../src/lib/fifo.ts'
+import { CommandRequest } from '../../../src/base/gen/clusterpb/cluster.ts'
+import { Fifo } from '../../../src/base/lib/fifo.ts'
 import { kafkaClient } from './kafka-client.ts'
 
 export type Outcome =

@@ -1,8 +1,8 @@
 /** While memory for replies is short, every protocol closes a client that takes nothing, and no other. */
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
-import { deferred } from '../../../src/lib/deferred.ts'
-import type { Readers } from '../../../src/node/routing/reply-budget.ts'
+import { deferred } from '../../../src/base/lib/deferred.ts'
+import type { Readers } from '../../../src/cluster/node/routing/reply-budget.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { until } from '../grpc/harness.ts'
 import { type Endpoint, endpoints } from './endpoints.ts'

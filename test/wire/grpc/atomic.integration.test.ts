@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { credentials, type ServiceError, status } from '@grpc/grpc-js'
-import { connect } from '../../../src/client/entry.ts'
 import {
   Append,
   AtomicRequest,
@@ -10,14 +9,15 @@ import {
   CommandRequest,
   type CommandResponse,
   type Operation,
-} from '../../../src/gen/clusterpb/cluster.ts'
+} from '../../../src/base/gen/clusterpb/cluster.ts'
 import {
   ConsumeRequest,
   type ConsumeResponse,
   LogClient,
   ProduceRequest,
-} from '../../../src/gen/log/v1/log.ts'
-import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
+} from '../../../src/base/gen/log/v1/log.ts'
+import { errorInfoOf } from '../../../src/base/net/grpc/error-info.ts'
+import { connect } from '../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 
 const bytes = (text: string) => Buffer.from(text)

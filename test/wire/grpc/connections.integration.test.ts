@@ -3,21 +3,21 @@ import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp
 import { connect, type Socket } from 'node:net'
 import { describe, it } from 'node:test'
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
-import { encodeMessage } from '../../../src/net/grpc/proto-io.ts'
-import type { CallResult } from '../../../src/node/ports.ts'
-import { encodeFrames, encodeHandshake } from '../../../src/peer/frames.ts'
-import { draft } from '../../../src/raft/types.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { CommandRequest } from '../../../src/base/gen/clusterpb/cluster.ts'
+import { deferred } from '../../../src/base/lib/deferred.ts'
+import { encodeMessage } from '../../../src/base/net/grpc/proto-io.ts'
+import type { CallResult } from '../../../src/cluster/node/ports.ts'
+import { draft } from '../../../src/core/raft/types.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
+import { encodeFrames, encodeHandshake } from '../../../src/wire/peer/frames.ts'
 import { callBytes, firstResponseBytes } from '../../../src/wire/shared/connections.ts'
 import {
   type ConnectionLimits,
   connectionLimits,
   connectionsWithin,
 } from '../../../src/wire/shared/options.ts'
-import { wholeOf } from '../../peer/encoded.ts'
+import { wholeOf } from '../peer/encoded.ts'
 import { value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 

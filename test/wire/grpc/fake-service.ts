@@ -1,16 +1,23 @@
 /** A fake node behind the service ports. It records calls and returns what the test specifies. */
-import { noLimit } from '../../../src/api/databases.ts'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { silentLogger } from '../../../src/lib/logger.ts'
-import type { CopyService } from '../../../src/node/backup/ports.ts'
-import type { ClusterStatus, RebalanceStatus } from '../../../src/node/cluster/ports.ts'
-import type { NodeService } from '../../../src/node/node-service.ts'
-import type { Call, CallResult, Heartbeat, Identity, PeerService, Transfer } from '../../../src/node/ports.ts'
-import { Channels } from '../../../src/node/pubsub/channels.ts'
-import type { KeyNotificationService, PopService } from '../../../src/node/pubsub/ports.ts'
-import type { GeoWatchService } from '../../../src/node/watch/ports.ts'
-import type { PeerMessage, RoundFrame } from '../../../src/shard/ports.ts'
+import { noLimit } from '../../../src/base/api/databases.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { silentLogger } from '../../../src/base/lib/logger.ts'
+import type { CopyService } from '../../../src/cluster/node/backup/ports.ts'
+import type { ClusterStatus, RebalanceStatus } from '../../../src/cluster/node/control/ports.ts'
+import type { NodeService } from '../../../src/cluster/node/node-service.ts'
+import type {
+  Call,
+  CallResult,
+  Heartbeat,
+  Identity,
+  PeerService,
+  Transfer,
+} from '../../../src/cluster/node/ports.ts'
+import { Channels } from '../../../src/cluster/node/pubsub/channels.ts'
+import type { KeyNotificationService, PopService } from '../../../src/cluster/node/pubsub/ports.ts'
+import type { GeoWatchService } from '../../../src/cluster/node/watch/ports.ts'
+import type { PeerMessage, RoundFrame } from '../../../src/cluster/shard/ports.ts'
 import { FakeStreams } from './fake-streams.ts'
 import { FakeWatches } from './fake-watches.ts'
 

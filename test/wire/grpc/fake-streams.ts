@@ -1,13 +1,9 @@
 /** In-memory streams behind the port that the protocols use. The single replica is always up to date. */
 
-import type { Operation } from '../../../src/commands/machine/envelope.ts'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { keepRecord, recordStamp, timestampOf } from '../../../src/keyspace/streams/record.ts'
-import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
-import { Slices } from '../../../src/lib/slices.ts'
-import type { StreamRecord } from '../../../src/metadata/metadata.ts'
-import type { PartitionLocation } from '../../../src/metadata/partition-slots.ts'
-import { encodeBatch } from '../../../src/node/streams/batch.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { type Bytes, fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { Slices } from '../../../src/base/lib/slices.ts'
+import { encodeBatch } from '../../../src/cluster/node/streams/batch.ts'
 import type {
   Batch,
   CopiedRecord,
@@ -22,7 +18,11 @@ import type {
   StreamOptions,
   StreamService,
   WatchedPartition,
-} from '../../../src/node/streams/ports.ts'
+} from '../../../src/cluster/node/streams/ports.ts'
+import type { Operation } from '../../../src/core/commands/machine/envelope.ts'
+import { keepRecord, recordStamp, timestampOf } from '../../../src/core/keyspace/streams/record.ts'
+import type { StreamRecord } from '../../../src/core/metadata/metadata.ts'
+import type { PartitionLocation } from '../../../src/core/metadata/partition-slots.ts'
 
 interface FakeStream {
   record: StreamRecord

@@ -1,5 +1,10 @@
 /** Fake watches behind the port that the protocols use. The test supplies their results. */
-import type { OpenWatch, WatchOptions, WatchResult, WatchService } from '../../../src/node/watch/ports.ts'
+import type {
+  OpenWatch,
+  WatchOptions,
+  WatchResult,
+  WatchService,
+} from '../../../src/cluster/node/watch/ports.ts'
 
 export class FakeWatches implements WatchService {
   readonly opened: WatchOptions[] = []

@@ -1,12 +1,12 @@
 /** A server on a free port, backed by fakes, and a generated grpc-js client for it. */
 import { credentials } from '@grpc/grpc-js'
-import { ClusterNodeClient } from '../../../src/gen/clusterpb/cluster.ts'
-import { AdminClient } from '../../../src/gen/roundhouse/v1/admin.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
-import type { Rejection } from '../../../src/net/rejections.ts'
+import { ClusterNodeClient } from '../../../src/base/gen/clusterpb/cluster.ts'
+import { AdminClient } from '../../../src/base/gen/roundhouse/v1/admin.ts'
+import { systemClock } from '../../../src/base/lib/clock.ts'
+import type { Rejection } from '../../../src/base/net/rejections.ts'
 import { createServer, type Server } from '../../../src/wire/server.ts'
 import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
-import { idleSlowLog } from '../../node/idle-slow-log.ts'
+import { idleSlowLog } from '../../cluster/node/idle-slow-log.ts'
 import { FakePeerService, FakeService } from './fake-service.ts'
 
 export interface Harness {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { ConsumeResponse, ProduceRequest, ProduceResponse } from '../../../src/gen/log/v1/log.ts'
-import { encodeRecord, keepRecord, recordStamp } from '../../../src/keyspace/streams/record.ts'
-import { crc32 } from '../../../src/lib/crc.ts'
-import { decodeMessage } from '../../../src/net/grpc/proto-io.ts'
-import { encodeBatch, produceLimits } from '../../../src/node/streams/batch.ts'
+import { ConsumeResponse, ProduceRequest, ProduceResponse } from '../../../src/base/gen/log/v1/log.ts'
+import { crc32 } from '../../../src/base/lib/crc.ts'
+import { decodeMessage } from '../../../src/base/net/grpc/proto-io.ts'
+import { encodeBatch, produceLimits } from '../../../src/cluster/node/streams/batch.ts'
+import { encodeRecord, keepRecord, recordStamp } from '../../../src/core/keyspace/streams/record.ts'
 import {
   encodeBatchResponse,
   encodeProduced,

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { credentials } from '@grpc/grpc-js'
-import { ConsumeRequest, From, LogClient } from '../../../src/gen/log/v1/log.ts'
-import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+import { ConsumeRequest, From, LogClient } from '../../../src/base/gen/log/v1/log.ts'
+import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type Harness, startServer } from './harness.ts'
 
 describe('a consumer that names its group', () => {

@@ -12,7 +12,7 @@ import {
   status,
 } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
-import { RoundhouseError } from '../../../src/errors.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
 import {
   ConsumeRequest,
   type ConsumeResponse,
@@ -20,11 +20,11 @@ import {
   LogClient,
   ProduceRequest,
   type ProduceResponse,
-} from '../../../src/gen/log/v1/log.ts'
-import { encodeRecord } from '../../../src/keyspace/streams/record.ts'
-import { crc32 } from '../../../src/lib/crc.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
-import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
+} from '../../../src/base/gen/log/v1/log.ts'
+import { crc32 } from '../../../src/base/lib/crc.ts'
+import { deferred } from '../../../src/base/lib/deferred.ts'
+import { errorInfoOf } from '../../../src/base/net/grpc/error-info.ts'
+import { encodeRecord } from '../../../src/core/keyspace/streams/record.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
 /** The original log.v1 contract, without Roundhouse's extensions. */

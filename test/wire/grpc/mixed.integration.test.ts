@@ -12,8 +12,8 @@ import {
   ClusterNodeClient,
   CommandRequest,
   type CommandResponse,
-} from '../../../src/gen/clusterpb/cluster.ts'
-import { Prng } from '../../../src/lib/prng.ts'
+} from '../../../src/base/gen/clusterpb/cluster.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 

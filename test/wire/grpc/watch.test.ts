@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { connect } from 'node:http2'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { type ClientReadableStream, credentials, type ServiceError, status } from '@grpc/grpc-js'
-import { RoundhouseError } from '../../../src/errors.ts'
-import { WatchClient, WatchRequest, WatchResponse } from '../../../src/gen/roundhouse/v1/watch.ts'
-import type { WatchResult } from '../../../src/node/watch/ports.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import { WatchClient, WatchRequest, WatchResponse } from '../../../src/base/gen/roundhouse/v1/watch.ts'
+import type { WatchResult } from '../../../src/cluster/node/watch/ports.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
 /** Returns one entry that sets `count` keys. */

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { systemClock } from '../../../src/lib/clock.ts'
-import type { Call } from '../../../src/node/ports.ts'
-import type { StreamDescription } from '../../../src/node/streams/ports.ts'
+import { systemClock } from '../../../src/base/lib/clock.ts'
+import type { Call } from '../../../src/cluster/node/ports.ts'
+import type { StreamDescription } from '../../../src/cluster/node/streams/ports.ts'
 import { families, type Scrape } from '../../../src/wire/http/metrics/families.ts'
 import { GroupLags, lagLimits } from '../../../src/wire/http/metrics/group-lag.ts'
 

@@ -1,10 +1,10 @@
 /** A server backed by one shard's real state machine, and requests through the Node.js HTTP client. */
 import { request } from 'node:http'
-import { atomicReply, operationsOf } from '../../../src/commands/server/atomic.ts'
-import { RoundhouseError } from '../../../src/errors.ts'
-import type { Call, CallResult } from '../../../src/node/ports.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
+import type { Call, CallResult } from '../../../src/cluster/node/ports.ts'
+import { atomicReply, operationsOf } from '../../../src/core/commands/server/atomic.ts'
 import type { ServerOptions } from '../../../src/wire/shared/options.ts'
-import { Shard } from '../../commands/shard.ts'
+import { Shard } from '../../core/commands/shard.ts'
 import { type Harness, startServer } from '../grpc/harness.ts'
 
 export interface Seen {

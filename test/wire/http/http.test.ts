@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
-import type { StopBlocker } from '../../../src/node/cluster/ports.ts'
+import type { StopBlocker } from '../../../src/cluster/node/control/ports.ts'
 import { checkRoutes } from '../../../src/wire/http/checks.ts'
 import { someLag, someStatus } from '../grpc/fake-service.ts'
 import { until } from '../grpc/harness.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import fc from 'fast-check'
-import { isError } from '../../../src/errors.ts'
+import { isError } from '../../../src/base/errors.ts'
 import { preconditionsOf } from '../../../src/wire/http/preconditions.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
 

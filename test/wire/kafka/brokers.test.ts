@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { splitAddress } from '../../../src/net/address.ts'
-import type { ClusterStatus, NodeStatus } from '../../../src/node/cluster/ports.ts'
+import { splitAddress } from '../../../src/base/net/address.ts'
+import type { ClusterStatus, NodeStatus } from '../../../src/cluster/node/control/ports.ts'
 import { BrokerView, brokerIds } from '../../../src/wire/kafka/brokers.ts'
 import { someLag, someStatus } from '../grpc/fake-service.ts'
 

@@ -7,7 +7,7 @@ import { Admin, Consumer, Producer, stringDeserializers, stringSerializers } fro
 import kafkajs from 'kafkajs'
 import { connect } from '../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { compiledMain, programArguments } from '../../lib/program.ts'
+import { compiledMain, programArguments } from '../../support/program.ts'
 import { until } from '../grpc/harness.ts'
 import { debianPython, missing, run } from './programs.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { RoundhouseError } from '../../../src/errors.ts'
+import { RoundhouseError } from '../../../src/base/errors.ts'
 import { errorCodes, expectedFailure } from '../../../src/wire/kafka/errors.ts'
 import { listGroups } from '../../../src/wire/kafka/groups/admin.ts'
 import { joinGroup } from '../../../src/wire/kafka/groups/join-group.ts'

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { apis } from '../../../src/wire/kafka/apis.ts'
 import { formatOf, hasFlexibleResponseHeader } from '../../../src/wire/kafka/codec/message.ts'

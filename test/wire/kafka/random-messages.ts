@@ -1,6 +1,6 @@
 /** Generates a message of any schema, by decoding it from a reader that invents its input. */
-import { Malformed } from '../../../src/lib/byte-reader.ts'
-import type { Prng } from '../../../src/lib/prng.ts'
+import { Malformed } from '../../../src/base/lib/byte-reader.ts'
+import type { Prng } from '../../../src/base/lib/prng.ts'
 import { KafkaReader } from '../../../src/wire/kafka/codec/reader.ts'
 import type { AnyField, Format } from '../../../src/wire/kafka/codec/schema.ts'
 

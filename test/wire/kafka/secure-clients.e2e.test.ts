@@ -4,9 +4,9 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { after, before, describe, it } from 'node:test'
 import { Admin } from '@platformatic/kafka'
 import kafkajs from 'kafkajs'
-import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { CertificateDirectory } from '../../tls/certificates.ts'
+import { lineFor } from '../../../src/tools/cli/server/user-add.ts'
+import { CertificateDirectory } from '../../base/net/tls/certificates.ts'
 import { debianPython, missing, run } from './programs.ts'
 
 const [noKcat, noPython] = await Promise.all([

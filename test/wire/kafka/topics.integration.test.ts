@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
-import { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { apis } from '../../../src/wire/kafka/apis.ts'
 import { describeClusterSchema } from '../../../src/wire/kafka/cluster/describe-cluster.ts'

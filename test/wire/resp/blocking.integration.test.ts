@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
 
 describe('a blocking pop', () => {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { redisCases, runCase, wordsOf } from '../../commands/redis/cases.ts'
-import { freePort, RedisConnection } from '../../commands/redis/real-redis.ts'
+import { redisCases, runCase, wordsOf } from '../../core/commands/redis/cases.ts'
+import { freePort, RedisConnection } from '../../core/commands/redis/real-redis.ts'
 
 /** Commands that are not implemented. They get Redis's reply to an unknown command. */
 const missing = /^(FUNCTION|FCALL(_RO)?|RESTORE|DUMP)$/

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { freePort, RedisConnection } from '../../commands/redis/real-redis.ts'
+import { freePort, RedisConnection } from '../../core/commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
 
 const names = Array.from({ length: 400 }, (_, i) => `user:${i}`).sort()

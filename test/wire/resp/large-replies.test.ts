@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { array, bulk } from '../../../src/wire/resp/values.ts'
 import { RespWriter } from '../../../src/wire/resp/writer.ts'
 import { joinSmall, referencedBytesMin, sizeOf } from '../../../src/wire/shared/response-parts.ts'

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeResult, encodeResult } from '../../../src/commands/shared/entry-result.ts'
-import { commands } from '../../../src/commands/table.ts'
-import { limits } from '../../../src/keyspace/limits.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { decodeResult, encodeResult } from '../../../src/core/commands/shared/entry-result.ts'
+import { commands } from '../../../src/core/commands/table.ts'
+import { limits } from '../../../src/core/keyspace/limits.ts'
 import { KeyCall } from '../../../src/wire/resp/key-call.ts'
 
 /** Returns what a Redis client gets from a retry of a command whose reply had this size. */

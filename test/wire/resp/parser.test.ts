@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { commandLimits } from '../../../src/keyspace/limits.ts'
+import { commandLimits } from '../../../src/core/keyspace/limits.ts'
 import { ProtocolError, RespParser, respLimits } from '../../../src/wire/resp/parser.ts'
 
 /** Parses the commands in `bytes`, fed in chunks that end at `splitPoints`. */

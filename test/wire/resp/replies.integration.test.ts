@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { connect } from '../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
 
 const long = 'k'.repeat(3_000)

@@ -5,8 +5,8 @@ import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
-import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { lineFor } from '../../../src/tools/cli/server/user-add.ts'
 import { until } from '../grpc/harness.ts'
 
 const rules = `

@@ -2,13 +2,6 @@ import assert from 'node:assert/strict'
 import { connect as connectTo } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { credentials, Metadata, type ServiceError, status } from '@grpc/grpc-js'
-import { AccessControl, type AccessFiles } from '../../../src/auth/access.ts'
-import { loadRules } from '../../../src/auth/casbin.ts'
-import { peerHeader, proofOf } from '../../../src/auth/peer-proof.ts'
-import { readUsers } from '../../../src/auth/rules/users.ts'
-import { lineFor } from '../../../src/cli/server/user-add.ts'
-import { atomicReply, operationsOf } from '../../../src/commands/server/atomic.ts'
-import { nil } from '../../../src/commands/shared/replies.ts'
 import {
   AtomicRequest,
   type AtomicResponse,
@@ -16,17 +9,24 @@ import {
   CommandRequest,
   HeartbeatRequest,
   Operation,
-} from '../../../src/gen/clusterpb/cluster.ts'
-import { ConsumeRequest, LogClient, ProduceRequest } from '../../../src/gen/log/v1/log.ts'
+} from '../../../src/base/gen/clusterpb/cluster.ts'
+import { ConsumeRequest, LogClient, ProduceRequest } from '../../../src/base/gen/log/v1/log.ts'
 import {
   AdminClient,
   InstallImageRequest,
   ReportProgressRequest,
   WriteImageRequest,
-} from '../../../src/gen/roundhouse/v1/admin.ts'
-import { PeerClient } from '../../../src/gen/roundhouse/v1/peer.ts'
-import { StreamsClient } from '../../../src/gen/roundhouse/v1/streams.ts'
-import { fromLatin1 } from '../../../src/lib/bytes.ts'
+} from '../../../src/base/gen/roundhouse/v1/admin.ts'
+import { PeerClient } from '../../../src/base/gen/roundhouse/v1/peer.ts'
+import { StreamsClient } from '../../../src/base/gen/roundhouse/v1/streams.ts'
+import { fromLatin1 } from '../../../src/base/lib/bytes.ts'
+import { atomicReply, operationsOf } from '../../../src/core/commands/server/atomic.ts'
+import { nil } from '../../../src/core/commands/shared/replies.ts'
+import { lineFor } from '../../../src/tools/cli/server/user-add.ts'
+import { AccessControl, type AccessFiles } from '../../../src/wire/auth/access.ts'
+import { loadRules } from '../../../src/wire/auth/casbin.ts'
+import { peerHeader, proofOf } from '../../../src/wire/auth/peer-proof.ts'
+import { readUsers } from '../../../src/wire/auth/rules/users.ts'
 import { type Harness, startServer } from '../grpc/harness.ts'
 
 const policy = `

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { describe, it } from 'node:test'
-import { supportedLevel } from '../../../src/feature-levels.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
-import { silentLogger } from '../../../src/lib/logger.ts'
-import { ClusterClock } from '../../../src/node/cluster/cluster-clock.ts'
+import { supportedLevel } from '../../../src/base/feature-levels.ts'
+import { systemClock } from '../../../src/base/lib/clock.ts'
+import { silentLogger } from '../../../src/base/lib/logger.ts'
+import { ClusterClock } from '../../../src/cluster/node/control/cluster-clock.ts'
 import { startHttp } from '../http/harness.ts'
 
 const hourMs = 3_600_000

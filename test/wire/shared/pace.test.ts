@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Pace, paceTargetMs } from '../../../src/wire/shared/pace.ts'
-import { ManualClock } from '../../lib/manual-clock.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
 /** Returns the size of each burst. A burst fills the window, and takes `msOf` its size. */
 function bursts(count: number, msOf: (requests: number, burst: number) => number): number[] {

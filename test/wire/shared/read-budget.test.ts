@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { RoundhouseError } from '../../../src/errors.ts'
+import type { RoundhouseError } from '../../../src/base/errors.ts'
 import { ReadBudget, ReservedReads, readBudgetLimits } from '../../../src/wire/shared/read-budget.ts'
-import { ManualClock } from '../../lib/manual-clock.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
 const mebibyte = 1024 * 1024
 const limits = { connectionBytesMax: 64 * mebibyte, allBytesMax: 85 * mebibyte, stalledMsMax: 10_000 }

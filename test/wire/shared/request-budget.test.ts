@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Prng } from '../../../src/lib/prng.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { budgetLimits, RequestBudget, RequestSource, Share } from '../../../src/wire/shared/request-budget.ts'
-import { ManualClock, settle } from '../../lib/manual-clock.ts'
+import { ManualClock, settle } from '../../support/manual-clock.ts'
 
 const mebibyte = 1024 * 1024
 const bytesMax = 4 * mebibyte

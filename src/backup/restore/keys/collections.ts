@@ -1,7 +1,7 @@
-import { talliesOf, weightOf } from '../../../keyspace/check.ts'
-import { decodeHeader, generationAt, type RowsHeader, readNumber } from '../../../keyspace/rows/rows.ts'
-import { firstWhere } from '../../../lib/bisect.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
+import { firstWhere } from '../../../base/lib/bisect.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { talliesOf, weightOf } from '../../../core/keyspace/check.ts'
+import { decodeHeader, generationAt, type RowsHeader, readNumber } from '../../../core/keyspace/rows/rows.ts'
 import type { RowCursor } from '../../format/row-cursor.ts'
 import { Gathered } from './key-image.ts'
 

@@ -1,5 +1,5 @@
-import { addToDigest, type ImageDigest } from '../../../keyspace/rows/image.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { addToDigest, type ImageDigest } from '../../../core/keyspace/rows/image.ts'
 import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
 import type { Skipped } from '../report.ts'
 

@@ -4,14 +4,14 @@
  * Shard counts are powers of two and shards are ranges of slots, so a shard of the backup is kept, split, or merged with its
  * neighbors. A *job* restores some adjacent shards of the cluster from the shards of the backup that can have their keys.
  */
-import { shardOfDatabase } from '../../../api/databases.ts'
-import { slotsOfShard, tagOfSlot } from '../../../api/slot.ts'
-import { hasCode, RoundhouseError } from '../../../errors.ts'
-import type { ImageOutcomes } from '../../../keyspace/open-image.ts'
-import { type ImageDigest, imageParts } from '../../../keyspace/rows/image.ts'
-import { firstWhere } from '../../../lib/bisect.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import { inParallel } from '../../../lib/in-parallel.ts'
+import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { firstWhere } from '../../../base/lib/bisect.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import type { ImageOutcomes } from '../../../core/keyspace/open-image.ts'
+import { type ImageDigest, imageParts } from '../../../core/keyspace/rows/image.ts'
 import type { ShardEntry } from '../../format/manifest.ts'
 import { CallWindow } from '../call-window.ts'
 import type { Filter } from '../filter.ts'

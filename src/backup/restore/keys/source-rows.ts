@@ -1,11 +1,13 @@
-import { shardOfDatabase } from '../../../api/databases.ts'
-import { shardOfSlot, slotOf } from '../../../api/slot.ts'
-import { RoundhouseError } from '../../../errors.ts'
-import { flushedBefore } from '../../../keyspace/flushes.ts'
-import { decode, encode, expiryIn } from '../../../keyspace/geo/object-rows.ts'
-import { limits } from '../../../keyspace/limits.ts'
-import { databasePrefix } from '../../../keyspace/rows/database-rows.ts'
-import { isGenerationCode, rowsBesideHeader } from '../../../keyspace/rows/image.ts'
+import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, quote } from '../../../base/lib/bytes.ts'
+import { crc32Part } from '../../../base/lib/crc.ts'
+import { flushedBefore } from '../../../core/keyspace/flushes.ts'
+import { decode, encode, expiryIn } from '../../../core/keyspace/geo/object-rows.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
+import { databasePrefix } from '../../../core/keyspace/rows/database-rows.ts'
+import { isGenerationCode, rowsBesideHeader } from '../../../core/keyspace/rows/image.ts'
 import {
   decodeField,
   decodeHeader,
@@ -22,10 +24,8 @@ import {
   systemRows,
   typeBytes,
   writeNumber,
-} from '../../../keyspace/rows/rows.ts'
-import { soundHeader } from '../../../keyspace/rows/sound-header.ts'
-import { type Bytes, quote } from '../../../lib/bytes.ts'
-import { crc32Part } from '../../../lib/crc.ts'
+} from '../../../core/keyspace/rows/rows.ts'
+import { soundHeader } from '../../../core/keyspace/rows/sound-header.ts'
 import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
 import { RowCursor } from '../../format/row-cursor.ts'
 import type { Filter } from '../filter.ts'

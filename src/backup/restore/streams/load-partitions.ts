@@ -1,18 +1,19 @@
 /** Moves partitions from a backup into the shards of their staged streams, and checks what the shards hold afterward. */
-import { loadedItemsMax } from '../../../commands/streams/stream-load.ts'
-import { hasCode, RoundhouseError } from '../../../errors.ts'
-import { imageParts } from '../../../keyspace/rows/image.ts'
-import { withFile, withItem } from '../../../keyspace/streams/partition-loads.ts'
+
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { pack } from '../../../base/lib/packed.ts'
+import { loadedItemsMax } from '../../../core/commands/streams/stream-load.ts'
+import { imageParts } from '../../../core/keyspace/rows/image.ts'
+import { withFile, withItem } from '../../../core/keyspace/streams/partition-loads.ts'
 import {
   encodePartition,
   logStart,
   partitionLog,
   partitionRow,
-} from '../../../keyspace/streams/partitions.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import { inParallel } from '../../../lib/in-parallel.ts'
-import { pack } from '../../../lib/packed.ts'
-import { argsOf, type PartitionLocation } from '../../../metadata/partition-slots.ts'
+} from '../../../core/keyspace/streams/partitions.ts'
+import { argsOf, type PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import { recordPartName } from '../../../storage/records/record-logs.ts'
 import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
 import type { ShardEntry } from '../../format/manifest.ts'

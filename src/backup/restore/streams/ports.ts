@@ -1,9 +1,9 @@
 /** What the restore of streams needs. It needs feature level 7. */
 
-import type { Bytes } from '../../../lib/bytes.ts'
-import type { StagedStream, StreamToPublish, StreamToStage } from '../../../metadata/staged-streams.ts'
-import type { Storage } from '../../../objects/storage.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { StagedStream, StreamToPublish, StreamToStage } from '../../../core/metadata/staged-streams.ts'
 import type { Manifest, StreamEntry } from '../../format/manifest.ts'
+import type { Storage } from '../../objects/storage.ts'
 import type { InstallTarget } from '../image-upload.ts'
 
 /** A physical backup. Its manifest may lack shards; their partitions are then restored empty. */

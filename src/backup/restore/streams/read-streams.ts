@@ -1,14 +1,15 @@
 /** Reads the partitions and consumer groups of a physical backup, and passes over the other rows without decoding them. */
 
+import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import {
   decodeGroup,
   decodeOffset,
   groupKeys,
   isOffsetRow,
   readPartitionKey,
-} from '../../../keyspace/groups/rows.ts'
-import { endOf, numberKey, prefixes } from '../../../keyspace/rows/rows.ts'
-import { itemHeadBytes } from '../../../keyspace/streams/partition-loads.ts'
+} from '../../../core/keyspace/groups/rows.ts'
+import { endOf, numberKey, prefixes } from '../../../core/keyspace/rows/rows.ts'
+import { itemHeadBytes } from '../../../core/keyspace/streams/partition-loads.ts'
 import {
   decodePartition,
   logStart,
@@ -16,13 +17,12 @@ import {
   type PartitionId,
   partitionIdOf,
   partitionLog,
-} from '../../../keyspace/streams/partitions.ts'
-import { allTimesRows, timesPrefixOf } from '../../../keyspace/streams/producer-times.ts'
-import { type Bytes, fromLatin1 } from '../../../lib/bytes.ts'
-import type { Storage } from '../../../objects/storage.ts'
+} from '../../../core/keyspace/streams/partitions.ts'
+import { allTimesRows, timesPrefixOf } from '../../../core/keyspace/streams/producer-times.ts'
 import { filesByLog } from '../../../storage/images/image-partitions.ts'
 import type { PartEntry, ShardEntry } from '../../format/manifest.ts'
 import { type RowRange, rangeOf, readRowsIn } from '../../format/row-ranges.ts'
+import type { Storage } from '../../objects/storage.ts'
 
 type Reading = { readonly storage: Storage; readonly signal: AbortSignal }
 

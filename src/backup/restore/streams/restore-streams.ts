@@ -2,14 +2,18 @@
  * Restores streams exactly: it stages them (metadata/staged-streams.ts), loads and checks their partitions, writes the
  * offsets of their groups, and only then publishes them. Every step can be repeated, and the cluster says which are done.
  */
-import { shardOfSlot, slotOf } from '../../../api/slot.ts'
-import { hasCode } from '../../../errors.ts'
-import { type Bytes, fromLatin1, quote } from '../../../lib/bytes.ts'
-import { inParallel } from '../../../lib/in-parallel.ts'
-import { groupBy } from '../../../lib/lists.ts'
-import { partitionKey, slotsByName } from '../../../metadata/partition-slots.ts'
-import { type StagedStream, type StreamToStage, stagedPerCallMax } from '../../../metadata/staged-streams.ts'
-import { withCompression } from '../../../metadata/topic-configs.ts'
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { hasCode } from '../../../base/errors.ts'
+import { type Bytes, fromLatin1, quote } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { groupBy } from '../../../base/lib/lists.ts'
+import { partitionKey, slotsByName } from '../../../core/metadata/partition-slots.ts'
+import {
+  type StagedStream,
+  type StreamToStage,
+  stagedPerCallMax,
+} from '../../../core/metadata/staged-streams.ts'
+import { withCompression } from '../../../core/metadata/topic-configs.ts'
 import type { Manifest, StreamEntry } from '../../format/manifest.ts'
 import type { Report, Skipped } from '../report.ts'
 import {

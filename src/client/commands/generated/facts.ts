@@ -1,4 +1,4 @@
-// Generated from the definitions in src/commands by `npm run generate`. Do not edit.
+// Generated from the definitions in src/core/commands by `npm run generate`. Do not edit.
 
 export const commandFacts = {
   'PING': { access: 'read', keys: 'none' },

@@ -1,4 +1,4 @@
-// Generated from the definitions in src/commands by `npm run generate`. Do not edit.
+// Generated from the definitions in src/core/commands by `npm run generate`. Do not edit.
 
 import type { Duration, Input } from '../../core/input.ts'
 import { amount, any, flag, moment, oneOf, wordsOf } from '../../core/options.ts'

@@ -1,7 +1,7 @@
-import { rankedPrefixOf } from '../../../keyspace/rows/database-rows.ts'
-import { BlockCounts } from '../../../keyspace/rows/ranks.ts'
-import type { RowStore } from '../../../keyspace/rows/row-store.ts'
-import type { Pausable } from '../../../lib/pausable.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
+import { rankedPrefixOf } from '../../../core/keyspace/rows/database-rows.ts'
+import { BlockCounts } from '../../../core/keyspace/rows/ranks.ts'
+import type { RowStore } from '../../../core/keyspace/rows/row-store.ts'
 import type { CacheBudget, Evictable } from './cache-budget.ts'
 
 interface Cached extends Evictable {

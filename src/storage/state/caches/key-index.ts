@@ -12,14 +12,15 @@
  * Invariants: the index sees every write, so a record is never stale. Every existing row below `scannedTo` has a record,
  * so there a key without a record is missing.
  */
+
+import { type Bytes, writeLatin1 } from '../../../base/lib/bytes.ts'
 import {
   databaseMax,
   databaseOfRow,
   databasePrefix,
   namespaceOfRow,
-} from '../../../keyspace/rows/database-rows.ts'
-import { endOf, isPlainString, prefixes } from '../../../keyspace/rows/rows.ts'
-import { type Bytes, writeLatin1 } from '../../../lib/bytes.ts'
+} from '../../../core/keyspace/rows/database-rows.ts'
+import { endOf, isPlainString, prefixes } from '../../../core/keyspace/rows/rows.ts'
 
 /** `plain` is a string without an expiry. */
 export const shapes = { unknown: 0, missing: 1, plain: 2, other: 3 } as const

@@ -1,8 +1,8 @@
-import { rowInDatabase } from '../../../keyspace/rows/database-rows.ts'
-import { LongRow, type RowValue } from '../../../keyspace/rows/long-row.ts'
-import { headerPrefixBytes } from '../../../keyspace/rows/row-store.ts'
-import { prefixes } from '../../../keyspace/rows/rows.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { rowInDatabase } from '../../../core/keyspace/rows/database-rows.ts'
+import { LongRow, type RowValue } from '../../../core/keyspace/rows/long-row.ts'
+import { headerPrefixBytes } from '../../../core/keyspace/rows/row-store.ts'
+import { prefixes } from '../../../core/keyspace/rows/rows.ts'
 import type { CacheBudget, Evictable } from './cache-budget.ts'
 
 /** A row that was only read is held from `readBytesMin`, because reading a shorter one again costs little. */

@@ -1,7 +1,7 @@
-import { RoundhouseError } from '../../../errors.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import { crc32 } from '../../../lib/crc.ts'
-import type { CheckpointMeta, RowsDigest } from '../../../shard/ports.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { crc32 } from '../../../base/lib/crc.ts'
+import type { CheckpointMeta, RowsDigest } from '../../../cluster/shard/ports.ts'
 import { bufferOf } from '../row-codec.ts'
 
 /**

@@ -4,8 +4,8 @@
  */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
-import { RoundhouseError } from '../../../errors.ts'
-import { libc } from '../../../system/libc.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { libc } from '../../../base/system/libc.ts'
 
 const mapBytesMax = 2 ** 40
 const mapBytesMin = 2 ** 28

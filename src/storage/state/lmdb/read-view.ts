@@ -6,12 +6,12 @@
  * does hold a snapshot, because the replica continues to apply entries.
  */
 
-import { RoundhouseError } from '../../../errors.ts'
-import { type Cursor, merged, noRows } from '../../../keyspace/rows/cursor.ts'
-import { type Lots, noLots } from '../../../keyspace/rows/lots.ts'
-import type { RecordStore, RowStore } from '../../../keyspace/rows/row-store.ts'
-import { BrokenInvariant } from '../../../lib/assert.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { BrokenInvariant } from '../../../base/lib/assert.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { type Cursor, merged, noRows } from '../../../core/keyspace/rows/cursor.ts'
+import { type Lots, noLots } from '../../../core/keyspace/rows/lots.ts'
+import type { RecordStore, RowStore } from '../../../core/keyspace/rows/row-store.ts'
 import { Memtable } from '../memtable.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import { TreeLots } from '../pages/tree-lots.ts'

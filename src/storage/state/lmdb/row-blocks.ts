@@ -5,7 +5,7 @@
  * to or from the block.
  */
 import type { DatabaseOptions } from 'lmdb'
-import { type Bytes, viewOf } from '../../../lib/bytes.ts'
+import { type Bytes, viewOf } from '../../../base/lib/bytes.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import { checksumBytes, headBytes, keyBytesMax, packedChecksum, type RowDigest } from '../row-codec.ts'
 import { blockBytes } from '../snapshots/snapshot-format.ts'

@@ -1,6 +1,6 @@
 /** Writes packed rows and tombstones (row-codec.ts) to LMDB in key order, without creating a string or an object for each. */
 import type { DatabaseOptions } from 'lmdb'
-import { type Bytes, compareRanges, latin1Of } from '../../../lib/bytes.ts'
+import { type Bytes, compareRanges, latin1Of } from '../../../base/lib/bytes.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import {
   checksumBytes,

@@ -1,5 +1,5 @@
 import { rm } from 'node:fs/promises'
-import { RoundhouseError } from '../../../errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { type Environment, StateWorker } from './state-worker-port.ts'
 
 /** The two workers of the state, and the work in progress that dropping a replica or closing the state must wait for. */

@@ -1,5 +1,5 @@
 import { constants, setPriority } from 'node:os'
-import { restMsAfter } from '../../../transfer/bulk-share.ts'
+import { restMsAfter } from '../../../base/transfer/bulk-share.ts'
 
 /**
  * Throttles the thread that creates and installs snapshots, in favor of client requests. The thread runs at a lower

@@ -2,7 +2,7 @@
  * Decides whether calls should check the page cache before they run. The check costs about as much as a cached read, so it
  * is on only after the main thread has waited for the disk, and for as long as some checks find data missing.
  */
-import { type ThreadReads, threadReads } from '../../../system/page-cache.ts'
+import { type ThreadReads, threadReads } from '../../../base/system/page-cache.ts'
 
 export const coldWatchLimits = {
   /** The checks end after this many in a row have found their data cached. */

@@ -5,7 +5,7 @@
  * reused. That gives a wrong page number or an exception, never a signal, and no caller takes a row from here.
  */
 import { readSync } from 'node:fs'
-import type { Extent } from '../../../system/page-cache.ts'
+import type { Extent } from '../../../base/system/page-cache.ts'
 import {
   childOf,
   depthMax,

@@ -7,7 +7,7 @@
  */
 import { closeSync, openSync, readSync } from 'node:fs'
 import { join } from 'node:path'
-import { disableReadAhead } from '../../../system/page-cache.ts'
+import { disableReadAhead } from '../../../base/system/page-cache.ts'
 import type { Root } from '../lmdb/lmdb-env.ts'
 import { type BlockBuilder, scratchBytes, type Transaction } from '../lmdb/row-blocks.ts'
 import { blockBytesMax } from '../snapshots/snapshot-format.ts'

@@ -1,9 +1,10 @@
 /** A replica's rows as far as they are in memory, for the rehearsal of a call (shard/loop/prefetcher.ts). */
-import type { Cursor } from '../../../keyspace/rows/cursor.ts'
-import type { RecordStore } from '../../../keyspace/rows/row-store.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import type { RowProbe } from '../../../shard/ports.ts'
-import type { HasFile } from '../../../system/page-cache.ts'
+
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { HasFile } from '../../../base/system/page-cache.ts'
+import type { RowProbe } from '../../../cluster/shard/ports.ts'
+import type { Cursor } from '../../../core/keyspace/rows/cursor.ts'
+import type { RecordStore } from '../../../core/keyspace/rows/row-store.ts'
 
 /**
  * The page cache below a base. Each `has` method returns true if the read would not wait for the disk, and otherwise notes

@@ -12,8 +12,8 @@
  */
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Lots, noLots } from '../../../keyspace/rows/lots.ts'
-import { disableReadAhead } from '../../../system/page-cache.ts'
+import { disableReadAhead } from '../../../base/system/page-cache.ts'
+import { type Lots, noLots } from '../../../core/keyspace/rows/lots.ts'
 import type { Root } from '../lmdb/lmdb-env.ts'
 import { checksumBytes } from '../row-codec.ts'
 import { childOf, nodeAt, nodeHeadBytes, pageFlags, type Tree, transactionOf, treeAt } from './lmdb-layout.ts'

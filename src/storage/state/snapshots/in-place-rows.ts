@@ -5,12 +5,12 @@
  * starts. A read then produces the spans that it touches again.
  */
 import { crc32 } from '@node-rs/crc32'
-import { RoundhouseError } from '../../../errors.ts'
-import { assert } from '../../../lib/assert.ts'
-import { firstWhere } from '../../../lib/bisect.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import type { RowsDigest, Snapshot, SnapshotManifest } from '../../../shard/ports.ts'
-import type { Part } from '../../../transfer/parts.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import { firstWhere } from '../../../base/lib/bisect.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Part } from '../../../base/transfer/parts.ts'
+import type { RowsDigest, Snapshot, SnapshotManifest } from '../../../cluster/shard/ports.ts'
 import { RowDigest } from '../row-codec.ts'
 import type { Span, SpanRequest } from './retained-rows.ts'
 import { partHeader, rowsPartName } from './snapshot-format.ts'

@@ -8,9 +8,9 @@
  * Everything here runs in the worker that commits, so no commit can fall inside a read. An undo database is named like an
  * edition of replica 0, which never exists, so every release drops it as a leftover when it starts.
  */
-import { RoundhouseError } from '../../../errors.ts'
-import { type Bytes, emptyBytes } from '../../../lib/bytes.ts'
-import type { RowsDigest } from '../../../shard/ports.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
+import type { RowsDigest } from '../../../cluster/shard/ports.ts'
 import { openRows, type Root, type Rows, rowSalt, rowsName } from '../lmdb/lmdb-env.ts'
 import { BlockBuilder } from '../lmdb/row-blocks.ts'
 import { RowDigest, unpackRows } from '../row-codec.ts'

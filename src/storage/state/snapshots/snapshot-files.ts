@@ -1,12 +1,12 @@
 import { closeSync, openSync, readSync } from 'node:fs'
 import { join } from 'node:path'
-import { RoundhouseError } from '../../../errors.ts'
-import { assert } from '../../../lib/assert.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import { deferred } from '../../../lib/deferred.ts'
-import { disposable } from '../../../lib/disposable.ts'
-import type { Snapshot, SnapshotManifest } from '../../../shard/ports.ts'
-import type { LoadFile } from '../../../system/page-cache.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { deferred } from '../../../base/lib/deferred.ts'
+import { disposable } from '../../../base/lib/disposable.ts'
+import type { LoadFile } from '../../../base/system/page-cache.ts'
+import type { Snapshot, SnapshotManifest } from '../../../cluster/shard/ports.ts'
 
 /** A checkpoint copied to files (snapshots/<id>/<part>), readable by position until it is released. */
 export class FileSnapshot implements Snapshot {

@@ -1,7 +1,7 @@
 import { crc32 } from '@node-rs/crc32'
-import { RoundhouseError } from '../../../errors.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import type { RowsDigest } from '../../../shard/ports.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { RowsDigest } from '../../../cluster/shard/ports.ts'
 import { bufferOf, packedBytes, packRow } from '../row-codec.ts'
 
 /**

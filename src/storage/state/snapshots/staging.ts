@@ -1,7 +1,7 @@
-import { assert } from '../../../lib/assert.ts'
-import { storeHeaderBytes } from '../../../log/store.ts'
-import type { SnapshotManifest } from '../../../shard/ports.ts'
-import type { Chunk } from '../../../transfer/parts.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import type { Chunk } from '../../../base/transfer/parts.ts'
+import type { SnapshotManifest } from '../../../cluster/shard/ports.ts'
+import { storeHeaderBytes } from '../../log/store.ts'
 import { parseRecordPartName } from '../../records/record-logs.ts'
 import { fileAt, type SourceFiles } from '../../records/record-reuse.ts'
 

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { RoundhouseError } from '../../../errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { readMarks } from './read-marks.ts'
 import { type ScrubFinding, scrubState } from './state-scrub.ts'
 

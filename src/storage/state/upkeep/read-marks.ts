@@ -11,7 +11,7 @@
  */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { libc } from '../../../system/libc.ts'
+import { libc } from '../../../base/system/libc.ts'
 import { isNoSpace } from '../../no-space.ts'
 
 const fileName = 'reading'

@@ -2,8 +2,8 @@
  * Packs the small rows of a replica into fewer pages. LMDB merges a page only when it is less than a quarter full, so
  * scattered deletions free far fewer pages than bytes. Runs in the state worker; state-space.ts returns the freed pages.
  */
-import { isError, RoundhouseError } from '../../../errors.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
+import { isError, RoundhouseError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
 import { decodeRecord } from '../lmdb/checkpoint-record.ts'
 import {
   checkedValue,

@@ -5,7 +5,7 @@
 import { closeSync, fstatSync, openSync, type Stats } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { libc } from '../../../system/libc.ts'
+import { libc } from '../../../base/system/libc.ts'
 import { directoryKey, type Root, type Rows } from '../lmdb/lmdb-env.ts'
 import { LmdbPages, pageUse } from '../pages/lmdb-pages.ts'
 

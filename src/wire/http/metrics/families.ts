@@ -5,10 +5,10 @@
  * them once.
  */
 
-import { lagByNode, type NodeLag } from '../../../api/health/lag.ts'
-import type { DurationCounts, Durations } from '../../../lib/durations.ts'
-import type { ArchiveStatus, ClusterStatus, NodeStatus } from '../../../node/cluster/ports.ts'
-import type { DatabaseStatus } from '../../../node/eviction/ports.ts'
+import { lagByNode, type NodeLag } from '../../../base/api/health/lag.ts'
+import type { DurationCounts, Durations } from '../../../base/lib/durations.ts'
+import type { ArchiveStatus, ClusterStatus, NodeStatus } from '../../../cluster/node/control/ports.ts'
+import type { DatabaseStatus } from '../../../cluster/node/eviction/ports.ts'
 import { lagMessage } from '../../admin/status-messages.ts'
 import type { Measured } from '../../shared/options.ts'
 import { type GroupLag, lagLimits } from './group-lag.ts'

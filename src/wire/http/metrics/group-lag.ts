@@ -2,13 +2,13 @@
  * Tracks the lag of all consumer groups. Computing it queries many shards, so a scrape never waits: it gets the cached
  * result and triggers a refresh.
  */
-import { partitionLag, totalLag } from '../../../api/group-lag.ts'
-import { type Bytes, toLatin1, toUtf8 } from '../../../lib/bytes.ts'
-import type { Clock } from '../../../lib/clock.ts'
-import { inParallel } from '../../../lib/in-parallel.ts'
-import { plainCall } from '../../../node/ports.ts'
-import type { Service } from '../../../node/service.ts'
-import type { StreamDescription, StreamService } from '../../../node/streams/ports.ts'
+import { partitionLag, totalLag } from '../../../base/api/group-lag.ts'
+import { type Bytes, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { plainCall } from '../../../cluster/node/ports.ts'
+import type { Service } from '../../../cluster/node/service.ts'
+import type { StreamDescription, StreamService } from '../../../cluster/node/streams/ports.ts'
 
 export interface GroupLag {
   readonly stream: string

@@ -1,7 +1,7 @@
 /** Serves `/metrics`: the node's counters and prom-client's process metrics. No work is done between scrapes. */
 
 import type { Metric, Registry } from 'prom-client'
-import type { Service } from '../../../node/service.ts'
+import type { Service } from '../../../cluster/node/service.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { families, type Scrape } from './families.ts'

@@ -1,8 +1,8 @@
 /** The types and expiries for the web UI's list of keys. */
-import { bytesOfJson } from '../../../api/json/bytes.ts'
-import { type KeyFacts, keyFactsMax } from '../../../api/json/key-facts.ts'
-import { hasCode, invalid } from '../../../errors.ts'
-import { type Bytes, toUtf8 } from '../../../lib/bytes.ts'
+import { bytesOfJson } from '../../../base/api/json/bytes.ts'
+import { type KeyFacts, keyFactsMax } from '../../../base/api/json/key-facts.ts'
+import { hasCode, invalid } from '../../../base/errors.ts'
+import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import { type HttpRequest, json } from '../exchange.ts'
 import { jsonOfBody } from '../fields.ts'

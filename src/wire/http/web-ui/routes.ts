@@ -1,6 +1,6 @@
 /** The routes of the web UI. They are private to it and may change in any release. */
-import { RoundhouseError } from '../../../errors.ts'
-import type { NodeService } from '../../../node/node-service.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import type { NodeService } from '../../../cluster/node/node-service.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'

@@ -1,6 +1,6 @@
 /** The per-second metrics of all nodes. Rows of the same second are added, and latencies are computed from the sum. */
-import type { SecondRow } from '../../../api/json/cluster-view.ts'
-import { durationBoundsMs } from '../../../lib/durations.ts'
+import type { SecondRow } from '../../../base/api/json/cluster-view.ts'
+import { durationBoundsMs } from '../../../base/lib/durations.ts'
 
 const secondsMax = 300
 /** A row holds reads, writes and failures, followed by the latency histogram. */

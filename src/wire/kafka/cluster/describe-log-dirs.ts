@@ -1,4 +1,4 @@
-import { hasCode } from '../../../errors.ts'
+import { hasCode } from '../../../base/errors.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import {

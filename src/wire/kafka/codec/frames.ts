@@ -1,4 +1,4 @@
-import { Malformed } from '../../../lib/byte-reader.ts'
+import { Malformed } from '../../../base/lib/byte-reader.ts'
 
 const sizeBytes = 4
 /** What a buffered chunk costs besides its bytes. */

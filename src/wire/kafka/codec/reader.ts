@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import { Malformed } from '../../../lib/byte-reader.ts'
+import { Malformed } from '../../../base/lib/byte-reader.ts'
 
 /** Array elements and tagged fields in one message. One byte of input can decode to an object, so size alone is no bound. */
 export const elementsMax = 250_000

@@ -12,7 +12,7 @@
  * Flexible versions (KIP-482) write each length as a varint of the length plus one, and end each struct with tagged fields.
  * No supported version has a tagged field that changes a request's meaning, so all are skipped and none is written.
  */
-import { Malformed } from '../../../lib/byte-reader.ts'
+import { Malformed } from '../../../base/lib/byte-reader.ts'
 import type { KafkaReader } from './reader.ts'
 import type { KafkaWriter } from './writer.ts'
 

@@ -1,9 +1,10 @@
 /** DescribeGroups, ListGroups and DeleteGroups. They cover the groups of our own protocol too. */
-import type { DescribedGroup } from '../../../commands/groups/group-describe.ts'
-import { hasCode } from '../../../errors.ts'
-import type { KafkaDescription } from '../../../keyspace/groups/kafka/messages.ts'
-import { fromUtf8, toUtf8 } from '../../../lib/bytes.ts'
-import { plainCall } from '../../../node/ports.ts'
+
+import { hasCode } from '../../../base/errors.ts'
+import { fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
+import { plainCall } from '../../../cluster/node/ports.ts'
+import type { DescribedGroup } from '../../../core/commands/groups/group-describe.ts'
+import type { KafkaDescription } from '../../../core/keyspace/groups/kafka/messages.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { ResponseOf } from '../codec/message.ts'
 import { errorCodes } from '../errors.ts'

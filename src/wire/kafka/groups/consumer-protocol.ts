@@ -2,7 +2,7 @@
  * The metadata and assignments of the protocol type `consumer`. The group treats them as opaque. They are decoded only to
  * check access rules and to show who reads which partition. Later versions append fields, so version 0 reads them all.
  */
-import { Malformed } from '../../../lib/byte-reader.ts'
+import { Malformed } from '../../../base/lib/byte-reader.ts'
 import { KafkaReader } from '../codec/reader.ts'
 import {
   type AnyField,

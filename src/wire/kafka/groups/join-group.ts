@@ -1,7 +1,12 @@
 import { randomUUID } from 'node:crypto'
-import { hasCode } from '../../../errors.ts'
-import type { Joined, JoinRequest, JoinResult, NeedsRights } from '../../../keyspace/groups/kafka/messages.ts'
-import { limits } from '../../../keyspace/limits.ts'
+import { hasCode } from '../../../base/errors.ts'
+import type {
+  Joined,
+  JoinRequest,
+  JoinResult,
+  NeedsRights,
+} from '../../../core/keyspace/groups/kafka/messages.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
 import { kafkaSettings } from '../../shared/options.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf } from '../codec/message.ts'

@@ -1,13 +1,14 @@
 /** FindCoordinator, SyncGroup, Heartbeat and LeaveGroup. */
-import { areAssignmentsSmall, isMemberId } from '../../../commands/groups/kafka/requests.ts'
+
+import { fromUtf8 } from '../../../base/lib/bytes.ts'
+import { areAssignmentsSmall, isMemberId } from '../../../core/commands/groups/kafka/requests.ts'
 import type {
   KafkaGroupError,
   Outcome,
   SyncRequest,
   SyncResult,
-} from '../../../keyspace/groups/kafka/messages.ts'
-import { limits } from '../../../keyspace/limits.ts'
-import { fromUtf8 } from '../../../lib/bytes.ts'
+} from '../../../core/keyspace/groups/kafka/messages.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf } from '../codec/message.ts'
 import { errorCodes, KafkaError } from '../errors.ts'

@@ -1,5 +1,5 @@
-import { hasCode } from '../../../errors.ts'
-import type { DeleteOffsetsResult } from '../../../keyspace/groups/kafka/messages.ts'
+import { hasCode } from '../../../base/errors.ts'
+import type { DeleteOffsetsResult } from '../../../core/keyspace/groups/kafka/messages.ts'
 import { defineApi } from '../api.ts'
 import { errorCodes } from '../errors.ts'
 import { accepted, GroupCalls } from './group-calls.ts'

@@ -1,5 +1,5 @@
 /** Resolves the topics in the requests about offsets. */
-import { hasCode } from '../../../errors.ts'
+import { hasCode } from '../../../base/errors.ts'
 import type { RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
 import { findTopicsById } from '../topics/lookup.ts'

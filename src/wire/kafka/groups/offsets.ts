@@ -1,10 +1,10 @@
 /** OffsetCommit and OffsetFetch. */
 
-import { objectOf } from '../../../auth/rules/rights.ts'
-import { hasCode } from '../../../errors.ts'
-import type { KafkaOffset, Outcome } from '../../../keyspace/groups/kafka/messages.ts'
-import { limits } from '../../../keyspace/limits.ts'
-import { deferred } from '../../../lib/deferred.ts'
+import { hasCode } from '../../../base/errors.ts'
+import { deferred } from '../../../base/lib/deferred.ts'
+import type { KafkaOffset, Outcome } from '../../../core/keyspace/groups/kafka/messages.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
+import { objectOf } from '../../auth/rules/rights.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf, ResponseOf } from '../codec/message.ts'
 import { errorCodes } from '../errors.ts'

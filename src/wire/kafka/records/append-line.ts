@@ -1,9 +1,9 @@
 /** The batches that one connection produces. They start in the order of their requests, and then run concurrently. */
 import { setImmediate } from 'node:timers/promises'
-import type { Clock } from '../../../lib/clock.ts'
-import { type Deferred, deferred } from '../../../lib/deferred.ts'
-import { usesAppendTime } from '../../../metadata/topic-configs.ts'
-import type { EncodedBatch, StreamService } from '../../../node/streams/ports.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
+import type { EncodedBatch, StreamService } from '../../../cluster/node/streams/ports.ts'
+import { usesAppendTime } from '../../../core/metadata/topic-configs.ts'
 import type { ClientConnection } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 import { compressionOf, decodeBatch } from './decode-batch.ts'

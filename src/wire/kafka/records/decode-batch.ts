@@ -1,16 +1,20 @@
 /** Validates a producer's record batch (batch-format.ts), and either keeps it compressed or converts it to packed records. */
 import { isUtf8 } from 'node:buffer'
 import { crc32c } from '@node-rs/crc32'
-import { BatchWalk, batchRecordBytesMin, convertedBytesMax } from '../../../keyspace/streams/batch-records.ts'
-import { type CompressedBatch, packCompressed } from '../../../keyspace/streams/compressed-batch.ts'
-import type { BatchSequence } from '../../../keyspace/streams/producers.ts'
-import { producerTimestampMsMax } from '../../../keyspace/streams/record-positions.ts'
-import { Malformed } from '../../../lib/byte-reader.ts'
-import { type Bytes, unzeroedBytes } from '../../../lib/bytes.ts'
-import { type Codec, codecOf, decompress, isPortable } from '../../../lib/compression/codecs.ts'
-import { varintBytes, writeVarint } from '../../../lib/varint.ts'
-import { kafkaLimits } from '../../../node/streams/batch.ts'
-import type { EncodedBatch } from '../../../node/streams/ports.ts'
+import { Malformed } from '../../../base/lib/byte-reader.ts'
+import { type Bytes, unzeroedBytes } from '../../../base/lib/bytes.ts'
+import { type Codec, codecOf, decompress, isPortable } from '../../../base/lib/compression/codecs.ts'
+import { varintBytes, writeVarint } from '../../../base/lib/varint.ts'
+import { kafkaLimits } from '../../../cluster/node/streams/batch.ts'
+import type { EncodedBatch } from '../../../cluster/node/streams/ports.ts'
+import {
+  BatchWalk,
+  batchRecordBytesMin,
+  convertedBytesMax,
+} from '../../../core/keyspace/streams/batch-records.ts'
+import { type CompressedBatch, packCompressed } from '../../../core/keyspace/streams/compressed-batch.ts'
+import type { BatchSequence } from '../../../core/keyspace/streams/producers.ts'
+import { producerTimestampMsMax } from '../../../core/keyspace/streams/record-positions.ts'
 import { InvalidRecords, KafkaError, type RecordError } from '../errors.ts'
 import { batchAt, batchAttributes, batchMagic } from './batch-format.ts'
 

@@ -1,14 +1,14 @@
 /** Converts what a partition stores to record batches (batch-format.ts). A compressed batch only gets a new header. */
 import { crc32c } from '@node-rs/crc32'
-import { batchedBytesMax, writeBatchRecord } from '../../../keyspace/streams/batch-records.ts'
-import { storedBatchAt } from '../../../keyspace/streams/compressed-batch.ts'
-import { timestampOf } from '../../../keyspace/streams/record.ts'
-import { RecordPositions } from '../../../keyspace/streams/record-positions.ts'
-import { plainBytes } from '../../../lib/bytes.ts'
-import { codecNumbers } from '../../../lib/compression/codecs.ts'
-import type { Slices } from '../../../lib/slices.ts'
-import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
-import { offsetAt, type ReadRecords } from '../../../node/streams/ports.ts'
+import { plainBytes } from '../../../base/lib/bytes.ts'
+import { codecNumbers } from '../../../base/lib/compression/codecs.ts'
+import type { Slices } from '../../../base/lib/slices.ts'
+import { offsetAt, type ReadRecords } from '../../../cluster/node/streams/ports.ts'
+import { batchedBytesMax, writeBatchRecord } from '../../../core/keyspace/streams/batch-records.ts'
+import { storedBatchAt } from '../../../core/keyspace/streams/compressed-batch.ts'
+import { timestampOf } from '../../../core/keyspace/streams/record.ts'
+import { RecordPositions } from '../../../core/keyspace/streams/record-positions.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import { batchAt, batchAttributes, batchMagic } from './batch-format.ts'
 
 export interface FetchedBatches {

@@ -7,8 +7,8 @@
  * the node limits their total (node/streams/tails.ts).
  */
 import { randomInt } from 'node:crypto'
-import { hasCode } from '../../../errors.ts'
-import type { PartitionWatch, StreamService, WatchedPartition } from '../../../node/streams/ports.ts'
+import { hasCode } from '../../../base/errors.ts'
+import type { PartitionWatch, StreamService, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
 import type { ClientConnection, RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
 import { forEachPartition, type NamedTopic, partitionFailure, topicResolver } from './partitions.ts'

@@ -4,8 +4,9 @@
  * endless silence. The records of the partitions that have any then come from the nearest replica, one partition after the
  * other, so no more is read than the response holds.
  */
-import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
-import type { ReadRecords, StreamService, WatchedPartition } from '../../../node/streams/ports.ts'
+
+import type { ReadRecords, StreamService, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 import { batchAt } from './batch-format.ts'

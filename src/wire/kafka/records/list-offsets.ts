@@ -1,5 +1,5 @@
-import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
-import type { FoundTime, StreamService } from '../../../node/streams/ports.ts'
+import type { FoundTime, StreamService } from '../../../cluster/node/streams/ports.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import { array, int8, int16, int32, int64, string, struct, structs } from '../codec/schema.ts'

@@ -1,6 +1,6 @@
 /** What the requests about records share: each names topics and their partitions, and each partition fails on its own. */
-import { hasCode } from '../../../errors.ts'
-import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
+import { hasCode } from '../../../base/errors.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { RequestContext } from '../api.ts'
 import { string, uuid } from '../codec/schema.ts'
 import { errorCodes, type Failure, KafkaError } from '../errors.ts'

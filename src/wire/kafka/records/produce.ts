@@ -1,5 +1,5 @@
 /** Produce. A batch is acknowledged once it is durable on a majority, whatever `acks` asks for. */
-import { objectOf } from '../../../auth/rules/rights.ts'
+import { objectOf } from '../../auth/rules/rights.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
 import { int16, int32, int64, nullableBytes, nullableString, struct, structs } from '../codec/schema.ts'

@@ -6,9 +6,9 @@
  * *resumes* at its next sequence, as in Kafka, because UNKNOWN_PRODUCER_ID is fatal for kafkajs, and for librdkafka after a retry.
  * A connection delivers batches in order, so only a batch that no failed, undecided or resuming one precedes may resume.
  */
-import { hasCode } from '../../../errors.ts'
-import { producerCreatedMs } from '../../../keyspace/streams/producers.ts'
-import type { EncodedBatch, StreamService } from '../../../node/streams/ports.ts'
+import { hasCode } from '../../../base/errors.ts'
+import type { EncodedBatch, StreamService } from '../../../cluster/node/streams/ports.ts'
+import { producerCreatedMs } from '../../../core/keyspace/streams/producers.ts'
 import { KafkaError } from '../errors.ts'
 import { sequenceOf } from './decode-batch.ts'
 

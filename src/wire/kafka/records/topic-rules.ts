@@ -1,9 +1,9 @@
 /** Applies the configs of a topic to a producer's batch, before it is decoded. */
 import { crc32c } from '@node-rs/crc32'
-import { producerTimestampMsMax } from '../../../keyspace/streams/record-positions.ts'
-import type { StreamRecord } from '../../../metadata/metadata.ts'
-import { messageBytesMaxOf, usesAppendTime } from '../../../metadata/topic-configs.ts'
-import { kafkaLimits } from '../../../node/streams/batch.ts'
+import { kafkaLimits } from '../../../cluster/node/streams/batch.ts'
+import { producerTimestampMsMax } from '../../../core/keyspace/streams/record-positions.ts'
+import type { StreamRecord } from '../../../core/metadata/metadata.ts'
+import { messageBytesMaxOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
 import { KafkaError } from '../errors.ts'
 import { batchAt, batchAttributes } from './batch-format.ts'
 import type { RecordRules } from './decode-batch.ts'

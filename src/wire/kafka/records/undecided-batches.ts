@@ -4,8 +4,9 @@
  *
  * This hides no real gap: a batch that is sent again without its predecessor no longer follows an undecided one.
  */
-import { sequenceCount } from '../../../keyspace/streams/producers.ts'
-import type { EncodedBatch } from '../../../node/streams/ports.ts'
+
+import type { EncodedBatch } from '../../../cluster/node/streams/ports.ts'
+import { sequenceCount } from '../../../core/keyspace/streams/producers.ts'
 import { errorCodes, expectedFailure, KafkaError } from '../errors.ts'
 
 /** The partitions whose latest batch is remembered. */

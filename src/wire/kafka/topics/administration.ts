@@ -1,5 +1,5 @@
 /** What the requests that change topics share. */
-import { hasCode, isTransient } from '../../../errors.ts'
+import { hasCode, isTransient } from '../../../base/errors.ts'
 import type { RequestContext } from '../api.ts'
 import { type Failure, KafkaError } from '../errors.ts'
 import { mapTopics } from './lookup.ts'

@@ -1,7 +1,7 @@
 /** AlterConfigs, which replaces all configs of a topic, and IncrementalAlterConfigs, which changes single ones. */
-import { hasCode } from '../../../errors.ts'
-import { revisionOf } from '../../../metadata/streams.ts'
-import type { TopicConfigs } from '../../../metadata/topic-configs.ts'
+import { hasCode } from '../../../base/errors.ts'
+import { revisionOf } from '../../../core/metadata/streams.ts'
+import type { TopicConfigs } from '../../../core/metadata/topic-configs.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
 import { boolean, int8, int16, int32, nullableString, string, struct, structs } from '../codec/schema.ts'

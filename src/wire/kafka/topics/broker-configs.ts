@@ -1,5 +1,5 @@
 /** A node's settings and limits under the names of Kafka's broker configs. They are all read-only. */
-import { limits } from '../../../keyspace/limits.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
 import type { KafkaSettings } from '../../shared/options.ts'
 import type { BrokerView } from '../brokers.ts'
 import { configTypes } from './config-table.ts'

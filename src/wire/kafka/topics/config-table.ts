@@ -2,8 +2,8 @@
  * Every topic config of Kafka 2.8 to 4.x, with its type and the value that a topic has if it is not set. Each accepts what any
  * of those versions accepts, because tools such as MirrorMaker 2 copy the configs of a topic and hang if it is not created.
  */
-import { produceLimits } from '../../../node/streams/batch.ts'
-import { maintenanceLimits } from '../../../node/streams/maintenance.ts'
+import { produceLimits } from '../../../cluster/node/streams/batch.ts'
+import { maintenanceLimits } from '../../../cluster/node/streams/maintenance.ts'
 
 /** Kafka's numbers for the types. */
 export const configTypes = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const

@@ -1,8 +1,8 @@
 /** Translates between Kafka's topic configs and the settings of a stream. */
 
-import type { StreamRecord } from '../../../metadata/metadata.ts'
-import { streamLimits } from '../../../metadata/streams.ts'
-import { configsBytesMax, type TopicConfigs } from '../../../metadata/topic-configs.ts'
+import type { StreamRecord } from '../../../core/metadata/metadata.ts'
+import { streamLimits } from '../../../core/metadata/streams.ts'
+import { configsBytesMax, type TopicConfigs } from '../../../core/metadata/topic-configs.ts'
 import { KafkaError } from '../errors.ts'
 import {
   brokerNameOf,

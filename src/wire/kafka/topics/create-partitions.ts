@@ -1,4 +1,4 @@
-import { streamLimits } from '../../../metadata/streams.ts'
+import { streamLimits } from '../../../core/metadata/streams.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
 import {

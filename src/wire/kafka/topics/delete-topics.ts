@@ -1,4 +1,4 @@
-import { hasCode } from '../../../errors.ts'
+import { hasCode } from '../../../base/errors.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
 import { array, int16, int32, nullableString, string, struct, structs, uuid } from '../codec/schema.ts'

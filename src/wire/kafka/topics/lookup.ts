@@ -1,10 +1,10 @@
 /** Finding topics by name or ID. A topic is a stream. */
 
-import { objectOf } from '../../../auth/rules/rights.ts'
-import { hasCode } from '../../../errors.ts'
-import type { StreamRecord } from '../../../metadata/metadata.ts'
-import { defaultStream, streamLimits } from '../../../metadata/streams.ts'
-import type { StreamOptions } from '../../../node/streams/ports.ts'
+import { hasCode } from '../../../base/errors.ts'
+import type { StreamOptions } from '../../../cluster/node/streams/ports.ts'
+import type { StreamRecord } from '../../../core/metadata/metadata.ts'
+import { defaultStream, streamLimits } from '../../../core/metadata/streams.ts'
+import { objectOf } from '../../auth/rules/rights.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 

@@ -1,7 +1,8 @@
 /** SENTINEL and ROLE. Every node appears as a sentinel, and as the master of some names. */
-import type { RedisValue } from '../../../commands/redis/value.ts'
-import { fromLatin1, toLatin1 } from '../../../lib/bytes.ts'
-import type { NodeStatus } from '../../../node/cluster/ports.ts'
+
+import { fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { NodeStatus } from '../../../cluster/node/control/ports.ts'
+import type { RedisValue } from '../../../core/commands/redis/value.ts'
 import type { RespClient } from '../client.ts'
 import { redisIdOf } from '../cluster-map.ts'
 import {

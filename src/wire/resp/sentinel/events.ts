@@ -1,8 +1,9 @@
 /** Sentinel's events. They go only to the subscribers of the node that observes them, with the addresses that each can reach. */
-import { Glob } from '../../../commands/shared/glob.ts'
-import { splitAddress } from '../../../net/address.ts'
-import type { NodeStatus } from '../../../node/cluster/ports.ts'
-import type { ChannelKind, Subscriber } from '../../../node/pubsub/ports.ts'
+
+import { splitAddress } from '../../../base/net/address.ts'
+import type { NodeStatus } from '../../../cluster/node/control/ports.ts'
+import type { ChannelKind, Subscriber } from '../../../cluster/node/pubsub/ports.ts'
+import { Glob } from '../../../core/commands/shared/glob.ts'
 import { type AddressKind, advertisedAddress } from '../../shared/advertised.ts'
 
 export const switchChannel = '+switch-master'

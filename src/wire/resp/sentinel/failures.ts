@@ -2,7 +2,7 @@
  * What this node remembers of the failures of nodes. Every announcement disconnects all Sentinel clients, so a node that
  * keeps failing and recovering is announced once, and is avoided until it has served for `stableMs` without a failure.
  */
-import type { NodeStatus } from '../../../node/cluster/ports.ts'
+import type { NodeStatus } from '../../../cluster/node/control/ports.ts'
 import type { Masters } from './masters.ts'
 
 export const stableMs = 30_000

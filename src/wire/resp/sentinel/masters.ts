@@ -3,8 +3,8 @@
  * serve. The choice depends only on the cluster status and on recent failures, so nodes that have seen the same agree.
  */
 import { createHash } from 'node:crypto'
-import { shardOfDatabase, singleShardDatabases } from '../../../api/databases.ts'
-import type { ClusterStatus, NodeStatus } from '../../../node/cluster/ports.ts'
+import { shardOfDatabase, singleShardDatabases } from '../../../base/api/databases.ts'
+import type { ClusterStatus, NodeStatus } from '../../../cluster/node/control/ports.ts'
 import type { NodeView, SentinelSettings } from '../../shared/options.ts'
 
 /** Silence advances once per heartbeat, so these limits lie between two of its values. */

@@ -5,8 +5,8 @@
  * A connection does not show whether a sentinel sent it, and its client may have queried any node. Gossip therefore
  * reports which nodes were queried. Until one was, a node closes no connection and reserves no channel.
  */
-import { fromUtf8 } from '../../../lib/bytes.ts'
-import type { NodeStatus } from '../../../node/cluster/ports.ts'
+import { fromUtf8 } from '../../../base/lib/bytes.ts'
+import type { NodeStatus } from '../../../cluster/node/control/ports.ts'
 import type { AddressKind } from '../../shared/advertised.ts'
 import { type ProtocolOptions, type SentinelSettings, sentinelSettings } from '../../shared/options.ts'
 import {

@@ -1,16 +1,17 @@
 /** Shards without a cluster, as the sources and the target of a restore of keys. */
-import { shardOfSlot, slotOf } from '../../../../src/api/slot.ts'
+
 import { countsOf } from '../../../../src/backup/dump/shard-facts.ts'
 import type { KeySource, KeyTarget } from '../../../../src/backup/restore/keys/restore-keys.ts'
-import { encodeImageEntry } from '../../../../src/commands/machine/image-entry.ts'
-import { allRows, type Image } from '../../../../src/keyspace/rows/image.ts'
-import type { RowStore } from '../../../../src/keyspace/rows/row-store.ts'
-import { emptyBytes } from '../../../../src/lib/bytes.ts'
+import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { emptyBytes } from '../../../../src/base/lib/bytes.ts'
+import { encodeImageEntry } from '../../../../src/core/commands/machine/image-entry.ts'
+import { allRows, type Image } from '../../../../src/core/keyspace/rows/image.ts'
+import type { RowStore } from '../../../../src/core/keyspace/rows/row-store.ts'
 import { readPatch, readRows } from '../../../../src/storage/images/image-blocks.ts'
 import { ImageFiles } from '../../../../src/storage/images/image-files.ts'
 import { unpackRows } from '../../../../src/storage/state/row-codec.ts'
-import { type Shard, toBytes } from '../../../commands/shard.ts'
-import { SimDisk } from '../../../lib/sim-disk.ts'
+import { type Shard, toBytes } from '../../../core/commands/shard.ts'
+import { SimDisk } from '../../../support/sim-disk.ts'
 import { packedRows } from '../../rows-part.ts'
 
 export function sourceOf(rows: RowStore, shard: number): KeySource {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { encodeHeader } from '../../../../src/keyspace/rows/rows.ts'
-import { emptyBytes } from '../../../../src/lib/bytes.ts'
-import { Prng } from '../../../../src/lib/prng.ts'
+import { emptyBytes } from '../../../../src/base/lib/bytes.ts'
+import { Prng } from '../../../../src/base/lib/prng.ts'
+import { encodeHeader } from '../../../../src/core/keyspace/rows/rows.ts'
 import {
   hashOf,
   headersEnd,

@@ -3,12 +3,12 @@ import { closeSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import fc from 'fast-check'
-import { Prng } from '../../../../src/lib/prng.ts'
+import { Prng } from '../../../../src/base/lib/prng.ts'
 import { checkedValue, openEnvironment, openRows } from '../../../../src/storage/state/lmdb/lmdb-env.ts'
 import { BlockAppender, BlockBuilder, RowCursor } from '../../../../src/storage/state/lmdb/row-blocks.ts'
 import { copyPages } from '../../../../src/storage/state/pages/page-rows.ts'
 import { keyBytesMax, packedBytes, packRow, RowDigest } from '../../../../src/storage/state/row-codec.ts'
-import { temporaryDirectory } from '../../../lib/cluster-node.ts'
+import { temporaryDirectory } from '../../../support/cluster-node.ts'
 
 type Row = readonly [key: string, value: Uint8Array | null]
 

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import { closeSync, openSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, describe, it, type TestContext } from 'node:test'
+import { threadReads } from '../../../../src/base/system/page-cache.ts'
 import { openEnvironment, openRows } from '../../../../src/storage/state/lmdb/lmdb-env.ts'
 import { TreeWalker } from '../../../../src/storage/state/pages/lmdb-tree.ts'
 import { ReadAhead } from '../../../../src/storage/state/pages/read-ahead.ts'
-import { threadReads } from '../../../../src/system/page-cache.ts'
-import { temporaryDirectory } from '../../../lib/cluster-node.ts'
-import { evict } from '../../../lib/page-cache.ts'
+import { temporaryDirectory } from '../../../support/cluster-node.ts'
+import { evict } from '../../../support/page-cache.ts'
 
 const directory = temporaryDirectory()
 const path = join(directory, 'data.mdb')

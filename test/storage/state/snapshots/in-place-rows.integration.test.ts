@@ -3,11 +3,11 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
-import { fromUtf8 } from '../../../../src/lib/bytes.ts'
-import { Prng } from '../../../../src/lib/prng.ts'
-import type { ReplicaState, Snapshot } from '../../../../src/shard/ports.ts'
+import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
+import { Prng } from '../../../../src/base/lib/prng.ts'
+import type { ReplicaState, Snapshot } from '../../../../src/cluster/shard/ports.ts'
 import { LmdbStateStore } from '../../../../src/storage/state/lmdb/lmdb-state.ts'
-import { SmallDisk } from '../../../lib/small-disk.ts'
+import { SmallDisk } from '../../../support/small-disk.ts'
 
 const mebibyte = 2 ** 20
 let index = 0

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { crc32 } from '../../../../src/lib/crc.ts'
-import { FileDisk } from '../../../../src/log/file-disk.ts'
-import { RecordBlock } from '../../../../src/log/record-block.ts'
-import { Store } from '../../../../src/log/store.ts'
+import { crc32 } from '../../../../src/base/lib/crc.ts'
+import { FileDisk } from '../../../../src/storage/log/file-disk.ts'
+import { RecordBlock } from '../../../../src/storage/log/record-block.ts'
+import { Store } from '../../../../src/storage/log/store.ts'
 import { reuseRecords } from '../../../../src/storage/records/record-reuse.ts'
 import { type LocalRecords, StagedFiles } from '../../../../src/storage/state/snapshots/staged-files.ts'
-import { temporaryDirectory } from '../../../lib/cluster-node.ts'
+import { temporaryDirectory } from '../../../support/cluster-node.ts'
 
 const content = Buffer.alloc(3 * 1024 * 1024, 'rows')
 const manifest = {

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, symlinkSync, unlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { emptyBytes, fromUtf8, toUtf8 } from '../../../../src/lib/bytes.ts'
+import { emptyBytes, fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { LmdbStateStore } from '../../../../src/storage/state/lmdb/lmdb-state.ts'
 import { transfer } from '../state-contract.ts'
 

@@ -13,14 +13,14 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
-import { Prng } from '../../../../src/lib/prng.ts'
+import { Prng } from '../../../../src/base/lib/prng.ts'
 import { openEnvironment, openRows, rowsName } from '../../../../src/storage/state/lmdb/lmdb-env.ts'
 import { LmdbStateStore } from '../../../../src/storage/state/lmdb/lmdb-state.ts'
 import { LmdbPages, pageUse } from '../../../../src/storage/state/pages/lmdb-pages.ts'
 import { scrubState } from '../../../../src/storage/state/upkeep/state-scrub.ts'
 import { allocatedBytes } from '../../../../src/storage/state/upkeep/state-space.ts'
-import { programArguments } from '../../../lib/program.ts'
-import { SmallDisk } from '../../../lib/small-disk.ts'
+import { programArguments } from '../../../support/program.ts'
+import { SmallDisk } from '../../../support/small-disk.ts'
 import { addedRow, keyOf, meta, reclaim, valueAt } from './reclaim-child.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'state-space-'))

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { lineFor } from '../../../../src/cli/server/user-add.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { lineFor } from '../../../../src/tools/cli/server/user-add.ts'
 import {
   deleteGroupsSchema,
   describeGroupsSchema,

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { runCli } from '../../../../src/cli/core/cli.ts'
-import { groupsSubcommand } from '../../../../src/cli/groups/groups.ts'
 import { type Client, connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { runCli } from '../../../../src/tools/cli/core/cli.ts'
+import { groupsSubcommand } from '../../../../src/tools/cli/groups/groups.ts'
 import { decodeAssignment, decodeSubscription } from '../../../../src/wire/kafka/groups/consumer-protocol.ts'
 import { groupResponseLimits } from '../../../../src/wire/kafka/groups/response-budget.ts'
 import {
@@ -17,7 +17,7 @@ import {
   syncGroupSchema,
 } from '../../../../src/wire/kafka/groups/schemas.ts'
 import { metadataSchema } from '../../../../src/wire/kafka/topics/metadata.ts'
-import { fakeShell } from '../../../cli/fake-cluster.ts'
+import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
 import { until } from '../../grpc/harness.ts'
 import { RawKafkaClient } from '../raw-client.ts'
 import { errorName, RawMember } from './raw-member.ts'

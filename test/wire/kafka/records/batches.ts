@@ -1,8 +1,8 @@
 /** A simple second implementation of Kafka's record batches, to test the fast one against. */
 import assert from 'node:assert/strict'
 import { crc32c } from '@node-rs/crc32'
-import type { BatchSequence } from '../../../../src/keyspace/streams/producers.ts'
-import { codecOf, decompress } from '../../../../src/lib/compression/codecs.ts'
+import { codecOf, decompress } from '../../../../src/base/lib/compression/codecs.ts'
+import type { BatchSequence } from '../../../../src/core/keyspace/streams/producers.ts'
 
 /** Strings are latin1, so that they can hold any bytes. */
 export interface KafkaRecord {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
-import { murmur2 } from '../../../../src/api/streams/partitioner.ts'
+import { murmur2 } from '../../../../src/base/api/streams/partitioner.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { errorCodes } from '../../../../src/wire/kafka/errors.ts'

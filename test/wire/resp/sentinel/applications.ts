@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Queue, Worker } from 'bullmq'
 import { Redis, type RedisOptions } from 'ioredis'
 import { createSentinel } from 'redis'
-import { eventually } from '../../../lib/cluster-harness.ts'
+import { eventually } from '../../../support/cluster-harness.ts'
 
 const python = '/usr/bin/python3'
 export const hasRedisPy = spawnSync(python, ['-c', 'import redis']).status === 0

@@ -3,9 +3,9 @@ import { after, before, describe, it, type TestContext } from 'node:test'
 import { Redis } from 'ioredis'
 import { createSentinel } from 'redis'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
-import { freePort } from '../../../commands/redis/real-redis.ts'
-import { eventually } from '../../../lib/cluster-harness.ts'
-import { portOfAddress } from '../../../lib/redis-failover.ts'
+import { freePort } from '../../../core/commands/redis/real-redis.ts'
+import { eventually } from '../../../support/cluster-harness.ts'
+import { portOfAddress } from '../../../support/redis-failover.ts'
 
 function open(t: TestContext, port: number): Redis {
   const redis = new Redis({ host: '127.0.0.1', port, protocol: 2 }).on('error', () => {})

@@ -1,10 +1,10 @@
 /** Real Sentinel clients while their node is killed, restarted, cut off and frozen. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
-import { shardOfDatabase } from '../../../../src/api/databases.ts'
-import { Prng } from '../../../../src/lib/prng.ts'
+import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
+import { Prng } from '../../../../src/base/lib/prng.ts'
 import { type Member, Members } from '../../../chaos/members.ts'
-import { fastFlags } from '../../../lib/cluster-harness.ts'
+import { fastFlags } from '../../../support/cluster-harness.ts'
 import { Applications, hasRedisPy } from './applications.ts'
 
 const shardCount = 4

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { toUtf8 } from '../../../../src/lib/bytes.ts'
-import type { ClusterStatus, NodeStatus } from '../../../../src/node/cluster/ports.ts'
+import { toUtf8 } from '../../../../src/base/lib/bytes.ts'
+import type { ClusterStatus, NodeStatus } from '../../../../src/cluster/node/control/ports.ts'
 import type { RespClient } from '../../../../src/wire/resp/client.ts'
 import { sentinelCommands } from '../../../../src/wire/resp/sentinel/commands.ts'
 import { stableMs } from '../../../../src/wire/resp/sentinel/failures.ts'
 import { Sentinel, type SentinelClient, sentinelLimits } from '../../../../src/wire/resp/sentinel/sentinel.ts'
 import type { AddressKind } from '../../../../src/wire/shared/advertised.ts'
 import type { NodeView } from '../../../../src/wire/shared/options.ts'
-import { ManualClock } from '../../../lib/manual-clock.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
 
 interface Subscribing {
   readonly mode?: string

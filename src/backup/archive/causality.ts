@@ -1,0 +1,122 @@
+/**
+ * The dependencies between the logs of different shards. Timestamps alone do not respect them, because the leaders' clocks differ:
+ * a participant's FINISH can be stamped earlier than the COMMIT that caused it.
+ *
+ * Each dependency points to an entry that was applied before the dependent one was proposed. They therefore form no cycle, and an
+ * entry that has to be left out was really written after one whose timestamp is too late.
+ */
+
+import { isError } from '../../base/errors.ts'
+import { type Bytes, toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
+import {
+  decodeEntry,
+  isEffectsEntry,
+  isImageEntry,
+  type Operation,
+} from '../../core/commands/machine/envelope.ts'
+import type { StateMachine } from '../../core/commands/machine/machine.ts'
+import { streamDrop } from '../../core/commands/streams/streams.ts'
+import { commit, finish, forget } from '../../core/commands/transactions/commands.ts'
+import { decodeCommit, decodeFinish, decodeIds } from '../../core/commands/transactions/messages.ts'
+import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
+import { isGone } from '../../core/keyspace/streams/partitions.ts'
+import { deadlineOf, outcomeIn, type Participants } from '../../core/keyspace/transactions/rows.ts'
+import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
+import { type PublishEntry, publish } from '../../core/metadata/staged-streams.ts'
+import type { Entry } from '../../core/raft/types.ts'
+
+export interface CausalShard {
+  readonly machine: StateMachine
+  readonly state: RowStore
+}
+
+/** False if no entry in these bytes has a dependency. It saves decoding them. */
+export function mayDepend(entries: Bytes): boolean {
+  const bytes = Buffer.from(entries.buffer, entries.byteOffset, entries.length)
+  return bytes.includes('TXN.') || bytes.includes(streamDrop.name) || bytes.includes(publish.name)
+}
+
+export class Causality {
+  private readonly shards: readonly CausalShard[]
+  private readonly metadata: () => ClusterMetadata
+
+  constructor(shards: readonly CausalShard[], metadata: () => ClusterMetadata) {
+    this.shards = shards
+    this.metadata = metadata
+  }
+
+  /** Whether the other shards have applied all that the entry depends on. */
+  allows(shard: number, { kind, data }: Entry): boolean {
+    if (kind !== 'normal' || data.length === 0 || isEffectsEntry(data) || isImageEntry(data)) return true
+    try {
+      return decodeEntry(data).every(({ operations }) =>
+        operations.every(each => this.allowsStep(shard, each)),
+      )
+    } catch (error) {
+      // The state machine rejects such a request too.
+      if (isError(error, 'INVALID_ARGUMENT')) return true
+      throw error
+    }
+  }
+
+  private allowsStep(shard: number, { command, args }: Operation): boolean {
+    switch (command) {
+      case commit.name:
+        return this.arePrepared(decodeCommit(args).participants)
+      case finish.name: {
+        const { id, verdict, revision } = decodeFinish(args)
+        const held = this.shards[shard]!.machine.locks.holders.get(id)
+        if (verdict !== 'commit' || held?.revision !== revision || held.writeBytes === 0) return true
+        const primary = this.shards[held.primaryShard]!
+        // Past the deadline no COMMIT can follow, so the backup has had it, and has forgotten the outcome.
+        if (outcomeIn(primary.state, id) === undefined) return primary.machine.logClockMs > deadlineOf(id)
+        return this.isCommitted(shard, id)
+      }
+      case forget.name:
+        // A piece that is still prepared at the end is decided by its outcome.
+        return decodeIds(args).every(id => {
+          const participants =
+            outcomeIn(this.shards[shard]!.state, id)?.participants ?? new Map<number, number>()
+          return (
+            this.arePrepared(participants) &&
+            ![...participants.keys()].some(each => this.isCommitted(each, id))
+          )
+        })
+      case streamDrop.name:
+        return this.areDeleted(args.map(each => Number(toLatin1(each))))
+      case publish.name: {
+        // Otherwise a stream would appear, or replace another, without its records.
+        const { revisions = [] } = JSON.parse(toUtf8(args[0]!)) as PublishEntry
+        return revisions.every((revision, each) => this.shards[each]!.machine.revision >= revision)
+      }
+      default:
+        return true
+    }
+  }
+
+  /** Whether the shard holds a prepared piece of the transaction, and every shard can apply its own. */
+  isCommitted(shard: number, id: string): boolean {
+    const held = this.shards[shard]!.machine.locks.holders.get(id)
+    const outcome = held && outcomeIn(this.shards[held.primaryShard]!.state, id)
+    return (
+      outcome?.isCommitted === true &&
+      outcome.participants.get(shard) === held!.revision &&
+      this.arePrepared(outcome.participants)
+    )
+  }
+
+  /** A participant is listed with the revision of its PREPARE. */
+  private arePrepared(participants: Participants): boolean {
+    for (const [shard, revision] of participants)
+      if (this.shards[shard]!.machine.revision < revision) return false
+    return true
+  }
+
+  /** Otherwise a stream would be restored without the records that it had. */
+  private areDeleted([next, ...alive]: readonly number[]): boolean {
+    const { streams, stagedStreams, nextStream } = this.metadata()
+    const gone = { next: next!, alive: alive.sort((a, b) => a - b) }
+    const known = [...streams.values(), ...(stagedStreams?.values() ?? [])]
+    return next! <= nextStream && !known.some(({ id }) => isGone(gone, id))
+  }
+}

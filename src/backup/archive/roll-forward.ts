@@ -1,0 +1,306 @@
+/**
+ * Applies an archive to the shards of a backup, up to a moment, without a cluster.
+ *
+ * Each shard gets the entries in front of its first later timestamp. A write is stamped after it has begun and before it is
+ * acknowledged, so that includes all that were acknowledged by the moment, and none that began after it. An entry also waits for
+ * those of other shards that it depends on (causality.ts). All shards therefore advance together, one block at a time.
+ */
+
+import { RoundhouseError } from '../../base/errors.ts'
+import { Malformed } from '../../base/lib/byte-reader.ts'
+import { emptyBytes } from '../../base/lib/bytes.ts'
+import { inParallel } from '../../base/lib/in-parallel.ts'
+import {
+  type Excerpt,
+  entriesOf,
+  type LogPosition,
+  timestampOf,
+} from '../../cluster/shard/archive/excerpts.ts'
+import type { ImageStore, ReplicaState } from '../../cluster/shard/ports.ts'
+import { encodeEnvelope } from '../../core/commands/machine/envelope.ts'
+import { clockEnvelope, StateMachine } from '../../core/commands/machine/machine.ts'
+import { splitLimits } from '../../core/commands/machine/split-batch.ts'
+import { commands } from '../../core/commands/table.ts'
+import { finish } from '../../core/commands/transactions/commands.ts'
+import { encodeFinish } from '../../core/commands/transactions/messages.ts'
+import type { AwaitedLoad } from '../../core/keyspace/rows/image.ts'
+import { MetadataReader, metaCommands } from '../../core/metadata/commands.ts'
+import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
+import type { Entry } from '../../core/raft/types.ts'
+import type { Storage } from '../objects/storage.ts'
+import { Causality, mayDepend } from './causality.ts'
+import { type ArchiveFile, errorIn, readImage } from './format.ts'
+import { corruptFile } from './items.ts'
+import { imageName } from './names.ts'
+import { readFiles } from './read-files.ts'
+
+export interface RollForwardOptions {
+  readonly atMs: number
+  /** By log: the rows as of a backup whose timestamps are all at or before the moment. Nothing else may use them meanwhile. */
+  readonly states: readonly ReplicaState[]
+  /** That of the store that has the states. */
+  readonly images: ImageStore | null
+  readonly storage: Storage
+  /** Consecutive files of the backup's run, from one that starts at or before the backup. */
+  readonly files: readonly ArchiveFile[]
+  readonly signal?: AbortSignal
+  /** Called with the time through which the archive has been applied. */
+  readonly onProgress?: (throughMs: number) => void
+  readonly memtablesBytesMax?: number
+  /** The memory for entries that wait for other shards. */
+  readonly waitingBytesMax?: number
+}
+
+const memtablesBytesDefault = 96 * 1024 * 1024
+const waitingBytesDefault = 128 * 1024 * 1024
+const entryOverheadBytes = 200
+
+interface Waiting {
+  readonly entries: readonly Entry[]
+  readonly bytes: number
+  next: number
+  readonly mayBeLate: boolean
+  readonly mayDepend: boolean
+}
+
+class Shard {
+  readonly log: number
+  readonly state: ReplicaState
+  readonly machine: StateMachine
+  /** The last entry that was applied, and the last that was read. */
+  applied: LogPosition
+  read: LogPosition
+  readonly waiting: Waiting[] = []
+  waitingBytes = 0
+  /** While too much waits, its excerpts are passed over, from this one of the files on. */
+  skipsFrom: number | null = null
+  /** It has reached an entry after the moment. */
+  isComplete = false
+
+  constructor(log: number, state: ReplicaState, isMeta: boolean) {
+    this.log = log
+    this.state = state
+    this.machine = new StateMachine(state, isMeta ? metaCommands : commands)
+    this.applied = state.checkpointed!
+    this.read = this.applied
+  }
+
+  /** The memory that a checkpoint frees. */
+  get unwrittenBytes(): number {
+    return this.state.memtableBytes + this.machine.unwrittenBytes
+  }
+
+  checkpoint(): Promise<void> {
+    const { index, term } = this.applied
+    this.machine.flush()
+    return this.state.checkpoint({ index, term, configuration: emptyBytes })
+  }
+}
+
+export class RollForward {
+  private readonly options: RollForwardOptions
+  private readonly shards: readonly Shard[]
+  private readonly causality: Causality
+  private readonly reader = new MetadataReader()
+  private checkpointing: Promise<unknown> = Promise.resolve()
+  private isCheckpointing = false
+
+  constructor(options: RollForwardOptions) {
+    const { states } = options
+    this.options = options
+    this.shards = states.map((state, log) => new Shard(log, state, log === states.length - 1))
+    this.causality = new Causality(this.shards, () => this.metadata)
+  }
+
+  /** By log, the last entry that was applied. */
+  get positions(): readonly LogPosition[] {
+    return this.shards.map(({ applied: { index, term } }) => ({ index, term }))
+  }
+
+  get metadata(): ClusterMetadata {
+    const { machine } = this.shards.at(-1)!
+    return this.reader.read(key => {
+      const result = machine.read(metaCommands.get('META.READ')!, [key], { wallNowMs: null })
+      if (result.kind === 'rejected') throw result.error
+      return result.kind === 'reply' && result.reply.kind === 'value' ? result.reply.value : undefined
+    })!
+  }
+
+  /** The earliest timestamp of an entry that was left out because of its dependencies, or the moment itself. */
+  get heldBackMs(): number {
+    const heldBack = this.shards.flatMap(({ waiting: [first] }) => first?.entries[first.next] ?? [])
+    return Math.min(this.options.atMs, ...heldBack.map(timestampOf))
+  }
+
+  /**
+   * Leaves each shard exactly as its replicas were at `positions`. It stops at the first block that is complete through the moment,
+   * so the result stays the same when the archive grows. Throws CORRUPT, and UNSUPPORTED_ENTRY for entries of a later release.
+   */
+  async apply(): Promise<void> {
+    try {
+      for (let first: number | null = 0; first !== null; ) first = await this.applyFrom(first)
+    } finally {
+      await this.checkpointing
+    }
+    for (const { machine } of this.shards) machine.flush()
+  }
+
+  /**
+   * Returns null at the moment, or the file from which to read again. One log can be hours behind the others in the archive, while
+   * its shard has no quorum or its image is copied. The entries that depend on it are then read twice instead of held in memory.
+   */
+  private async applyFrom(first: number): Promise<number | null> {
+    const { storage, files, atMs, signal, onProgress } = this.options
+    for (const shard of this.shards) shard.skipsFrom = null
+    if (files[first]!.header.through_ms >= atMs) return null
+    for await (const { position, file, block } of readFiles(storage, files, first)) {
+      signal?.throwIfAborted()
+      try {
+        for (const excerpt of block.excerpts) this.enqueue(excerpt, position)
+        while (await this.advanceAll(file.header.run));
+      } catch (error) {
+        throw errorIn(storage, file, error)
+      }
+      const skipping = this.shards.filter(({ skipsFrom, isComplete }) => skipsFrom !== null && !isComplete)
+      if (skipping.some(({ waiting }) => waiting.length === 0))
+        return Math.min(...skipping.map(({ skipsFrom }) => skipsFrom!))
+      const { throughMs } = block
+      onProgress?.(throughMs)
+      if (throughMs >= atMs) return null
+    }
+    throw corruptFile(storage.pathOf(files.at(-1)!.name), `it ends before ${new Date(atMs).toISOString()}`)
+  }
+
+  /** Throws Malformed. */
+  private enqueue(excerpt: Excerpt, file: number): void {
+    const { atMs, waitingBytesMax = waitingBytesDefault } = this.options
+    const shard = this.shards[excerpt.log]!
+    const { index, term } = shard.read
+    if (shard.isComplete || excerpt.last.index < index) return
+    if (excerpt.last.index > index && shard.waitingBytes > waitingBytesMax / this.shards.length)
+      shard.skipsFrom ??= file
+    if (shard.skipsFrom !== null) return
+    // A view would keep the whole block in memory.
+    const entries = entriesOf({ ...excerpt, entries: new Uint8Array(excerpt.entries) })
+    const next = index + 1 - (entries[0]?.index ?? Number.POSITIVE_INFINITY)
+    if (next < 0) throw new Malformed(`entry ${index + 1} of log ${excerpt.log} is missing`)
+    if (next > 0 && entries[next - 1]!.term !== term)
+      throw new Malformed(`entry ${index} of log ${excerpt.log} differs from that of the backup`)
+    if (next === entries.length) return
+    const bytes = excerpt.entries.length + entryOverheadBytes * entries.length
+    shard.read = excerpt.last
+    shard.waitingBytes += bytes
+    shard.waiting.push({
+      entries,
+      bytes,
+      next,
+      mayBeLate: excerpt.clockMs > atMs,
+      mayDepend: mayDepend(excerpt.entries),
+    })
+  }
+
+  /** Returns whether another pass may get further. */
+  private async advanceAll(run: string): Promise<boolean> {
+    let [hasApplied, hasWaiting] = [false, false]
+    for (const shard of this.shards) {
+      if (shard.waiting.length === 0) continue
+      const before = shard.applied
+      for (let need = this.advance(shard); need !== null; need = this.advance(shard)) {
+        await (need === 'memory' ? this.freeMemory() : this.load(shard, need, run))
+        this.options.signal?.throwIfAborted()
+      }
+      hasApplied ||= shard.applied !== before
+      hasWaiting ||= shard.waiting.length > 0
+    }
+    if (hasApplied) await this.freeMemory()
+    return hasApplied && hasWaiting
+  }
+
+  /** Applies what it can. Returns what it needs in order to continue: the load of an image, or a check of the memory. */
+  private advance(shard: Shard): AwaitedLoad | 'memory' | null {
+    const { machine, waiting, log } = shard
+    const bytesMax = shard.unwrittenBytes + splitLimits.incrementBytesMax
+    for (let first = waiting[0]; first !== undefined; first = waiting[0]) {
+      for (; first.next < first.entries.length; first.next++) {
+        const entry = first.entries[first.next]!
+        if (first.mayBeLate && timestampOf(entry) > this.options.atMs) {
+          shard.isComplete = true
+          waiting.length = 0
+          return null
+        }
+        if (shard.unwrittenBytes > bytesMax) return 'memory'
+        if (first.mayDepend && !machine.isSplit && !this.causality.allows(log, entry)) return null
+        if (entry.kind === 'normal')
+          do {
+            machine.applyEntry(entry.index, entry.data, entry.term, true)
+            if (machine.awaitedLoad !== null) return machine.awaitedLoad
+          } while (machine.isPartial)
+        if (entry.kind === 'normal' && machine.isSplit) return 'memory'
+        shard.applied = { index: entry.index, term: entry.term }
+      }
+      shard.waitingBytes -= waiting.shift()!.bytes
+    }
+    return shard.unwrittenBytes > bytesMax ? 'memory' : null
+  }
+
+  private async load(shard: Shard, load: AwaitedLoad, run: string): Promise<void> {
+    const { storage, images } = this.options
+    const { image } = load
+    if (images === null) throw new RoundhouseError('NOT_READY', { why: 'it has no disk for images' })
+    const { entries, next } = shard.waiting[0]!
+    const { index, term } = entries[next]!
+    for await (const { part, position, bytes } of readImage(storage, imageName(run, shard.log, index), image))
+      await images.write(image.id, part, position, [bytes])
+    await images.seal(image.id)
+    if (image.kind === 'partitions') await images.index(image)
+    await this.checkpointing
+    await shard.state.load(load, { index, term, configuration: emptyBytes })
+    await images.remove(image.id)
+    shard.machine.awaitedLoad = null
+  }
+
+  /** One checkpoint runs beside the applying, which waits for it only at the limit. */
+  private async freeMemory(): Promise<void> {
+    const { memtablesBytesMax = memtablesBytesDefault } = this.options
+    const total = () => this.shards.reduce((sum, shard) => sum + shard.unwrittenBytes, 0)
+    while (total() > memtablesBytesMax / 2) {
+      if (!this.isCheckpointing) {
+        // This reports the failure of the previous one.
+        await this.checkpointing
+        const largest = this.shards.toSorted((a, b) => b.unwrittenBytes - a.unwrittenBytes)
+        const some = largest.slice(0, Math.ceil(largest.length / 4)).filter(shard => shard.unwrittenBytes > 0)
+        this.isCheckpointing = true
+        // It rejects only once all have ended, so that the store can be closed.
+        this.checkpointing = inParallel(some, some.length, shard => shard.checkpoint()).finally(() => {
+          this.isCheckpointing = false
+        })
+        this.checkpointing.catch(() => {})
+      }
+      if (total() <= memtablesBytesMax) return
+      await this.checkpointing
+    }
+  }
+
+  /**
+   * Follows `apply`. Does what the cluster would have done next by itself: it applies the prepared pieces of the transactions that
+   * have committed, and advances the clocks to the moment. The others stay prepared, and a restore ignores them. It ends with a
+   * checkpoint of each shard.
+   */
+  async complete(): Promise<void> {
+    const { level } = this.metadata
+    const { atMs } = this.options
+    for (const shard of this.shards.slice(0, -1)) {
+      const { holders } = shard.machine.locks
+      const committed = [...holders.keys()].filter(id => this.causality.isCommitted(shard.log, id))
+      const finishing = committed.map(id => {
+        const args = encodeFinish({ id, verdict: 'commit', revision: holders.get(id)!.revision })
+        return { timestampMs: 0, session: null, operations: [{ command: finish.name, args }], level }
+      })
+      for (const envelope of [...finishing, clockEnvelope(atMs)]) {
+        shard.applied = { index: shard.applied.index + 1, term: shard.applied.term }
+        shard.machine.apply(shard.applied.index, encodeEnvelope(envelope), shard.applied.term)
+      }
+      await shard.checkpoint()
+    }
+  }
+}

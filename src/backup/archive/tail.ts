@@ -1,0 +1,152 @@
+/** The end of an archive, to which its writer adds one file per round. */
+import { isError } from '../../base/errors.ts'
+import type { LogPosition } from '../../cluster/shard/archive/excerpts.ts'
+import { MissingObject, type Storage } from '../objects/storage.ts'
+import {
+  advance,
+  type Block,
+  encodeBlock,
+  encodeHeader,
+  errorIn,
+  type FileEnd,
+  type Header,
+  readBlocks,
+  readHeader,
+  startOf,
+  withHeader,
+} from './format.ts'
+import { itemWriter } from './items.ts'
+import { fileName, filesIn, type ListedFile } from './names.ts'
+
+export interface TailOptions {
+  readonly storage: Storage
+  readonly compresses: boolean
+  /** The fields that all files of this writer share. */
+  readonly identity: Required<Pick<Header, 'cluster_id' | 'archive_id' | 'writer' | 'nonce'>>
+  readonly format: () => number
+  readonly onStored: (name: string, header: Header, block: Block) => void
+}
+
+/** Another process has added to the archive, or may have. */
+export class Overtaken extends Error {}
+
+/** After any rejection, it must be opened again. */
+export class Tail {
+  /** The run that the archive ends in. Null if there is none to continue. */
+  run: string | null = null
+  /** The number of the last round, or 0. */
+  sequence = 0
+  /** The writer of the last file, if that is known. */
+  lastWriter: Pick<Header, 'writer' | 'nonce'> = {}
+  private readonly options: TailOptions
+  private end: FileEnd = { throughMs: 0, positions: [] }
+  private lastBytes = 0
+
+  private constructor(options: TailOptions) {
+    this.options = options
+  }
+
+  static async open(options: TailOptions): Promise<Tail> {
+    const tail = new Tail(options)
+    for (const file of filesIn(await options.storage.list()).reverse()) if (await tail.resume(file)) break
+    return tail
+  }
+
+  /** Returns false if the file has no header yet. */
+  private async resume(file: ListedFile): Promise<boolean> {
+    const { storage, identity } = this.options
+    try {
+      const header = await readHeader(storage, file, identity.cluster_id)
+      if (header === null) return false
+      this.lastWriter = header
+      this.end = startOf(header)
+      const blocks = readBlocks(storage, withHeader(file, header))
+      let next = await blocks.next()
+      for (; next.done !== true; next = await blocks.next()) advance(this.end, next.value)
+      this.lastBytes = next.value
+      this.run = header.run
+    } catch (error) {
+      // Only damage ends the run. After a failure of the storage, or for want of a key, the file is read again.
+      if (error instanceof MissingObject || !isError(errorIn(storage, file, error), 'CORRUPT')) throw error
+    }
+    this.sequence = file.last
+    return true
+  }
+
+  /** By log, the last durable entry. */
+  get positions(): readonly LogPosition[] {
+    return this.end.positions
+  }
+
+  get throughMs(): number {
+    return this.end.throughMs
+  }
+
+  /** Whether the archive is empty, or this writer has stored its last file. */
+  get isOwn(): boolean {
+    const { writer, nonce } = this.options.identity
+    return this.sequence === 0 || (this.lastWriter.writer === writer && this.lastWriter.nonce === nonce)
+  }
+
+  async startRun(run: string, positions: readonly LogPosition[], forkMs: number | null): Promise<void> {
+    const start = { throughMs: 0, positions: [...positions] }
+    await this.store(run, start, { throughMs: 0, excerpts: [] }, forkMs === null ? {} : { fork_ms: forkMs })
+  }
+
+  /** Resolves once the block is durable. Throws Overtaken. */
+  append(block: Block): Promise<void> {
+    return this.store(this.run!, this.end, block, {})
+  }
+
+  private async store(
+    run: string,
+    start: FileEnd,
+    block: Block,
+    fork: Pick<Header, 'fork_ms'>,
+  ): Promise<void> {
+    const { storage, compresses, identity, format, onStored } = this.options
+    const sequence = this.sequence + 1
+    const header: Header = {
+      format: format(),
+      ...identity,
+      run,
+      sequence,
+      previous_bytes: this.lastBytes,
+      through_ms: start.throughMs,
+      positions: start.positions.map(({ index, term }) => ({ index, term })),
+      clocks: start.positions.map(({ clockMs = 0 }) => clockMs),
+      fingerprints: start.positions.map(({ fingerprint = 0 }) => fingerprint),
+      ...fork,
+    }
+    let bytes = 0
+    // This is the fence: of all writers that have seen the same end, only one can add to it.
+    const isCreated = await storage.create(fileName(sequence), async write => {
+      const append = itemWriter(frame => {
+        bytes += frame.length
+        return write(frame)
+      }, compresses)
+      await append(encodeHeader(header))
+      await append(encodeBlock(block))
+    })
+    if (!isCreated) throw new Overtaken()
+    advance(start, block)
+    this.end = start
+    this.run = run
+    this.sequence = sequence
+    this.lastWriter = identity
+    this.lastBytes = bytes
+    onStored(fileName(sequence), header, block)
+  }
+}
+
+/** The ID under which the archive in `storage` was last written, or null. */
+export async function archiveIdIn(storage: Storage, clusterId: string): Promise<string | null> {
+  for (const file of filesIn(await storage.list()).reverse()) {
+    const header = await readHeader(storage, file, clusterId).catch(error => {
+      if (isError(error, 'CORRUPT')) return null
+      throw error
+    })
+    if (header !== null) return header.archive_id
+  }
+  return null
+}

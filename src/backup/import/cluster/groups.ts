@@ -1,0 +1,66 @@
+/** Copies the committed offsets of native and Kafka consumer groups. Nothing reports commits, so they are polled. */
+import { isDeepStrictEqual } from 'node:util'
+import { jsonOf } from '../../../base/api/json/bytes.ts'
+import type { Stream } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { quote } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { restoreGroup } from '../../restore/by-commands.ts'
+import { batchesOf, offsetsPerCallMax } from '../../restore/streams/restore-streams.ts'
+import type { Context } from './context.ts'
+import { callsMax, groupsOf, type Offsets, run } from './reads.ts'
+
+export class GroupsCopy {
+  private readonly context: Context
+  /** The destination's offsets in the copied streams, or null if they must be read. */
+  private written: ReadonlyMap<string, Offsets> | null = null
+
+  constructor(context: Context) {
+    this.context = context
+  }
+
+  forget(): void {
+    this.written = null
+  }
+
+  /** `copies` are the copied streams as the destination has them. Offsets in other streams are left out. */
+  async write(all: ReadonlyMap<string, Offsets>, copies: readonly Stream[]): Promise<void> {
+    const { target, failures } = this.context
+    const written = this.written ?? (await groupsOf(target, copies))
+    const ids = new Map(copies.map(({ name, id }) => [name, Number(id)]))
+    const after = new Map<string, Offsets>()
+    this.forget()
+    await inParallel([...new Set([...all.keys(), ...written.keys()])], callsMax.narrow, async group => {
+      const name = Buffer.from(group, 'latin1')
+      const wanted = new Map([...(all.get(group) ?? [])].filter(([, { stream }]) => ids.has(stream)))
+      const write = () => this.writeGroup(name, ids, wanted, written.get(group)).then(() => wanted)
+      const offsets = (await failures.attempt(`group ${quote(name)}`, write)) ?? written.get(group)
+      if (offsets?.size) after.set(group, offsets)
+    })
+    this.written = after
+  }
+
+  private async writeGroup(
+    name: Buffer,
+    ids: ReadonlyMap<string, number>,
+    wanted: Offsets,
+    written: Offsets = new Map(),
+  ): Promise<void> {
+    const { target, ledger } = this.context
+    const changed = [...wanted].filter(([at, offset]) => !isDeepStrictEqual(offset, written.get(at)))
+    if (changed.length > 0) {
+      await ledger.add('groups', [name])
+      const line = { group: jsonOf(name), offsets: changed.map(([, offset]) => offset) }
+      await restoreGroup(line, { run: (command, args) => run(target, command, args) }, ids, null)
+    }
+    const removed = [...written].filter(([at, { stream }]) => !wanted.has(at) && ids.has(stream))
+    if (removed.length === 0 || (await ledger.among('groups', [name])).length === 0) return
+    for (const some of batchesOf(removed, offsetsPerCallMax)) {
+      const args = some.flatMap(([, { stream, partition }]) => [`${ids.get(stream)}`, `${partition}`, 'NONE'])
+      await run(target, 'GROUP.RESET', [name, 'FORCE', ...args])
+    }
+    // It may have offsets in streams that were not copied.
+    if ((await run<unknown[]>(target, 'GROUP.OFFSETS', [name])).length > 0) return
+    await run(target, 'GROUP.DELETE', [name, 'FORCE'])
+    await ledger.remove('groups', [name])
+  }
+}

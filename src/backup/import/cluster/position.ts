@@ -1,0 +1,45 @@
+/**
+ * A position in a source cluster. A cursor only counts entries, so a cluster that went back to old volumes, or lost entries in
+ * `recover --unsafe`, reaches it again with other data. That takes a restart of every node, or else a node that kept running
+ * reports replicas with lost entries. A position therefore also records when it was taken, and the number of those replicas.
+ */
+import { cursorText, parseCursor, type WatchCursor } from '../../../base/api/watch-cursor.ts'
+import type { StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
+import { sum } from '../../../base/lib/lists.ts'
+
+export interface Position {
+  readonly cursor: WatchCursor
+  /** By this machine's clock, and not after the cursor was read. Null in the ledgers of releases before 0.9. */
+  readonly takenMs: number | null
+  readonly diverged: number
+}
+
+export function positionText({ cursor, takenMs, diverged }: Position): string {
+  const text = cursorText(Object.entries(cursor).map(([shard, index]) => [Number(shard), index]))
+  return takenMs === null ? text : `${text}@${takenMs}/${diverged}`
+}
+
+export function parsePosition(text: string): Position | null {
+  const [, shards = '', taken, diverged = 0] = /^([^@]*)(?:@(\d+)\/(\d+))?$/.exec(text) ?? []
+  const cursor = parseCursor(shards)
+  return cursor && { cursor, takenMs: taken === undefined ? null : Number(taken), diverged: Number(diverged) }
+}
+
+export const divergedIn = ({ nodes }: StatusResponse) => sum(nodes.map(node => node.divergedReplicas ?? 0))
+
+/** A committed entry is missing, which proves a rollback. */
+export const isBehind = (now: Position, earlier: Position) =>
+  Object.entries(earlier.cursor).some(([shard, index]) => (now.cursor[Number(shard)] ?? 0) < index)
+
+/** Whether the history through `earlier` is still that of the cluster. `uptimesMs` queries one node after the other. */
+export async function isContinued(
+  now: Position,
+  earlier: Position,
+  uptimesMs: () => AsyncIterable<number>,
+): Promise<boolean> {
+  if (isBehind(now, earlier)) return false
+  if (earlier.takenMs === null) return true
+  if (now.diverged > earlier.diverged || Date.now() < earlier.takenMs) return false
+  for await (const uptimeMs of uptimesMs()) if (Date.now() - uptimeMs <= earlier.takenMs) return true
+  return false
+}

@@ -1,0 +1,56 @@
+/** Finds out before the first copy what the destination denies. A node checks rights first, so no probe needs to be applied. */
+import { randomUUID } from 'node:crypto'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { amount } from '../../../base/lib/plural.ts'
+import { isWritten } from '../streams/reads.ts'
+import type { Context } from './context.ts'
+import { callsMax, catalogOf } from './reads.ts'
+
+/** No stream has this partition. */
+const noPartition = 2 ** 31 - 1
+
+/** Returns the message of a denial, or null. */
+const denialOf = (probe: Promise<unknown>) =>
+  probe.then(
+    () => null,
+    error => {
+      if (hasCode(error, 'NO_SUCH_STREAM', 'NO_SUCH_PARTITION')) return null
+      if (hasCode(error, 'DENIED')) return error.message
+      throw error
+    },
+  )
+
+/**
+ * Logs the rights that the import may need later. `restores` means that the first copy is a restore of everything, which
+ * cannot leave a stream out, so this throws IMPORT if one must be replaced and cannot be.
+ */
+export async function checkRights(context: Context, restores: boolean, log: (line: string) => void) {
+  const { source, target, isCopied } = context
+  const names = (await catalogOf(source)).streams.map(({ name }) => name).filter(isCopied)
+  if (names.length === 0) return
+  const denials = await inParallel(names, callsMax.wide, name => {
+    const request = { name, partition: noPartition, beforeOffset: 0n }
+    return denialOf(target.call('write', StreamsClient, each => each.truncate, request))
+  })
+  const denied = denials.filter(each => each !== null)
+  if (denied.length > 0)
+    log(
+      `warning: ${denied[0]}. This concerns ${amount(denied.length, 'stream')}. Records that the source's retention ` +
+        'deletes stay here until the drain, and any other denied change makes the import incomplete',
+    )
+  // With a selection, the user may have rights only on its streams, and this probe would be denied for its name.
+  if (!restores) return
+  const denial = await denialOf(
+    target.call('write', StreamsClient, each => each.delete, { name: randomUUID() }),
+  )
+  if (denial === null) return
+  for (const { name } of (await catalogOf(target)).streams)
+    if (names.includes(name) && (await isWritten(target, name)))
+      throw new RoundhouseError('IMPORT', {
+        source: `${target.address}`,
+        why: `the first copy must replace the stream ${name}: ${denial}`,
+      })
+  log(`warning: ${denial}. If the source deletes one, the import is incomplete`)
+}

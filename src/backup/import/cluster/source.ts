@@ -1,0 +1,291 @@
+/**
+ * Another Roundhouse cluster as the source of `import`. The position has one watch cursor, which is valid for the keys of all
+ * databases and for all geo objects. Streams and groups need none, because each wave compares them with their copies.
+ */
+import { setMaxListeners } from 'node:events'
+import { singleShardDatabases } from '../../../base/api/databases.ts'
+import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { AdminClient, type StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
+import { pause } from '../../../base/lib/clock.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import type { Filter } from '../../restore/filter.ts'
+import { Failures } from '../failures.ts'
+import type { Ledger } from '../follow/ledger.ts'
+import type { VanishedRule } from '../follow/vanished.ts'
+import type { Changes, Difference, KeyReader, Source, Subscription } from '../source.ts'
+import type { Cluster, Sides } from '../streams/ports.ts'
+import { isWritten } from '../streams/reads.ts'
+import { differences } from './compare.ts'
+import type { Context } from './context.ts'
+import { Feed, milestoneOf } from './feed.ts'
+import { copyFirst, type FirstCopyPorts, firstCopyOf } from './first-copy.ts'
+import { fenceEntry, GeoCopy, missingObjects } from './geo.ts'
+import { divergedIn, isBehind, isContinued, type Position, parsePosition, positionText } from './position.ts'
+import { callsMax, catalogOf, fencesOf, groupsOf, namespacesOf } from './reads.ts'
+import { checkRights } from './rights.ts'
+import { StreamsCopy, streamEntry } from './streams.ts'
+
+export interface ClusterSourceOptions extends Sides, FirstCopyPorts {
+  readonly clusterId: string
+  readonly overwrites: boolean
+  readonly vanished: VanishedRule
+  /** Yields the uptimes of the source's nodes that respond. */
+  uptimesMs(): AsyncIterable<number>
+  ledgerOf(name: string): Ledger
+  readonly filter: Filter
+  keysOf(signal: AbortSignal): KeyReader
+}
+
+const reachedPollMs = 10
+const mayBeRolledBack =
+  'the source has restarted or lost writes, so it may have gone back to an earlier state'
+
+export class ClusterSource implements Source {
+  readonly name: string
+  readonly clusterId: string
+  readonly databases: readonly number[]
+  private readonly options: ClusterSourceOptions
+  private readonly notes = new Set(['cached scripts, which clients load again after NOSCRIPT'])
+  private readonly failures: Failures
+  /** What the first copy has left out. It is null until this process has completed one. */
+  private lost: readonly string[] | null = null
+  private readonly conflicts = new Set<string>()
+  /** The position of the last wave, which is ahead of the one that a subscription resumes at. */
+  private latest: Position | null = null
+  private hasStarted = false
+  /** The work in progress. A new subscription waits for it, so that no older state overwrites a newer one. */
+  private working: Promise<unknown> = Promise.resolve()
+  /** Whether the source can report the expiry of geo objects, and list all fences. */
+  private hasGeoReads = false
+
+  constructor(options: ClusterSourceOptions) {
+    this.options = options
+    this.failures = new Failures(options.log)
+    this.databases = options.filter.hasKeys ? [0, ...singleShardDatabases] : []
+    this.clusterId = options.clusterId
+    this.name = `cluster ${options.clusterId}`
+  }
+
+  async open(signal: AbortSignal): Promise<KeyReader> {
+    await this.checkBoth()
+    return this.options.keysOf(signal)
+  }
+
+  async otherData(): Promise<string[]> {
+    const { target, filter } = this.options
+    const { streams, auditStream } = await catalogOf(target)
+    const selected = streams.filter(({ name }) => name !== auditStream && filter.stream(name) !== null)
+    const written = await inParallel(selected, callsMax.wide, ({ name }) => isWritten(target, name))
+    return [
+      ...(written.includes(true) ? ['streams with records'] : []),
+      ...(filter.hasAllKeys && (await namespacesOf(target)).size > 0 ? ['geo objects'] : []),
+    ]
+  }
+
+  async streamNames(): Promise<string[]> {
+    return (await catalogOf(this.options.source)).streams.map(({ name }) => name)
+  }
+
+  async hasGeoObjects(): Promise<boolean> {
+    return (await namespacesOf(this.options.source)).size > 0
+  }
+
+  async *otherDifferences(): AsyncGenerator<Difference> {
+    await this.checkBoth()
+    yield* differences(this.options, this.options.filter, this.hasGeoReads)
+  }
+
+  async release(): Promise<void> {
+    const { source, ledgerOf } = this.options
+    await this.checkSource()
+    const ledger = ledgerOf(this.name)
+    const { streams } = await catalogOf(source)
+    const present = {
+      streams: new Set(streams.map(each => Buffer.from(streamEntry(each)).toString('latin1'))),
+      groups: await groupsOf(source, streams),
+      fences: new Set(
+        (this.hasGeoReads ? await fencesOf(source) : []).map(each => fenceEntry(each).toString('latin1')),
+      ),
+    }
+    for (const [space, names] of Object.entries(present))
+      for await (const page of ledger.pages(space))
+        await ledger.remove(
+          space,
+          page.filter(name => !names.has(name.toString('latin1'))),
+        )
+    for await (const page of ledger.pages('geo'))
+      await ledger.remove('geo', await missingObjects(source, page))
+  }
+
+  remarks() {
+    return {
+      notes: [...this.notes],
+      failures: [...(this.lost ?? []), ...this.conflicts, ...this.failures.texts],
+    }
+  }
+
+  subscribe(changes: Changes, position: string | null, signal: AbortSignal): Promise<Subscription> {
+    // Each watch and each partition has a listener.
+    setMaxListeners(0, signal)
+    return this.inTurn(() => this.start(changes, parsePosition(position ?? ''), signal))
+  }
+
+  private inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+    const result = this.working.then(work)
+    this.working = result.catch(() => {})
+    return result
+  }
+
+  private async start(
+    changes: Changes,
+    position: Position | null,
+    signal: AbortSignal,
+  ): Promise<Subscription> {
+    const { source, target, ledgerOf, overwrites, filter } = this.options
+    await this.checkBoth()
+    const { auditStream } = await catalogOf(target)
+    const isCopied = (name: string) => name !== auditStream && filter.stream(name) !== null
+    const { failures } = this
+    const context: Context = { source, target, isCopied, signal, failures, ledger: ledgerOf(this.name) }
+    const now = await this.positionNow(signal)
+    // A selection is read from the source directly, since a backup would have everything.
+    const first = position === null && filter.isAll ? await firstCopyOf(context, now) : null
+    const restores = first?.isDone === false && this.lost === null
+    const known = position ?? (restores ? first.from : null)
+    this.requireNoRollback(now, this.latest ?? known)
+    if (!this.hasStarted) await checkRights(context, restores, this.options.log)
+    this.hasStarted = true
+    this.latest = now
+    // Nothing says how far the destination has followed.
+    const isUnknown = known === null || !(await isContinued(now, known, this.options.uptimesMs))
+    let from = isUnknown ? now : known
+
+    // Everything that another cluster at this address lacks would be deleted.
+    const confirm = async () => void (await this.checkSource())
+    const onFailure = (error: unknown) => changes.fail(error)
+    const feeds = await inParallel(this.databases, callsMax.wide, async database => {
+      const onChange = (name: Buffer) => changes.key(database, name)
+      const onGap = () => changes.everything([database], 'the source has no record of some changes')
+      return new Feed(await source.inDatabase(database), from.cursor, { signal, onChange, onGap, onFailure })
+    })
+    const keys = this.options.keysOf(signal)
+    const geo = filter.hasAllKeys ? new GeoCopy(context, onFailure) : null
+    await geo?.deleteFences()
+    await geo?.discover(from.cursor, isUnknown)
+    if (restores) {
+      this.lost = await copyFirst(context, first, this.options, () => this.requireGeoReads())
+      for (const text of this.lost) this.options.log(`cannot copy ${text}`)
+      // The copy may be of another history than the source now has.
+      if (isUnknown) await geo?.discover(from.cursor, true)
+    }
+    const reason = known === null ? first && 'the position in the source is unknown' : mayBeRolledBack
+    if (isUnknown) changes.everything(this.databases, reason)
+    const streams = await StreamsCopy.open(context, overwrites)
+
+    const sync = async (isDraining: boolean) => {
+      const milestone = await this.positionNow(signal)
+      if (!(await isContinued(milestone, from, this.options.uptimesMs)))
+        throw new RoundhouseError('NOT_READY', { why: mayBeRolledBack })
+      this.latest = milestone
+      failures.expire(isDraining ? 0 : undefined)
+      await geo?.discover(from.cursor)
+      await streams.sync()
+      await reached([...feeds, ...(geo?.feeds ?? [])], milestone.cursor, context)
+      const hasGeoObjects = (await geo?.copy()) ?? true
+      from = milestone
+      // A process that resumed after what was left out would neither copy nor report it.
+      return hasGeoObjects && !this.lost?.length ? positionText(milestone) : null
+    }
+    const finish = async () => {
+      // The fences are read first, so that their streams are among those that are copied.
+      const fences = this.hasGeoReads && filter.isAll ? await fencesOf(source) : []
+      await streams.finish()
+      await geo?.createFences(fences)
+      if (filter.stream(auditStream ?? '') !== null) await this.noteAuditStream(auditStream)
+    }
+    // Failed work has consumed changes of geo objects, so it ends the subscription. The next one resumes at the position.
+    const once =
+      <Args extends unknown[], Result>(work: (...args: Args) => Promise<Result>) =>
+      (...args: Args) =>
+        this.inTurn(() => work(...args)).catch(error => {
+          changes.fail(error)
+          throw error
+        })
+    return Object.assign(keys, { confirm, sync: once(sync), finish: once(finish) })
+  }
+
+  private async positionNow(signal: AbortSignal): Promise<Position> {
+    const takenMs = Date.now()
+    const cursor = await milestoneOf(this.options.source, signal)
+    return { cursor, takenMs, diverged: divergedIn(await this.checkSource()) }
+  }
+
+  /** The destination may have the only copy of what the source has lost. */
+  private requireNoRollback(now: Position, earlier: Position | null): void {
+    const { vanished } = this.options
+    if (earlier === null || !isBehind(now, earlier)) return
+    if (vanished === 'delete' || (vanished === 'keep' && !this.hasStarted)) return
+    const why =
+      'it has gone back to an earlier state, and lacks writes that this import has copied. To continue, run the import again with --vanished keep or --vanished delete'
+    throw new RoundhouseError('IMPORT', { source: this.name, why })
+  }
+
+  private async checkBoth(): Promise<void> {
+    await statusOf(this.options.target, featureLevels.geoReads)
+    await this.checkSource()
+  }
+
+  private async checkSource(): Promise<StatusResponse> {
+    const { source, filter } = this.options
+    const status = await statusOf(source, featureLevels.streamAlteration)
+    const { clusterId, featureLevel } = status
+    if (clusterId !== this.clusterId)
+      throw new RoundhouseError('IMPORT', {
+        source: this.name,
+        why: `${source.address} now serves another cluster`,
+      })
+    this.hasGeoReads = featureLevel >= featureLevels.geoReads
+    if (!this.hasGeoReads && filter.hasAllKeys && (await namespacesOf(source)).size > 0)
+      this.requireGeoReads()
+    return status
+  }
+
+  private requireGeoReads(): void {
+    if (this.hasGeoReads) return
+    const why = `it has geo objects or fences, which can be imported only from feature level ${featureLevels.geoReads} on; upgrade it first, or use backup and restore`
+    throw new RoundhouseError('IMPORT', { source: `${this.options.source.address}`, why })
+  }
+
+  private async noteAuditStream(name: string | undefined): Promise<void> {
+    const { streams, auditStream } = await catalogOf(this.options.source)
+    if (!streams.some(each => each.name === name)) return
+    // An earlier release does not name its audit stream.
+    const isAudit = auditStream === name || !this.hasGeoReads
+    const text = `the stream ${name}, because the destination's audit stream has that name`
+    if (isAudit) this.notes.add(text)
+    else this.conflicts.add(text)
+  }
+}
+
+async function statusOf(cluster: Cluster, levelMin: number): Promise<StatusResponse> {
+  const status = await cluster.call('read', AdminClient, admin => admin.status, {})
+  if (status.featureLevel >= levelMin) return status
+  const why = `this import needs feature level ${levelMin}, and the cluster has ${status.featureLevel}; upgrade it first, or use backup and restore`
+  throw new RoundhouseError('IMPORT', { source: `${cluster.address}`, why })
+}
+
+async function reached(
+  feeds: readonly Feed[],
+  milestone: WatchCursor,
+  { source, signal }: Context,
+): Promise<void> {
+  const untilMs = performance.now() + source.timeoutMs
+  while (!feeds.every(feed => feed.hasReached(milestone))) {
+    if (performance.now() > untilMs)
+      throw new RoundhouseError('NOT_READY', { why: 'the watches of the source do not advance' })
+    await pause(reachedPollMs, signal)
+    signal.throwIfAborted()
+  }
+}

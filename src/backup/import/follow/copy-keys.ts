@@ -1,0 +1,217 @@
+/** Makes some keys of the destination equal to those of the source: it replaces them, or deletes them if they were copied. */
+
+import { slotCount } from '../../../base/api/slot.ts'
+import { RemoteError } from '../../../base/errors.ts'
+import { emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Client } from '../../../client/client.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
+import { CallWindow } from '../../restore/call-window.ts'
+import {
+  type Existing,
+  type KeyOutcome,
+  type KeyPart,
+  type KeyTarget,
+  KeyWriter,
+} from '../../restore/key-writer.ts'
+import { differingParts } from '../compare.ts'
+import { isDenied } from '../denied.ts'
+import type { KeyReader } from '../source.ts'
+import { databaseOf, type Entry, idOf, type Lane, nameOf } from './backlog.ts'
+import type { Ledger } from './ledger.ts'
+import type { Patch, Patches } from './patches.ts'
+
+export interface Destination {
+  /** Null for a one-time copy, which records nothing and therefore deletes nothing. */
+  readonly ledger: Ledger | null
+  readonly existing: Existing
+  readonly keys: KeyReader
+  /** Throws EVICTING if the destination may have evicted keys that were written. */
+  confirm?(): Promise<void>
+  targetOf(database: number): Promise<
+    Required<Pick<KeyTarget, 'load' | 'staging'>> & {
+      readonly client: Pick<Client<Buffer>, 'run' | 'atomic'>
+    }
+  >
+}
+
+export interface Batch {
+  readonly database: number
+  readonly entries: readonly Entry[]
+  readonly lane: Lane
+  readonly patches: Patches
+  /** Throws unless this many keys may be deleted. */
+  beforeDeleting(count: number): Promise<void>
+}
+
+export interface Copied extends Record<KeyOutcome, number> {
+  deleted: number
+  /** A large key was updated in place. */
+  isPatched: boolean
+  /** The keys that the large lane must copy, by ID. */
+  readonly deferred: Set<string>
+  /** The reasons why keys cannot be imported, by ID. */
+  readonly leftOut: Map<string, string>
+}
+
+/** The ledger's space for the temporary names of large keys. */
+const stagedSpace = 'staged'
+/** Small keys are collected up to this size, so that one call records them in the ledger. */
+const heldBytesMax = 2 * 1024 * 1024
+/** Fewer keys than this share a call whatever their shards, instead of taking one call each. */
+const fewKeys = 1_000
+
+/** No write is in flight once it has returned or thrown. */
+export async function copyKeys(
+  reader: KeyReader,
+  { ledger, existing, keys: present, targetOf }: Destination,
+  { database, entries, lane, patches, beforeDeleting }: Batch,
+): Promise<Copied> {
+  const { load, staging, client } = await targetOf(database)
+  const names = entries.map(({ id }) => nameOf(id))
+  const copied: Copied = {
+    keys: 0,
+    kept: 0,
+    expired: 0,
+    deleted: 0,
+    isPatched: false,
+    deferred: new Set(),
+    leftOut: new Map(),
+  }
+  const exist = async (some: readonly Buffer[]) => Number(await client.run('EXISTS', ...some)) === some.length
+  // The destination rejects other names even in EXISTS, and the reader reports them.
+  const areValid = names.every(({ length }) => length > 0 && length <= limits.keyBytesMax)
+  if (existing === 'new' && areValid && (await exist(names.slice(0, 1))) && (await exist(names)))
+    return { ...copied, kept: names.length }
+  const absent = new Map(names.map(name => [toLatin1(name), name]))
+  const recorded = new Set((await ledger?.among(database, names))?.map(toLatin1))
+  const scanned = new Set(entries.flatMap(({ id, isScanned }) => (isScanned ? [id.slice(1)] : [])))
+  // It runs between reading and writing, so a process that was stopped meanwhile notices that another has taken over.
+  const record = async (keys: readonly Buffer[]) => {
+    await ledger?.requireOwner()
+    await ledger?.add(
+      database,
+      keys.filter(key => !recorded.has(toLatin1(key))),
+    )
+  }
+  const calls = new CallWindow()
+  const small = new KeyWriter(
+    { load },
+    existing,
+    copied,
+    calls,
+    names.length < fewKeys ? slotCount : undefined,
+  )
+  const unpublished = new Set<string>()
+  const staged = new Map<string, Buffer>()
+  const large = new KeyWriter(
+    {
+      load: async keys => {
+        const id = idOf(database, keys[0]![0])
+        if (!staged.has(id)) await ledger?.add(stagedSpace, [Buffer.from(id, 'latin1')])
+        staged.set(id, Buffer.from(id, 'latin1'))
+        return await load(keys)
+      },
+      staging: {
+        ...staging,
+        publish: async (name, key, ...rest) => {
+          unpublished.delete(idOf(database, key))
+          await record([key])
+          return await staging.publish(name, key, ...rest)
+        },
+      },
+    },
+    existing,
+    copied,
+    calls,
+  )
+  let held: KeyPart[] = []
+  let heldBytes = 0
+  const write = async () => {
+    const parts = held
+    held = []
+    heldBytes = 0
+    // A key that was copied before and is only named by a scan has usually not changed.
+    const isLikelySame = ({ key }: KeyPart) => recorded.has(toLatin1(key)) && scanned.has(toLatin1(key))
+    const doubtful = parts.filter(isLikelySame)
+    // The comparison only saves writes, so a destination that cannot be read gets them all.
+    const differing = await differingParts(present, database, doubtful).catch(() => doubtful)
+    const changed = [...parts.filter(part => !isLikelySame(part)), ...differing]
+    if (changed.length > 0) await record(changed.map(({ key }) => key))
+    for (const part of changed) await small.add(part, 0)
+  }
+  const found = (key: Buffer) => absent.delete(toLatin1(key))
+  const defer = (key: Buffer) => found(key) && copied.deferred.add(idOf(database, key))
+  let patch: Patch | null = null
+  let deleted: Buffer[]
+  try {
+    await reader.read(database, names, {
+      add: async part => {
+        const { key, isFirst, isLast } = part
+        if (isLast) found(key)
+        if (isFirst)
+          patch = lane === 'large' && recorded.has(toLatin1(key)) ? await patches.start(database, part) : null
+        if (patch !== null) {
+          patch.add(part)
+          if (!isLast) return
+          await record([])
+          const outcome = await patch.apply(part.expiresAtMs)
+          copied.isPatched = true
+          if (outcome === 'written') copied.keys++
+          if (outcome === 'unfit') copied.deferred.add(idOf(database, key))
+          return
+        }
+        if (!isFirst && isLast) unpublished.add(idOf(database, key))
+        if (!isFirst || !isLast) return await large.add(part, 0)
+        held.push(part)
+        heldBytes += part.bytes
+        if (heldBytes >= heldBytesMax) await write()
+      },
+      abandon: () => large.abandon(),
+      leaveOut: (key, reason) => found(key) && copied.leftOut.set(idOf(database, key), reason),
+      ...(lane === 'small' ? { defer } : {}),
+    })
+    await write()
+    deleted = [...absent.values()].filter(name => recorded.has(toLatin1(name)))
+    if (deleted.length > 0) await beforeDeleting(deleted.length).then(() => record([]))
+    for (const key of deleted) await small.add(deletionOf(key), 0)
+    await small.send()
+  } catch (error) {
+    // If this fails too, the parts expire or are removed by `removeStaged`.
+    await large.abandon().catch(() => {})
+    throw error
+  } finally {
+    await calls.settled()
+  }
+  if (calls.failure !== null) throw calls.failure
+  if (unpublished.size > 0 && ledger !== null)
+    throw new RemoteError('NOT_READY', 'a large key was deleted while it was being written')
+  await ledger?.remove(database, deleted)
+  await ledger?.remove(stagedSpace, [...staged.values()])
+  return { ...copied, deleted: deleted.length }
+}
+
+/** Deletes the parts of large keys whose copy was interrupted. No copy may be in progress. */
+export async function removeStaged({ ledger, targetOf }: Destination): Promise<void> {
+  if (ledger === null) return
+  for await (const page of ledger.pages(stagedSpace)) {
+    for (const id of page.map(each => each.toString('latin1')))
+      await (await targetOf(databaseOf(id))).staging.remove(nameOf(id)).catch(error => {
+        // The name is recorded before its first part, so it may be one that the user could never write.
+        if (!isDenied(error)) throw error
+      })
+    await ledger.remove(stagedSpace, page)
+  }
+}
+
+/** Loading an expired value deletes a key in the same call as the writes, and without a transaction across shards. */
+function deletionOf(key: Buffer): KeyPart {
+  return {
+    key,
+    type: 'string',
+    elements: [emptyBytes],
+    expiresAtMs: 1,
+    bytes: 0,
+    isFirst: true,
+    isLast: true,
+  }
+}

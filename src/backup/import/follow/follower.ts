@@ -1,0 +1,397 @@
+/**
+ * Keeps the destination's keys equal to those of a source that is in use. The source only names the keys that have changed.
+ * Each is read again after it was named, so its last copy has its last value, whatever the order of the changes.
+ */
+
+import { setMaxListeners } from 'node:events'
+import { hasCode } from '../../../base/errors.ts'
+import { quote } from '../../../base/lib/bytes.ts'
+import { pause } from '../../../base/lib/clock.ts'
+import type { ChangeSource, Changes, Retry, Subscription } from '../source.ts'
+import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Wave } from './backlog.ts'
+import { copyKeys, type Destination, removeStaged } from './copy-keys.ts'
+import { isReserved } from './ledger.ts'
+import { Patches } from './patches.ts'
+import { VanishedKeys, type VanishedRule } from './vanished.ts'
+
+export interface FollowOptions {
+  /** Starts the drain. */
+  readonly stop: AbortSignal
+  /** Ends the import at once, with its reason as the error. */
+  readonly abort: AbortSignal
+  /** How long a drain keeps retrying after its first failure. */
+  readonly retryMs: number
+  readonly vanished?: VanishedRule
+  /** Returns the message of an error after which to try again, and null for any other. `hasCopied` rules out wrong settings. */
+  temporary(error: unknown, hasCopied: boolean): string | null
+  /** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
+  rejection?(error: unknown): string | null
+  log?(line: string): void
+}
+
+export interface Progress {
+  readonly written: number
+  readonly kept: number
+  readonly expired: number
+  readonly deleted: number
+  readonly waiting: number
+  /** The destination has everything that the source had this long ago. Null until the first copy is complete. */
+  readonly behindMs: number | null
+}
+
+/** The keys that were not imported for one reason. */
+export interface LeftOut {
+  keys: number
+  readonly example: Buffer
+}
+
+const workers: readonly Lane[] = ['small', 'small', 'small', 'large', 'large', 'large']
+const batchKeys = { small: 4_000, large: 1 }
+/** The pause between syncs. */
+const paceMs = 200
+/** The pause between batches that are not full, each of which costs an entry in every shard. */
+const batchPaceMs = 400
+const pollMs = 20
+const retryPauseMs = 500
+/** A large key that has changed during its copy makes its worker rest for a multiple of the time of the copy. */
+const rests = { patched: { factor: 3, msMax: 1_000 }, whole: { factor: 2, msMax: 10_000 } }
+/** The rest lasts up to this much longer while small keys are further behind, since both lanes share one thread. */
+const yieldMs = 30_000
+const positionEveryMs = 1_000
+/** The second wave confirms that the source did not fail over or move keys during the first. */
+const drainWaves = 2
+const leftOutMax = 10_000
+
+export class Follower {
+  readonly backlog: Backlog
+  /** The reasons why keys are not imported, by ID. A key is removed once it has been copied or deleted. */
+  private readonly leftOut = new Map<string, string>()
+  /** The keys that did not fit into `leftOut`, by reason. They are not tried again, and can be counted repeatedly. */
+  private readonly moreLeftOut = new Map<string, LeftOut>()
+  /** The reasons that were logged. */
+  private readonly reasons = new Set<string>()
+  private readonly source: ChangeSource
+  private readonly destination: Destination
+  private readonly options: FollowOptions
+  private readonly patches: Patches
+  private readonly vanished: VanishedKeys
+  private readonly counts = { written: 0, kept: 0, expired: 0, deleted: 0 }
+  private position: string | null = null
+  private hasSubscribed = false
+  private lastBatchMs = 0
+  /** When a drain that has failed stops retrying. */
+  private retryUntilMs = Number.POSITIVE_INFINITY
+  private logged = { messages: new Set<string>(), complete: null as Backlog['complete'] }
+
+  constructor(
+    source: ChangeSource,
+    destination: Destination,
+    options: FollowOptions,
+    backlog = new Backlog(),
+  ) {
+    this.source = source
+    this.destination = destination
+    this.options = options
+    this.backlog = backlog
+    this.patches = new Patches(destination)
+    this.vanished = new VanishedKeys(destination, options.vanished ?? 'stop')
+  }
+
+  get progress(): Progress {
+    const { complete, keyCount } = this.backlog
+    const behindMs = complete === null ? null : performance.now() - complete.startedMs
+    return { ...this.counts, waiting: keyCount, behindMs }
+  }
+
+  /** By reason, such as "of type ReJSON-RL". */
+  leftOutByReason(): Map<string, LeftOut> {
+    const byReason = new Map(Array.from(this.moreLeftOut, ([reason, some]) => [reason, { ...some }]))
+    for (const [id, reason] of this.leftOut) countIn(byReason, reason, id)
+    return byReason
+  }
+
+  /** Resolves once the drain is complete. `position` is the one that an earlier process has reached. */
+  async run(position: string | null): Promise<void> {
+    this.position = position
+    for (; ; await pause(retryPauseMs, this.options.abort)) {
+      this.options.abort.throwIfAborted()
+      try {
+        return await this.attempt()
+      } catch (error) {
+        if (!this.hasSubscribed || !this.mayRetry(error)) throw error
+      }
+    }
+  }
+
+  /** Logs the error if it is retried, unless that would repeat a line without any progress since. */
+  private mayRetry(error: unknown): boolean {
+    const { stop, retryMs, temporary, log } = this.options
+    const { complete } = this.backlog
+    const message = temporary(error, complete !== null || this.counts.written > 0)
+    if (stop.aborted) this.retryUntilMs = Math.min(this.retryUntilMs, performance.now() + retryMs)
+    if (message === null || performance.now() >= this.retryUntilMs) return false
+    if (complete !== this.logged.complete) this.logged = { messages: new Set(), complete }
+    if (!this.logged.messages.has(message)) log?.(`retrying: ${message}`)
+    this.logged.messages.add(message)
+    return true
+  }
+
+  /** Repeats work within a subscription, since a new one means comparing everything. Only the source ends a subscription. */
+  private retryUntil(signal: AbortSignal): Retry {
+    return async work => {
+      for (; ; await pause(retryPauseMs, signal)) {
+        signal.throwIfAborted()
+        try {
+          return await work()
+        } catch (error) {
+          if (signal.aborted || !this.mayRetry(error)) throw error
+        }
+      }
+    }
+  }
+
+  /** Runs one subscription. All its work has ended when it returns or throws, and what is unfinished is in the backlog. */
+  private async attempt(): Promise<void> {
+    const controller = new AbortController()
+    const { signal } = controller
+    // Each worker and each connection listens.
+    setMaxListeners(0, signal)
+    const fail = (error: unknown) => controller.abort(error)
+    const { abort } = this.options
+    const onAbort = () => fail(abort.reason)
+    abort.addEventListener('abort', onAbort)
+    const retry = this.retryUntil(signal)
+    const tasks: Promise<void>[] = []
+    let subscription: Subscription | undefined
+    try {
+      await removeStaged(this.destination)
+      const changes = { ...this.changesUntil(signal), fail }
+      const from = await this.source.subscribe(changes, this.position, signal)
+      subscription = from
+      this.hasSubscribed = true
+      await this.vanished.start(from, this.source.databases, retry)
+      if (this.source.databases.length > 0)
+        for (const task of [this.scan(from, signal), ...workers.map(lane => this.work(lane, from, signal))])
+          tasks.push(task.catch(fail))
+      await this.follow(from, signal)
+      await retry(async () => await from.finish?.())
+      controller.abort()
+    } catch (error) {
+      fail(error)
+      throw signal.reason
+    } finally {
+      abort.removeEventListener('abort', onAbort)
+      subscription?.close()
+      await Promise.all(tasks)
+    }
+    // A copy of a later change may have been interrupted.
+    await this.retryUntil(abort)(async () => {
+      await removeStaged(this.destination)
+      await this.destination.confirm?.().catch(async error => {
+        // The next run must copy every key again.
+        if (hasCode(error, 'EVICTING')) await this.destination.ledger?.set('position', null)
+        throw error
+      })
+      await this.destination.ledger?.markDrained()
+    })
+  }
+
+  private changesUntil(signal: AbortSignal): Omit<Changes, 'fail'> {
+    const addScans: Changes['everything'] = (databases, reason) => {
+      const added = databases.filter(database => this.backlog.addScan(database))
+      if (added.length > 0 && reason !== null) this.options.log?.(`copying again: ${reason}`)
+    }
+    return {
+      everything: (databases, reason) => {
+        this.vanished.suspect(databases)
+        addScans(databases, reason)
+      },
+      key: (database, name) => {
+        if (isReserved(database, name) || this.backlog.addChanged(idOf(database, name))) return
+        this.vanished.onDropped(database)
+        addScans([database], `database ${database} changes faster than it can be copied`)
+      },
+      keys: async (database, names, position) => {
+        await this.addScanned(database, names, null, signal)
+        if (position !== undefined) this.backlog.endWave({ startedMs: performance.now(), position })
+      },
+    }
+  }
+
+  /** Syncs until the drain is complete. */
+  private async follow(from: Subscription, signal: AbortSignal): Promise<void> {
+    const { stop } = this.options
+    const retry = this.retryUntil(signal)
+    let savedMs = 0
+    for (let drained = 0; drained < drainWaves; ) {
+      const { isDraining, ...sync } = await retry(async () => {
+        const [isDraining, startedMs] = [stop.aborted, performance.now()]
+        await this.destination.ledger?.requireOwner()
+        return { isDraining, startedMs, position: await from.sync(isDraining) }
+      })
+      const { startedMs } = sync
+      // The reason may have been temporary, such as a rule that was being changed.
+      if (isDraining && drained === 0 && this.destination.ledger !== null)
+        for (const id of this.leftOut.keys()) this.backlog.addChanged(id)
+      signal.throwIfAborted()
+      this.backlog.endWave(sync)
+      if (isDraining) drained++
+      // A slow sync burdens the source, so it takes at most half of the time.
+      const nextMs = performance.now() + Math.max(paceMs, performance.now() - startedMs)
+      while (isDraining ? this.backlog.complete !== sync : !stop.aborted && performance.now() < nextMs) {
+        await pause(pollMs, signal)
+        signal.throwIfAborted()
+      }
+      if (!isDraining && performance.now() < savedMs + positionEveryMs) continue
+      savedMs = performance.now()
+      await retry(() => this.savePosition())
+    }
+  }
+
+  private async savePosition(): Promise<void> {
+    const position = this.backlog.complete?.position ?? this.position
+    // A process that resumed after a key that was left out would not report it.
+    if (position === null || position === this.position || this.leftOut.size > 0) return
+    await this.destination.ledger?.set('position', position)
+    this.position = position
+  }
+
+  /** Queues the keys that were copied and no longer exist, and then all that exist. */
+  private async scan(from: Subscription, signal: AbortSignal): Promise<void> {
+    const { backlog } = this
+    const retry = this.retryUntil(signal)
+    while (!signal.aborted) {
+      const scan = backlog.takeScan()
+      if (scan === null) {
+        await pause(pollMs, signal)
+        continue
+      }
+      const { database, wave } = scan
+      this.vanished.onScan(database)
+      try {
+        const leftOut = [...this.leftOut.keys()].filter(id => databaseOf(id) === database).map(nameOf)
+        await this.addScanned(database, leftOut, wave, signal)
+        for await (const names of this.destination.ledger?.pages(database, retry) ?? [])
+          await this.addScanned(database, await retry(() => from.missing(database, names)), wave, signal)
+        for await (const names of from.scan(database, retry))
+          await this.addScanned(database, names, wave, signal)
+      } catch (error) {
+        backlog.addScan(database, wave)
+        throw error
+      } finally {
+        backlog.endScan(scan)
+      }
+    }
+  }
+
+  /** Without a wave, the keys belong to the one that is open when there is capacity. */
+  private async addScanned(
+    database: number,
+    names: readonly Buffer[],
+    wave: Wave | null,
+    signal: AbortSignal,
+  ) {
+    while (this.backlog.isFullOfScanned && !signal.aborted) await pause(pollMs, signal)
+    signal.throwIfAborted()
+    for (const name of names)
+      if (!isReserved(database, name))
+        this.backlog.add(
+          { id: idOf(database, name), wave: wave ?? this.backlog.wave, isScanned: true },
+          'small',
+        )
+  }
+
+  private async work(lane: Lane, from: Subscription, signal: AbortSignal): Promise<void> {
+    const { backlog } = this
+    const { stop } = this.options
+    let restUntilMs = Number.NEGATIVE_INFINITY
+    while (!signal.aborted) {
+      const startedMs = performance.now()
+      const hasFullBatch = backlog.sizeOf('small') >= batchKeys.small
+      const dueMs =
+        lane === 'small'
+          ? this.lastBatchMs + (hasFullBatch ? 0 : batchPaceMs)
+          : restUntilMs + (backlog.isSmallLaneOlder ? yieldMs : 0)
+      const entries = startedMs >= dueMs || stop.aborted ? backlog.take(lane, batchKeys[lane]) : []
+      if (entries.length === 0) {
+        await pause(pollMs, signal)
+        continue
+      }
+      if (lane === 'small') this.lastBatchMs = startedMs
+      let isPatched = false
+      try {
+        for (const database of new Set(entries.map(({ id }) => databaseOf(id))))
+          isPatched = await this.copy(
+            lane,
+            from,
+            entries.filter(({ id }) => databaseOf(id) === database),
+            signal,
+          )
+      } catch (error) {
+        for (const entry of entries) backlog.add(entry, lane)
+        throw error
+      } finally {
+        backlog.release(entries)
+      }
+      if (lane === 'small' || !backlog.isWaiting(entries[0]!.id)) continue
+      const rest = isPatched ? rests.patched : rests.whole
+      const restMs = Math.min(rest.factor * (performance.now() - startedMs), rest.msMax)
+      restUntilMs = performance.now() + Math.max(paceMs, restMs)
+      // A drain does not rest, but it must not spin on one key either.
+      await pause(pollMs, signal)
+    }
+  }
+
+  /** The entries belong to one database. Returns true if a large key was patched. */
+  private async copy(
+    lane: Lane,
+    from: Subscription,
+    entries: readonly Entry[],
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const { backlog, counts, leftOut, patches, vanished } = this
+    const database = databaseOf(entries[0]!.id)
+    const retry = this.retryUntil(signal)
+    const beforeDeleting = async (count: number) => {
+      // An empty or outdated source lacks keys too. This also delivers any message about a flush.
+      await from.confirm?.()
+      await vanished.check(from, retry, { database, count, waiting: backlog.keyCount })
+    }
+    const copied = await retry(async () => {
+      await vanished.check(from, retry)
+      const batch = { database, entries, lane, patches, beforeDeleting }
+      return await copyKeys(from, this.destination, batch).catch(
+        error => this.options.rejection?.(error) ?? Promise.reject(error),
+      )
+    })
+    if (typeof copied === 'string') {
+      // One key makes a whole call fail, so the others are found by halving.
+      const half = entries.length >> 1
+      if (half === 0) this.leaveOut(entries[0]!.id, copied)
+      else
+        for (const some of [entries.slice(0, half), entries.slice(half)])
+          await this.copy(lane, from, some, signal)
+      return false
+    }
+    counts.written += copied.keys
+    for (const outcome of ['kept', 'expired', 'deleted'] as const) counts[outcome] += copied[outcome]
+    for (const entry of entries) {
+      leftOut.delete(entry.id)
+      if (copied.deferred.has(entry.id)) backlog.add(entry, 'large')
+    }
+    for (const [id, reason] of copied.leftOut) this.leaveOut(id, reason)
+    return copied.isPatched
+  }
+
+  private leaveOut(id: string, reason: string): void {
+    if (this.reasons.size < this.reasons.add(reason).size)
+      this.options.log?.(`cannot copy keys ${reason}, such as ${quote(nameOf(id))}`)
+    if (this.leftOut.size < leftOutMax || this.leftOut.has(id)) this.leftOut.set(id, reason)
+    else countIn(this.moreLeftOut, reason, id)
+  }
+}
+
+function countIn(byReason: Map<string, LeftOut>, reason: string, id: string): void {
+  if (!byReason.has(reason)) byReason.set(reason, { keys: 0, example: nameOf(id) })
+  byReason.get(reason)!.keys++
+}

@@ -1,0 +1,268 @@
+import { connect, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
+import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { systemReason } from '../../../base/lib/system-reason.ts'
+import type { Certificates } from '../../../base/net/tls/certificates.ts'
+import { tlsOptions } from '../../../base/net/tls/channel.ts'
+import { ErrorReply, isTooLarge, NotRedis, type RedisReply, ReplyParser } from './replies.ts'
+
+export interface RedisEndpoint {
+  readonly host: string
+  readonly port: number
+  /** A Unix socket to use instead of the host and port, and the name of its server in messages. */
+  readonly local?: { readonly path: string; readonly name: string }
+  readonly database: number
+  readonly user: string | null
+  readonly password: string | null
+  /** Null for a plaintext connection. */
+  readonly tls: Pick<Certificates, 'chainPem' | 'keyPem' | 'caPem'> | null
+}
+
+/** A command name and its arguments, as bytes or ASCII strings. */
+export type RedisCommand = readonly (Buffer | string)[]
+
+/** The timeout for the first reply, including the time to connect. */
+const firstResponseMsMax = 10_000
+const responseMsMax = 60_000
+/** A TLS server responds to plaintext with an alert. */
+const tlsAlert = '"\\u0015\\u0003'
+
+/** The temporary errors of a Roundhouse node, most of which have no code over this protocol, and Redis's client limit. */
+const temporaryText =
+  /^(OVERLOADED|NOT_LEADER|ERR (max number of clients|this node is shutting down|cannot reach|deadline exceeded|outcome unknown))/
+
+interface Pipeline {
+  readonly replies: RedisReply[]
+  readonly length: number
+  resolve(replies: readonly RedisReply[]): void
+  reject(error: unknown): void
+}
+
+/** Receives the invalidations of a tracking connection. */
+interface Listener {
+  onMessage(payload: RedisReply): void
+  onFailure(error: unknown): void
+}
+
+/** host:port, or the name of a local server. */
+export function addressOf({ host, port, local }: RedisEndpoint): string {
+  return local?.name ?? `${host.includes(':') ? `[${host}]` : host}:${port}`
+}
+
+/** A connection to the source Redis. A caller sends one pipeline at a time, so the server can serve others in between. */
+export class RedisConnection {
+  readonly endpoint: RedisEndpoint
+  listener: Listener | null = null
+  private readonly socket: Socket
+  private readonly parser = new ReplyParser(reply => this.take(reply))
+  private readonly signal: AbortSignal
+  private readonly onAbort = () => this.fail(this.signal.reason)
+  /** The pipelines in flight, oldest first. */
+  private readonly pipelines: Pipeline[] = []
+  /** The timeout for the next reply. */
+  private timer: NodeJS.Timeout | undefined
+  private hasResponded = false
+  private failure: unknown = null
+
+  private constructor(endpoint: RedisEndpoint, signal: AbortSignal) {
+    this.endpoint = endpoint
+    this.signal = signal
+    this.socket = dial(endpoint)
+    this.socket.on('data', bytes => this.receive(bytes))
+    this.socket.on('error', error => this.fail(this.failureOf(error)))
+    this.socket.on('close', () => this.fail(this.unreachable(`it closed the connection${this.hint}`)))
+    signal.addEventListener('abort', this.onAbort, { once: true })
+  }
+
+  /** Logs in and selects the database. Throws UNREACHABLE, TLS, UNAUTHENTICATED, DENIED, NOT_READY or IMPORT. */
+  static async open(endpoint: RedisEndpoint, signal: AbortSignal): Promise<RedisConnection> {
+    signal.throwIfAborted()
+    const connection = new RedisConnection(endpoint, signal)
+    try {
+      await connection.logIn()
+      return connection
+    } catch (error) {
+      connection.close()
+      throw error
+    }
+  }
+
+  get address(): string {
+    return addressOf(this.endpoint)
+  }
+
+  get hasFailed(): boolean {
+    return this.failure !== null
+  }
+
+  /** Sends the commands as one pipeline. Error replies are returned. Throws UNREACHABLE or IMPORT if the connection fails. */
+  send(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
+    if (commands.length === 0) return Promise.resolve([])
+    return new Promise((resolve, reject) => {
+      if (this.failure !== null) return reject(this.failure)
+      this.pipelines.push({ replies: [], length: commands.length, resolve, reject })
+      const ms = this.hasResponded ? responseMsMax : firstResponseMsMax
+      this.timer ??= setTimeout(
+        () => this.fail(this.unreachable(`no reply within ${ms / 1_000} s${this.hint}`)),
+        ms,
+      )
+      this.socket.write(commands.map(encode).join(''), 'latin1')
+    })
+  }
+
+  /** Throws if the reply is an error. */
+  async sendOne(...command: RedisCommand): Promise<Exclude<RedisReply, ErrorReply>> {
+    const [reply] = await this.send([command])
+    if (reply instanceof ErrorReply) throw this.rejection(reply)
+    return reply as Exclude<RedisReply, ErrorReply>
+  }
+
+  /** Converts an error reply to the error that the import reports. */
+  rejection(reply: ErrorReply): Error {
+    const { code, text } = reply
+    const at = this.address
+    if (temporaryText.test(text)) return new RemoteError('NOT_READY', `${at} is not ready: ${text}`)
+    if (isTooLarge(reply)) return new RemoteError('REPLY_TOO_LARGE', `${at}: ${text}`)
+    switch (code) {
+      case 'DAMAGED_KEY':
+        return new RemoteError('DAMAGED_KEY', `${at}: ${text}`)
+      case 'NOAUTH':
+        return new RemoteError(
+          'UNAUTHENTICATED',
+          `${at} requires a password; set ROUNDHOUSE_FROM_PASSWORD, or use redis://USER:PASSWORD@HOST`,
+        )
+      case 'WRONGPASS':
+        return new RemoteError('UNAUTHENTICATED', `${at} rejected the user or password: ${text}`)
+      case 'NOPERM':
+      case 'DENIED':
+        return new RemoteError('DENIED', `${at} denied a command: ${text.split('. ', 1)[0]}`)
+      case 'MOVED':
+      case 'ASK':
+      case 'TRYAGAIN':
+        return new RemoteError(
+          'NOT_READY',
+          `${at}: its cluster is migrating slots; try again afterward (${text})`,
+        )
+      case 'LOADING':
+      case 'BUSY':
+      case 'OOM':
+      case 'MISCONF':
+      case 'NOREPLICAS':
+      case 'MASTERDOWN':
+      case 'CLUSTERDOWN':
+        return new RemoteError('NOT_READY', `${at} is not ready: ${text}`)
+      default:
+        return new RoundhouseError('IMPORT', { source: at, why: text })
+    }
+  }
+
+  close(): void {
+    this.fail(new Error('closed'))
+  }
+
+  private async logIn(): Promise<void> {
+    const { user, password, database } = this.endpoint
+    if (password !== null) {
+      const words = user === null || user === 'default' ? [password] : [user, password]
+      const [reply] = await this.send([['AUTH', ...words.map(word => Buffer.from(word))]])
+      // A password that the server does not require is harmless.
+      const isNeedless =
+        reply instanceof ErrorReply && /no password is set|without any password configured/.test(reply.text)
+      if (reply instanceof ErrorReply && !isNeedless)
+        throw this.rejection(
+          /invalid password/.test(reply.text) ? new ErrorReply(`WRONGPASS ${reply.text}`) : reply,
+        )
+    }
+    if (database !== 0) await this.sendOne('SELECT', String(database))
+  }
+
+  private receive(bytes: Buffer): void {
+    this.timer?.refresh()
+    try {
+      this.parser.push(bytes)
+    } catch (error) {
+      if (!(error instanceof NotRedis)) throw error
+      const why = error.message.includes(tlsAlert)
+        ? 'it requires TLS; use rediss:// instead of redis://'
+        : error.message
+      this.fail(new RoundhouseError('IMPORT', { source: this.address, why }))
+    }
+  }
+
+  private take(reply: RedisReply): void {
+    if (this.failure !== null) return
+    this.hasResponded = true
+    if (this.listener !== null && Array.isArray(reply) && /^(message|invalidate)$/.test(String(reply[0]))) {
+      this.listener.onMessage(reply.at(-1))
+      return
+    }
+    const [pipeline] = this.pipelines
+    // An unsolicited error explains why the server is about to close the connection.
+    if (pipeline === undefined) {
+      if (reply instanceof ErrorReply) this.fail(this.rejection(reply))
+      return
+    }
+    pipeline.replies.push(reply)
+    if (pipeline.replies.length === pipeline.length) this.end().resolve(pipeline.replies)
+  }
+
+  /** Suggests causes if the server has never replied. */
+  private get hint(): string {
+    if (this.hasResponded) return ''
+    return this.endpoint.tls === null
+      ? '; it may not be Redis, or may require TLS (rediss://)'
+      : '; it may not support TLS (redis://)'
+  }
+
+  private failureOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
+    const why = this.endpoint.tls === null ? null : tlsFailure(error)
+    if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
+    // A host name with several addresses produces one error per address.
+    const reason = systemReason(error.errors?.[0] ?? error)
+    return this.unreachable(error.code === 'ECONNRESET' ? reason + this.hint : reason)
+  }
+
+  private unreachable(why: string): RoundhouseError {
+    return new RoundhouseError('UNREACHABLE', { address: this.address, why })
+  }
+
+  private fail(error: unknown): void {
+    if (this.failure !== null) return
+    this.failure = error
+    this.signal.removeEventListener('abort', this.onAbort)
+    this.socket.destroy()
+    while (this.pipelines.length > 0) this.end().reject(error)
+    this.listener?.onFailure(error)
+  }
+
+  /** Removes the oldest pipeline and returns it. */
+  private end(): Pipeline {
+    if (this.pipelines.length === 1) {
+      clearTimeout(this.timer)
+      this.timer = undefined
+    }
+    return this.pipelines.shift()!
+  }
+}
+
+function encode(command: RedisCommand): string {
+  const words = command.map(word => (typeof word === 'string' ? word : word.toString('latin1')))
+  return `*${words.length}\r\n${words.map(word => `$${word.length}\r\n${word}\r\n`).join('')}`
+}
+
+function dial({ host, port, local, tls }: RedisEndpoint): Socket {
+  if (local !== undefined) return connect(local.path)
+  if (tls === null) return connect({ host, port, noDelay: true, autoSelectFamily: true })
+  const { ALPNProtocols: _, ...options } = tlsOptions(host, tls)
+  return connectTls({ ...options, port })
+}
+
+/** Returns null if the error is not related to TLS. */
+function tlsFailure({ code = '', message }: NodeJS.ErrnoException): string | null {
+  if (/wrong version number/i.test(message))
+    return 'the server does not use TLS; use redis:// instead of rediss://'
+  if (/SELF_SIGNED|UNABLE_TO_(GET|VERIFY)/.test(code))
+    return `its certificate is signed by an unknown CA; pass that CA with --from-tls-ca-path (${code})`
+  if (/^(ERR_(SSL|TLS)|CERT)_|^EPROTO$/.test(code)) return `${message} (${code})`
+  return null
+}

@@ -1,0 +1,98 @@
+/** What `import` needs from a source. Database numbers are those of the destination. */
+import type { KeyPart } from '../restore/key-writer.ts'
+
+/** Receives the keys that were read. A key that reaches none of these methods does not exist. */
+export interface KeySink {
+  /** The parts of a key are consecutive. */
+  add(part: KeyPart): Promise<void>
+  /** Discards the parts of the current key. */
+  abandon(): Promise<void>
+  /** Reports a key that cannot be imported. `reason` completes "keys …", as in "with an empty name". */
+  leaveOut(key: Buffer, reason: string): void
+  /** If present, takes the keys that need several round trips, which are then not read. */
+  readonly defer?: (key: Buffer) => void
+}
+
+/** Repeats work after a temporary error. */
+export type Retry = <Result>(work: () => Promise<Result>) => Promise<Result>
+
+/** Reads the keys of a server or cluster. Calls may be concurrent, and must see every change that was reported before. */
+export interface KeyReader {
+  /** Yields pages with every key that exists throughout the scan. Each request goes through `retry`. */
+  scan(database: number, retry: Retry): AsyncIterable<readonly Buffer[]>
+  /** Returns the names that do not exist. */
+  missing(database: number, names: readonly Buffer[]): Promise<Buffer[]>
+  read(database: number, names: readonly Buffer[], sink: KeySink): Promise<void>
+  /** Throws unless the source is known to be current. Otherwise, every earlier change of a key has been reported. */
+  confirm?(): Promise<void>
+  close(): void
+}
+
+/** Receives what a source learns about its changes. */
+export interface Changes {
+  /** The key may have been written or deleted. If too many keys wait, their databases are copied again instead. */
+  key(database: number, name: Buffer): void
+  /** Like `key` for many keys, but at a lower priority. It waits for capacity. `position` follows these keys. */
+  keys(database: number, names: readonly Buffer[], position?: string): Promise<void>
+  /** Any key of these databases may differ. `reason` is printed, and is null for the first copy. */
+  everything(databases: readonly number[], reason: string | null): void
+  /** Ends the subscription, because changes may be lost. After a temporary error, the source is subscribed to again. */
+  fail(error: unknown): void
+}
+
+export interface Subscription extends KeyReader {
+  /**
+   * Resolves once every earlier change of a key has been reported, and every other earlier change has been copied. It is
+   * called repeatedly, one call at a time. The result is a position from which to resume, or null if there is none.
+   * After a temporary error it is called again, in the same subscription.
+   */
+  sync(isDraining: boolean): Promise<string | null>
+  /** For each server, its own ID and those of the servers from which its data descends. */
+  lineage?(): readonly (readonly string[])[]
+  /** Runs at the end of a drain, when everything is copied. After a temporary error, the drain is repeated. */
+  finish?(): Promise<void>
+}
+
+export interface Difference {
+  /** Such as `key` or `stream`. */
+  readonly kind: string
+  readonly database?: number
+  readonly name: Buffer
+  /** A `missing` item is only in the source, and an `extra` one only in the destination. */
+  readonly how: 'missing' | 'extra' | 'different'
+  readonly detail?: string
+}
+
+export interface ChangeSource {
+  /** The databases that it may write to. */
+  readonly databases: readonly number[]
+  /**
+   * Reports changes until `signal` aborts. `position` is the latest result of `sync`, also of an earlier process, before
+   * which everything is copied. A source that cannot resume there calls `everything`.
+   */
+  subscribe(changes: Changes, position: string | null, signal: AbortSignal): Promise<Subscription>
+}
+
+export interface Source extends ChangeSource {
+  /** Identifies the source in messages and across restarts. It contains no secret. */
+  readonly name: string
+  /** Null unless the source is a Roundhouse cluster. */
+  readonly clusterId: string | null
+  /** Returns the IDs of its processes, and of the data that those replicate which are replicas. Absent if `name` is an ID. */
+  identify?(): Promise<{ readonly processes: readonly string[]; readonly replicated: readonly string[] }>
+  /** Opens the source for a comparison. */
+  open(signal: AbortSignal): Promise<KeyReader>
+  /** Describes the destination's data other than keys that the source could replace, such as "2 streams". */
+  otherData?(): Promise<string[]>
+  /** Removes from the ledger what the source no longer has besides keys, so that it is never deleted. */
+  release?(): Promise<void>
+  /** Returns the names of all its streams. */
+  streamNames?(): Promise<string[]>
+  hasGeoObjects?(): Promise<boolean>
+  /** Says why the database that its URL selects has no keys, or returns null. */
+  whyEmpty?(): string | null
+  /** Compares everything other than keys. */
+  otherDifferences?(): AsyncIterable<Difference>
+  /** Describes what was not copied besides keys. Anything in `failures` makes the exit status 1. */
+  remarks?(): { readonly notes: readonly string[]; readonly failures: readonly string[] }
+}

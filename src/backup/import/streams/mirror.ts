@@ -1,0 +1,93 @@
+/** The source of `mirror`: selected streams, and no keys. It never deletes a stream, so one that is recreated fails. */
+import { hasCode, isTransient } from '../../../base/errors.ts'
+import { Stream, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { Failures } from '../failures.ts'
+import type { ChangeSource, Changes, KeyReader, Subscription } from '../source.ts'
+import type { Sides } from './ports.ts'
+import { partitionsAtOnce, StreamMirror, type StreamOptions } from './stream-mirror.ts'
+
+export interface MirrorOptions extends Sides, Pick<StreamOptions, 'skipGaps' | 'signal'> {
+  isWanted(stream: string): boolean
+  keysOf(signal: AbortSignal): KeyReader
+  log(line: string): void
+}
+
+/** The time for one partition in a wave before the drain, so that a long backlog does not hold back the others. */
+const turnMs = 1_000
+/** The stream that represents a plain log. */
+const plainLog = Stream.fromPartial({ name: 'default', partitions: 1 })
+
+export class Mirror implements ChangeSource {
+  readonly databases = []
+  readonly streams = new Map<string, StreamMirror>()
+  readonly failures: Failures
+  /** The names of all streams of the source, or null until they are known. */
+  available: readonly string[] | null = null
+  private readonly options: MirrorOptions
+
+  constructor(options: MirrorOptions) {
+    this.options = options
+    this.failures = new Failures(options.log)
+  }
+
+  async subscribe(_: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
+    await this.discover()
+    return Object.assign(this.options.keysOf(signal), {
+      sync: (isDraining: boolean) => this.sync(isDraining),
+    })
+  }
+
+  private async sync(isDraining: boolean): Promise<null> {
+    this.failures.expire()
+    const listed = await this.discover()
+    // The wave fails only at its end, so that an unavailable partition does not stop the others.
+    const temporary: unknown[] = []
+    const attempt = <Result>({ name }: StreamMirror, work: () => Promise<Result>) =>
+      this.failures.attempt(`stream ${name}`, work).catch(error => {
+        if (!isTransient(error)) throw error
+        temporary.push(error)
+        return undefined
+      })
+    const plans = await inParallel([...this.streams.values()], partitionsAtOnce, async mirror => {
+      const plan = () => mirror.plan(listed.get(mirror.name) ?? mirror.parts.length)
+      return ((await attempt(mirror, plan)) ?? []).map(each => ({ ...each, mirror }))
+    })
+    await inParallel(plans.flat(), partitionsAtOnce, ({ mirror, part, ranges }) =>
+      attempt(mirror, () => part.run(ranges, isDraining ? undefined : turnMs)),
+    )
+    if (temporary.length > 0) throw temporary[0]
+    const [first] = this.failures.current.values()
+    // Nothing is left to copy.
+    if (
+      first &&
+      this.available!.filter(this.options.isWanted).every(name => this.failures.current.has(`stream ${name}`))
+    )
+      throw first.error
+    return null
+  }
+
+  /** Opens the streams that are new, and returns the numbers of partitions by name. */
+  private async discover(): Promise<Map<string, number>> {
+    const { source, isWanted, skipGaps, signal } = this.options
+    const listed = await source
+      .call('read', StreamsClient, streams => streams.list, {})
+      // The request has no arguments, so this error means that the source does not know the method.
+      .catch(error => (hasCode(error, 'INVALID_ARGUMENT') ? null : Promise.reject(error)))
+    const streams = (listed?.streams ?? [plainLog]).filter(({ name }) => isWanted(name))
+    this.available = (listed?.streams ?? [plainLog]).map(({ name }) => name)
+    for (const stream of streams.filter(({ name }) => !this.streams.has(name)))
+      await this.failures.attempt(`stream ${stream.name}`, async () => {
+        const options = { skipGaps, signal, isPlainLog: listed === null }
+        const mirror = await StreamMirror.open(stream, this.options, options)
+        const { partitions } = mirror.copy
+        if (partitions > stream.partitions)
+          throw mirror.rejection(
+            `it has ${partitions} partitions here but ${stream.partitions} at the source`,
+          )
+        this.streams.set(stream.name, mirror)
+      })
+    const known = streams.filter(({ name, id }) => this.streams.get(name)?.id === id)
+    return new Map(known.map(({ name, partitions }) => [name, partitions]))
+  }
+}

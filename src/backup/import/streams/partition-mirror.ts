@@ -1,0 +1,256 @@
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { Record } from '../../../base/gen/log/v1/log.ts'
+import { type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { bytesOf } from '../../../client/streams/record.ts'
+import type { Cluster, Sides } from './ports.ts'
+import { consume, describe, rangeOf, readBytes } from './reads.ts'
+
+/**
+ * Mirrors one partition: reads from the source at the offset where the copy ends, and appends the records at the same
+ * offsets.
+ *
+ * Each record is copied exactly once without any stored state, because the copy's end is the position and an append at any
+ * other offset is rejected. A killed mirror, a lost response and two concurrent mirrors therefore all have the same
+ * result. The existing copy is trusted only if its last record equals the source's; otherwise another producer is writing
+ * to it.
+ */
+export interface PartitionOptions extends Sides {
+  readonly stream: string
+  /** The stream's ID at the source, or 0 for a plain log. */
+  readonly streamId: bigint
+  readonly partition: number
+  /** If the source has deleted records that were not copied, discards the copy's records and restarts after the gap. */
+  readonly skipGaps: boolean
+  /** The source is a single log without streams, such as Proglog, and knows only that protocol's fields. */
+  readonly isPlainLog: boolean
+  readonly signal: AbortSignal
+  beforeAppend(): Promise<void>
+  describeAgain(): Promise<Ranges>
+}
+
+/** The copy is described first, because another mirror may append to it. */
+export interface Ranges {
+  /** Absent if the copy is trusted. */
+  readonly copy: StreamPartition | undefined
+  /** Absent for a plain log. */
+  readonly source: StreamPartition | undefined
+}
+
+type Range = ReturnType<typeof rangeOf>
+
+export interface PartitionProgress {
+  /** Records copied by this run. */
+  copied: number
+  bytes: number
+  /** The copy's end. */
+  next: number
+  /** The source's end, if it reports one. */
+  end: number
+  skipped: number
+}
+
+/** Limits for one append. Streams.Copy accepts at most 5,000 records and 7 MiB. */
+const recordsMax = 5_000
+const appendBytesMax = 4 * 2 ** 20
+/** A plain log returns one record per call, so this many calls are made together. */
+const plainCallsMax = 256
+
+export const recreatedText =
+  'it was deleted and recreated at the source; delete it here too, and restart the mirror'
+
+export class PartitionMirror {
+  readonly progress: PartitionProgress = { copied: 0, bytes: 0, next: 0, end: 0, skipped: 0 }
+  /** The copy is verified, and ends at `progress.next`. */
+  isTrusted = false
+  /** The copy has no records before this offset. */
+  private start = 0
+  private readonly options: PartitionOptions
+
+  constructor(options: PartitionOptions) {
+    this.options = options
+  }
+
+  get name(): string {
+    return `${this.options.stream}/${this.options.partition}`
+  }
+
+  /** Verifies the copy, and continues it for up to `forMs`, at least to the source's end in `given`. */
+  async run(given: Ranges, forMs = Number.POSITIVE_INFINITY): Promise<void> {
+    const untilMs = performance.now() + forMs
+    for (let ranges = given, failedAt = -1; ; ranges = await this.options.describeAgain()) {
+      const source = ranges.source && rangeOf(ranges.source)
+      try {
+        if (!this.isTrusted) await this.verify(rangeOf(ranges.copy!), source)
+        this.isTrusted = this.progress.next <= (source?.end ?? this.progress.next)
+        if (this.isTrusted) return await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
+      } catch (error) {
+        this.isTrusted = false
+        if (hasCode(error, 'STREAM_REMADE')) throw this.rejection(recreatedText)
+        // The source has deleted records, a response was lost, or another mirror or producer has written to the copy.
+        if (!isRange(error)) throw error
+        if (failedAt === this.progress.next) throw new RoundhouseError('NOT_READY', { why: error.message })
+        failedAt = this.progress.next
+      }
+    }
+  }
+
+  private rejection(why: string): RoundhouseError {
+    return new RoundhouseError('MIRROR', { partition: this.name, why })
+  }
+
+  private notACopy(reason: string): RoundhouseError {
+    return this.rejection(
+      `this partition is not a copy of the source, because ${reason}; only mirrors may write to it`,
+    )
+  }
+
+  /** Verifies the copy by its last record, and skips ahead if the source now starts after the copy's end. */
+  private async verify(copy: Range, source: Range | null = null): Promise<void> {
+    const { isPlainLog } = this.options
+    this.progress.next = copy.end
+    if (source !== null && source.end < copy.end)
+      throw this.notACopy(`it ends at ${copy.end} here but at ${source.end} at the source`)
+    if (source !== null && source.start > copy.end) {
+      await this.skipTo(copy, source.start)
+      return
+    }
+    const last = copy.end - 1
+    if (last < copy.start || (source !== null && last < source.start)) return
+    const theirs = await this.one(this.options.source, last).catch((error: unknown) => {
+      // A plain log does not report its range, so retries would fail silently forever.
+      if (isPlainLog && isRange(error))
+        throw this.rejection(
+          `the source does not have record ${last}, the last one here; it has deleted the record or is a different log`,
+        )
+      throw error
+    })
+    // The source has compacted this record away and returned a later one.
+    if (!isPlainLog && Number(theirs.offset) !== last) return
+    const ours = await this.one(this.options.target, last)
+    const isSame =
+      Buffer.compare(theirs.value, ours.value) === 0 &&
+      (isPlainLog || (theirs.crc !== undefined && theirs.crc === ours.crc))
+    if (!isSame) throw this.notACopy(`record ${last} differs`)
+  }
+
+  private async one(cluster: Cluster, offset: number): Promise<Record> {
+    const { stream, partition } = this.options
+    return (await consume(cluster, { stream, partition, offset: BigInt(offset) }))[0]!
+  }
+
+  private async skipTo(copy: Range, to: number): Promise<void> {
+    const { skipGaps } = this.options
+    const isEmpty = copy.start === copy.end
+    // A copy that has never had a record can start anywhere.
+    if (!(isEmpty && copy.end === 0) && !skipGaps)
+      throw this.rejection(
+        `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps deletes the records here too and continues after the gap`,
+      )
+    if (!isEmpty) await this.truncate(copy.end)
+    this.progress.skipped += to - copy.end
+    this.progress.next = to
+  }
+
+  private async truncate(before: number): Promise<void> {
+    const { stream: name, partition } = this.options
+    const request = { name, partition, beforeOffset: BigInt(before) }
+    await this.options.target.call('write', StreamsClient, streams => streams.truncate, request)
+  }
+
+  /** Removes the records before the source's start. Call it after `run`. `timestampMs` is that of the source's last record. */
+  async startAt(start: number, timestampMs: bigint): Promise<void> {
+    if (start <= this.start) return
+    const { target, stream: name, partition } = this.options
+    const copy = rangeOf((await describe(target, name)).partitions[partition]!)
+    // This comes first, so that a destination which denies truncations is not left with the placeholder below.
+    if (copy.start < start) await this.truncate(Math.min(start, copy.end))
+    // The source has no records, but the next one here must get the same offset. Only an append can move the end.
+    if (copy.end < start) {
+      const records = [Record.fromPartial({ timestampMs })]
+      const request = { name, partition, offset: BigInt(start - 1), records, offsets: [] }
+      await target
+        .call('write', StreamsClient, streams => streams.copy, request)
+        .catch(error => {
+          // A response was lost, and the retry has found the record.
+          if (!isRange(error)) throw error
+        })
+      await this.truncate(start)
+    }
+    this.start = start
+  }
+
+  private async copyTo(end: number, untilMs: number): Promise<void> {
+    const read = async (from: number, previous: readonly Record[]) =>
+      from < end && performance.now() < untilMs ? await this.read(from, previous) : []
+    for (let records = await read(this.progress.next, []); records.length > 0; ) {
+      const following = read(Number(records.at(-1)!.offset) + 1, records)
+      // It is awaited after the appends, unless they fail.
+      following.catch(() => {})
+      for (const some of inAppends(records)) await this.append(some)
+      this.options.signal.throwIfAborted()
+      records = await following
+    }
+  }
+
+  /** A plain log does not report its end, which is the first offset that it lacks. `previous` sizes its read. */
+  private async read(from: number, previous: readonly Record[]): Promise<Record[]> {
+    const { source, stream, streamId, partition, isPlainLog } = this.options
+    if (!isPlainLog)
+      return await consume(source, { stream, streamId, partition, offset: BigInt(from), batches: true })
+    const fitting = Math.floor(readBytes / Math.max(1, ...previous.map(bytesOf)))
+    const length = Math.max(1, Math.min(8 * previous.length, fitting, plainCallsMax))
+    const found = await Promise.all(
+      Array.from({ length }, (_, i) =>
+        this.one(source, from + i).catch(error => (isRange(error) ? null : Promise.reject(error))),
+      ),
+    )
+    return found.slice(0, [...found, null].indexOf(null)) as Record[]
+  }
+
+  private async append(records: readonly Record[]): Promise<void> {
+    const { stream, partition, isPlainLog } = this.options
+    const { progress } = this
+    let due = progress.next
+    let hasGaps = false
+    for (const { offset } of records) {
+      // Any stream can have gaps, because its compaction can be turned on and off.
+      const isDue = isPlainLog ? Number(offset) === due : Number(offset) >= due
+      if (!isDue) throw this.rejection(`the source sent record ${offset} instead of ${due}`)
+      hasGaps ||= Number(offset) > due
+      due = Number(offset) + 1
+    }
+    await this.options.beforeAppend()
+    const nowMs = BigInt(Date.now())
+    // A plain log has no timestamps, so the time of copying is used.
+    const timed = records.map(each => (each.timestampMs === 0n ? { ...each, timestampMs: nowMs } : each))
+    const offsets = hasGaps ? records.map(({ offset }) => offset) : []
+    const request = { name: stream, partition, offset: BigInt(progress.next), records: timed, offsets }
+    const { endOffset } = await this.options.target.call(
+      'write',
+      StreamsClient,
+      streams => streams.copy,
+      request,
+    )
+    progress.next = Number(endOffset)
+    progress.copied += records.length
+    for (const { value } of records) progress.bytes += value.length
+  }
+}
+
+const isRange = (error: unknown) => hasCode(error, 'OFFSET_OUT_OF_RANGE')
+
+/** Splits records into the largest batches that one append accepts, in order. */
+function* inAppends(records: readonly Record[]): Generator<readonly Record[]> {
+  let from = 0
+  let bytes = 0
+  for (const [i, record] of records.entries()) {
+    const more = bytesOf(record)
+    if (i > from && (i - from >= recordsMax || bytes + more > appendBytesMax)) {
+      yield records.slice(from, i)
+      from = i
+      bytes = 0
+    }
+    bytes += more
+  }
+  if (from < records.length) yield records.slice(from)
+}

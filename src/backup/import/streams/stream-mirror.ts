@@ -1,0 +1,135 @@
+/** The copy of one stream, for `mirror` and `import`. partition-mirror.ts explains why each record is copied exactly once. */
+import { compressionField } from '../../../base/api/streams/compression.ts'
+import { parsePartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import {
+  type ChangeStreamRequest,
+  type Stream,
+  StreamsClient,
+} from '../../../base/gen/roundhouse/v1/streams.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } from './partition-mirror.ts'
+import type { Sides } from './ports.ts'
+import { describe } from './reads.ts'
+
+export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'signal'>
+
+/** Each holds a few MiB of records. */
+export const partitionsAtOnce = 16
+
+export class StreamMirror {
+  readonly name: string
+  /** The ID at the source. A recreated stream has a different one. */
+  readonly id: bigint
+  readonly parts: PartitionMirror[] = []
+  /** The copy as it was last created or changed. */
+  copy: Stream
+  private readonly sides: Sides
+  private readonly options: StreamOptions
+
+  private constructor({ name, id }: Stream, copy: Stream, sides: Sides, options: StreamOptions) {
+    this.name = name
+    this.id = id
+    this.copy = copy
+    this.sides = sides
+    this.options = options
+  }
+
+  /** Creates the copy unless it exists. It has no `parts` yet. */
+  static async open(stream: Stream, sides: Sides, options: StreamOptions): Promise<StreamMirror> {
+    const { name, partitions, retentionMs, retentionBytes, compactAfterMs } = stream
+    const request = {
+      name,
+      partitions,
+      retentionMs,
+      retentionBytes,
+      compactAfterMs,
+      ifMissing: true,
+      ...partitionerField(stream.partitioner),
+      ...compressionField(stream.compression),
+    }
+    const create = (kafkaConfigs: Stream['kafkaConfigs']) =>
+      sides.target.call('write', StreamsClient, streams => streams.create, { ...request, kafkaConfigs })
+    const { stream: copy = stream } = await create(stream.kafkaConfigs).catch(error => {
+      // The records matter more than the configs, which a cluster below feature level 6 cannot store.
+      if (hasCode(error, 'LEVEL_TOO_LOW')) return create({})
+      throw error
+    })
+    const mirror = new StreamMirror(stream, copy, sides, options)
+    const atTarget = parsePartitioner(copy.partitioner)
+    const atSource = parsePartitioner(stream.partitioner)
+    if (partitions > 1 && atTarget !== atSource)
+      throw mirror.rejection(`its partitioner is ${atTarget} here but ${atSource} at the source`)
+    return mirror
+  }
+
+  rejection(why: string): RoundhouseError {
+    return new RoundhouseError('MIRROR', { partition: this.name, why })
+  }
+
+  async change(settings: Omit<ChangeStreamRequest, 'name'>): Promise<void> {
+    const request = { name: this.name, ...settings }
+    const { stream } = await this.sides.target.call('write', StreamsClient, each => each.change, request)
+    this.copy = stream ?? this.copy
+  }
+
+  /** Returns this many parts, with the ranges for their `run`. Throws MIRROR if the source has recreated the stream. */
+  async plan(partitions: number): Promise<{ part: PartitionMirror; ranges: Ranges }[]> {
+    if (this.copy.partitions < partitions) {
+      // Partitions cannot be removed again, so the copy gains some only after its existing ones have proved to be copies.
+      await inParallel(await this.plan(this.copy.partitions), partitionsAtOnce, ({ part, ranges }) =>
+        part.run(ranges, 0),
+      )
+      await this.change({ partitions })
+      if (this.copy.partitions !== partitions)
+        throw this.rejection(
+          `it has ${partitions} partitions at the source, and the release of this cluster cannot add any`,
+        )
+    }
+    const { name: stream, id: streamId, parts } = this
+    for (let partition = parts.length; partition < partitions; partition++) {
+      const beforeAppend = () => this.followCompaction()
+      const describeAgain = async () => (await this.describe())[partition]!
+      parts.push(
+        new PartitionMirror({
+          ...this.sides,
+          ...this.options,
+          stream,
+          streamId,
+          partition,
+          beforeAppend,
+          describeAgain,
+        }),
+      )
+    }
+    return (await this.describe()).map((ranges, i) => ({ part: parts[i]!, ranges }))
+  }
+
+  private async describe(): Promise<Ranges[]> {
+    const { name, id, parts, sides } = this
+    const copy = parts.every(({ isTrusted }) => isTrusted) ? null : await describe(sides.target, name)
+    const source = this.options.isPlainLog ? null : await describe(sides.source, name)
+    const sourceId = source?.stream?.id ?? id
+    if (sourceId > id) throw this.rejection(recreatedText)
+    if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
+      throw new RoundhouseError('NOT_READY', { why: `a node has an outdated ${name}` })
+    return parts.map(({ progress }, i) => {
+      progress.end = Number(source?.partitions[i]?.endOffset ?? 0)
+      return { copy: copy?.partitions[i], source: source?.partitions[i] }
+    })
+  }
+
+  /** Runs before each append, because the copy must not compact records that the source keeps. */
+  private async followCompaction(): Promise<void> {
+    if (this.options.isPlainLog || this.copy.compactAfterMs === undefined) return
+    const { streams } = await this.sides.source.call('read', StreamsClient, each => each.list, {
+      name: this.name,
+    })
+    if (!streams.some(({ id, compactAfterMs }) => id === this.id && compactAfterMs === undefined)) return
+    await this.change({ compactAfterMs: 0n })
+    if (this.copy.compactAfterMs !== undefined)
+      throw this.rejection(
+        'it is compacted here but not at the source; set its cleanup.policy to delete, and restart the mirror',
+      )
+  }
+}

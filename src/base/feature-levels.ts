@@ -1,0 +1,177 @@
+/**
+ * Feature levels. Log entries are permanent, and a replica stops at an entry that it does not understand, so nothing new
+ * may be written before every member can read it. A release supports all levels up to its own. The cluster's level is in
+ * the cluster metadata, rises when every member supports a higher one, and never falls (`META.LEVEL`).
+ *
+ * There are four ways to depend on a level:
+ * - A new command sets `since`. Below that level the leader rejects it with LEVEL_TOO_LOW and proposes nothing.
+ * - A new option of an existing command sets `sinceOf`, with the same effect.
+ * - A change in how an existing command is applied tests `keyspace.level`. That is the level recorded in the entry, so
+ *   all replicas decide alike, also on replay. Entries that a replica proposes by itself (sweeps, clock, verification)
+ *   may record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
+ * - Code outside the state machine tests `metadata.level`. A stale copy reports a lower level, never a higher one.
+ */
+export const supportedLevel = 10
+
+/** The level that introduced each feature. A command that is a feature by itself states its level in `since`. */
+export const featureLevels = {
+  /** `largeLimits`, long element names and more than 20,001 arguments. */
+  largeLimits: 3,
+  /** The stream catalog records the slots of partitions. */
+  recordedSlots: 3,
+  /** META.REPLACE names the store that is lost. */
+  replacedStores: 3,
+
+  /** Several envelopes in one entry. */
+  batches: 4,
+  /** The databases other than 0. */
+  databases: 4,
+  /** Transactions across shards, and of more than 1,000 commands. */
+  transactions: 4,
+  /** Sessions have receipts and origins. */
+  sessionReceipts: 4,
+  /** Reads on followers. An earlier release closes a stream that carries a round. */
+  readRounds: 4,
+  /** Entries of the meta shard record the level. */
+  metadataLevels: 4,
+  /** A small collection is deleted at once instead of by a sweep. */
+  smallDeletions: 4,
+  /** OBJECT IDLETIME is rejected. */
+  idleTimeRejected: 4,
+
+  /** The leader runs a script once and replicates its effects. */
+  effects: 5,
+  /** `commandLimits` and `largestLimits`. */
+  largestLimits: 5,
+  /** A limit rejects the whole entry or piece. */
+  limitsRejectAll: 5,
+  /** A piece conflicts only with changes of what it has observed. */
+  exactConflicts: 5,
+  /** Sweeps pass over locked keys. */
+  sweepsSkipLocked: 5,
+  /** The receipts that a new row adopts count toward the session's limit of replies. */
+  adoptionLimit: 5,
+  /** A scan ignores COUNT only where Redis does: in a collection with a flat encoding. */
+  scanCount: 5,
+  /** OBJECT ENCODING reads only the rows that it needs. */
+  lazyEncoding: 5,
+  /** The calls of a script get the errors of Redis 7.4. */
+  scriptErrors: 5,
+  /** Writes keep the counters of a stream key's groups as Redis 8 does, instead of Redis 7.0. */
+  streamKeyCounters: 5,
+  /** A record may have a flag other than `key`. */
+  recordExtensions: 5,
+  /** A stream can have a partitioner other than the default. */
+  partitioners: 5,
+  /** An earlier release would close a Kafka connection. */
+  kafka: 5,
+
+  /** VERIFY and TXN.RESOLVE keep the chunks of effects that precede them, and a stalled shard rejects steps. */
+  passingEntries: 6,
+  /** An entry can load an image. */
+  images: 6,
+  /** FLUSHDB and FLUSHALL take one entry. */
+  flushes: 6,
+  /** STREAM.PRODUCE reports the time of the append. */
+  appendTime: 6,
+  /** A partition can hold compressed batches. */
+  compressedBatches: 6,
+  /** An idempotent producer is remembered until its shard needs the space. */
+  producerEviction: 6,
+  /** `largeGroupLimits`: a group can read every stream of a cluster, and empty groups give way to new ones. */
+  largeGroups: 6,
+  /** Stalls extend the timeouts of Kafka groups. */
+  groupStalls: 6,
+  pagedCatalog: 6,
+  /** A stream has Kafka configs, and its partitions and compaction can change. */
+  streamAlteration: 6,
+  /** Changes of the replication factor, pins, and recorded sizes and targets. */
+  placement: 6,
+  eventLog: 6,
+  /** An earlier release reports no operations, however busy it is. */
+  operationCounts: 6,
+  /** An earlier release would close the stream on which it gets a report for the slow log. */
+  slowLogReports: 6,
+
+  /** A shard rejects retention and compaction that follow outdated settings, and the event `maintenance_failed`. */
+  settingsRevisions: 7,
+  /** A copy with gaps keeps every record, even if a later one has the same key. */
+  exactCopies: 7,
+  /** META.STATE checks the members that its request was based on, and META.STAY cancels a leave. */
+  canceledLeaves: 7,
+  /** A new cluster can reject clients until a restore has finished, and a restore makes a backup due. */
+  awaitedRestores: 7,
+  /** A committed offset has its leader epoch, and SyncGroup checks the protocol. */
+  kafkaFields: 7,
+  /** DAMAGED_KEY, also for damage that an earlier release passes over. A deletion spares the rows of other owners. */
+  damagedKeys: 7,
+  /** An idempotent producer continues its sequence in a restored or re-created stream. */
+  resumedProducers: 7,
+  /** An image has a kind: only keys, or partitions for any shard. */
+  imageKinds: 7,
+  /** A restore has an ID, cannot continue once it has ended, and fills streams before it publishes them. */
+  stagedStreams: 7,
+  /** IMAGE.*, and entries that load the keys of an open image. */
+  openImages: 7,
+  /** The events `election` and `node_paused`. */
+  pauseEvents: 7,
+  /** META.ARCHIVE.*, their events, and the calls that read the logs. */
+  archives: 7,
+  /** An event has the time to restore to, and the outcome of a script reports its flush. */
+  restoreTimes: 7,
+  /** GEO.GET WITHEXPIRY and GEO.FENCE.NAMESPACES, which a copy of the geo objects and fences needs. */
+  geoReads: 7,
+  /** META.OPEN ignores a plan that names a removed replica, and META.REPORT ends an operation that its group ignores. */
+  latePlans: 7,
+  /** META.JOIN rejects the lost store of a node that was replaced and has left since. */
+  lostStores: 7,
+  /** Replica IDs, stream IDs and revisions, fence IDs and fence versions skip those that a forced meta shard may have lost. */
+  recoveredIds: 7,
+  /** GROUP.START renews the retention of an empty group. */
+  renewingStarts: 7,
+  /** The meta shard ignores a late copy of a request (metadata/late-requests.ts). */
+  guardedRequests: 7,
+
+  /** A small hash, set, sorted set or list is packed into its header row. */
+  packedCollections: 8,
+  /** Searches in lists and set operations move cursors, a union is sorted, and a list shifts its shorter side. */
+  orderedReads: 8,
+  /** Many random elements are chosen in order, and a count that fits in no reply is rejected at once. */
+  orderedChoices: 8,
+  /** A scan returns a set whole that Redis 7.4 would keep in a listpack. */
+  listpackSets: 8,
+  /** Nodes announce their subscribers to each other, and PUBLISH in a script counts them. */
+  scriptReceivers: 8,
+  /** Requests to the meta shard carry a session instead of an epoch (node/control/meta-requests.ts). */
+  metaSessions: 8,
+  /** The nodes merge the files of their archive, which a node of an earlier release could then not continue. */
+  mergedArchives: 8,
+  /** The record of a backup says why older ones could not be deleted. */
+  retentionErrors: 8,
+
+  /** META.SPEED. */
+  fullSpeedMoves: 9,
+  /** An election extends the timeouts of Kafka groups instead of restarting them. */
+  groupElections: 9,
+  /** The cluster records the location and key of its backups. */
+  backupTargets: 9,
+  /** A forwarded batch can have reads, transactions and writes without a session (node/routing/call-batch.ts). */
+  mixedBatches: 9,
+  /** XREAD takes `+`, and BLOCK in a script. A distant expiry is accepted, and malformed calls get the errors of Redis 7.4. */
+  redis74Forms: 9,
+  /** Set operations look members up, draws go by rank, and long strings and HyperLogLogs are edited instead of rebuilt. */
+  proportionalCosts: 9,
+
+  /** `changedBytesMax`, and checkpoints and snapshots within a batch (commands/machine/split-batch.ts). */
+  boundedWrites: 10,
+  /** A scan cursor in a script has 14 digits. */
+  scriptCursors: 10,
+  /** A forwarded script carries its caller's deadline. */
+  scriptDeadlines: 10,
+  /** Size limits of databases, and eviction. */
+  databaseLimits: 10,
+  /** A piece carries the elements that one replica has drawn for it (TXN.DRAW). */
+  givenDraws: 10,
+  /** EXPIRE, compaction and consumer groups on nearly full disks. A full follower of an earlier release would drop them. */
+  laterFreeing: 10,
+} as const

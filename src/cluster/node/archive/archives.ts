@@ -1,0 +1,225 @@
+/**
+ * A node's part in continuous backup. The writer of an archive (archive/archiver.ts) calls one node, which passes the call to all
+ * others. Each call both fetches the next entries and tells every node what the archive has stored, so that it can free the rest.
+ */
+
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
+import type { ArchiveGapRequest, OpenArchiveRequest } from '../../../core/metadata/archives.ts'
+import { membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
+import type { Member } from '../../../core/raft/member.ts'
+import {
+  bytesOfExcerpts,
+  decodeExcerpts,
+  encodeExcerpts,
+  type LogPosition,
+  type ReadExcerpt,
+} from '../../shard/archive/excerpts.ts'
+import type { Journal } from '../../shard/ports.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { ArchiveStatus } from '../control/ports.ts'
+import type { Session } from '../ports.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { requireAddress, requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { confirmMsMax, LocalLogs } from './local-logs.ts'
+
+/** The node-to-node command. Its argument is a `NodeRequest` in JSON, and its reply is encoded excerpts. */
+export const readLogsCommand = 'ARCHIVE.READ'
+
+export interface ReadLogsRequest {
+  readonly id: string
+  readonly writer: number
+  /** What the archive has durably, by log. Empty if the writer cannot read its files. */
+  readonly positions: readonly LogPosition[]
+  /** The time through which the archive is complete, or 0. */
+  readonly throughMs: number
+  /** What keeps the writer from storing entries, or an empty text. If there is an error, no entries are returned. */
+  readonly error: string
+}
+
+interface NodeRequest extends ReadLogsRequest {
+  readonly bytesMax: number
+  /** The logs whose leaders lack the next entry. */
+  readonly wanted?: readonly number[]
+}
+
+interface Report extends Omit<ReadLogsRequest, 'id'> {
+  readonly firstSeenMs: number
+}
+
+const responseBytes = 8 * 1024 * 1024
+/** Each node returns at least one entry, which can be large. The excerpts beyond this are read again. */
+const responseBytesMax = 32 * 1024 * 1024
+const peerMsMax = confirmMsMax + 2_000
+/** The longest that a move waits for an archive. */
+const removalMsMax = 30_000
+
+export class Archives {
+  private readonly context: NodeContext
+  private readonly logs: LocalLogs
+  private readonly reports = new Map<string, Report>()
+  private readonly removals = new WeakMap<Replica, { readonly operation: number; readonly untilMs: number }>()
+
+  constructor(context: NodeContext, journal: Journal) {
+    this.context = context
+    this.logs = new LocalLogs(context, journal)
+  }
+
+  /** A cluster that replaces a lost one at the same address has entries with the same indexes and terms. Throws WRONG_CLUSTER. */
+  requireCluster(theirs: string): void {
+    const ours = requireJoined(this.context.metadata()).clusterId
+    if (theirs !== ours) throw new RoundhouseError('WRONG_CLUSTER', { ours, theirs })
+  }
+
+  /** Returns the number under which the caller is now the only writer. */
+  async open(request: OpenArchiveRequest, session: Session | null = null): Promise<number> {
+    const plan = () => ({ command: 'META.ARCHIVE.OPEN', request })
+    return (await this.context.decide<{ writer: number }>(session, plan)).response.writer
+  }
+
+  async noteGap(request: ArchiveGapRequest, session: Session | null = null): Promise<void> {
+    await this.context.decide(session, () => ({ command: 'META.ARCHIVE.GAP', request }))
+  }
+
+  async remove(id: string, session: Session | null = null): Promise<void> {
+    await this.context.decide(session, () => ({ command: 'META.ARCHIVE.REMOVE', request: { id } }))
+  }
+
+  /** Returns at most one excerpt per log, encoded. A log without a reachable leader has none. Throws ARCHIVE_TAKEN. */
+  async read(request: ReadLogsRequest): Promise<Bytes> {
+    // Only a writer that has opened the archive may read, and the other nodes rely on this check.
+    if (requireJoined(this.context.metadata()).epoch < request.writer)
+      throw new RoundhouseError('NOT_READY', { why: 'its cluster metadata does not have this writer yet' })
+    this.note(request)
+    const byLog = new Map<number, ReadExcerpt>()
+    const merge = (excerpts: readonly ReadExcerpt[]) => {
+      for (const excerpt of excerpts) {
+        const other = byLog.get(excerpt.log)
+        if (other === undefined || rankOf(excerpt) > rankOf(other)) byLog.set(excerpt.log, excerpt)
+      }
+    }
+    merge(await this.readEverywhere(request))
+    // A leader that has joined the shard with a snapshot lacks entries that the older replicas still have.
+    const wanted = [...byLog.values()].flatMap(({ log, state }) => (state === 'missing' ? [log] : []))
+    const others = wanted.length === 0 ? [] : await this.readEverywhere(request, wanted)
+    merge(others)
+    for (const excerpt of wanted.map(log => byLog.get(log)!)) {
+      // A member that is silent, or is still applying its log, may have them.
+      const lacks = ({ node }: Member) =>
+        others.some(each => each.log === excerpt.log && each.node === node && each.state === 'missing')
+      if (excerpt.state === 'missing' && this.membersOf(excerpt.log).every(lacks))
+        byLog.set(excerpt.log, { ...excerpt, state: 'lost' })
+    }
+    let bytes = 0
+    const fitting = [...byLog.values()].map((excerpt): ReadExcerpt => {
+      // Empty excerpts do not count, so the first one with entries always fits.
+      if (excerpt.entries.length === 0) return excerpt
+      const isOver = bytes > responseBytesMax
+      bytes += bytesOfExcerpts([excerpt])
+      const last = request.positions[excerpt.log]!
+      return isOver ? { ...excerpt, last, entries: emptyBytes, state: 'more', throughMs: 0 } : excerpt
+    })
+    return encodeExcerpts(fitting)
+  }
+
+  private membersOf(log: number): readonly Member[] {
+    const { shards, settings } = requireJoined(this.context.metadata())
+    return membersOf(shards.get(log === settings.shardCount ? metaGroup : log)!)
+  }
+
+  private async readEverywhere(request: ReadLogsRequest, wanted?: readonly number[]) {
+    const { metadata, nodeId, isDown, peers, addressOf } = this.context
+    const members = requireJoined(metadata()).nodes.filter(({ state }) => state !== 'left')
+    const bytesMax = request.error === '' ? Math.ceil(responseBytes / members.length) : 0
+    const args = [fromUtf8(JSON.stringify({ ...request, bytesMax, wanted }))]
+    const call = { ...plainCall(readLogsCommand, args, peerMsMax), forward: false, hops: 1 }
+    const readAt = async (node: string) => {
+      if (node === nodeId) return await this.logs.read(request.positions, bytesMax, wanted)
+      if (isDown(node)) return []
+      try {
+        const { reply } = await peers.execute(requireAddress(node, addressOf(node)), call)
+        return reply.kind === 'value' ? decodeExcerpts(reply.value) : []
+      } catch {
+        // Its logs are read in a later call, from it or from their next leaders.
+        return []
+      }
+    }
+    return (await Promise.all(members.map(member => readAt(member.nodeId)))).flat()
+  }
+
+  /** Serves `readLogsCommand`. */
+  async serve({ args }: Call): Promise<CallResult> {
+    const request = JSON.parse(toUtf8(args[0]!)) as NodeRequest
+    this.note(request)
+    const excerpts = await this.logs.read(request.positions, request.bytesMax, request.wanted)
+    return { reply: { kind: 'value', value: encodeExcerpts(excerpts) }, revision: 0, lagMs: 0 }
+  }
+
+  /** A writer that was replaced must not free entries, because its successor may not have seen its last writes. */
+  private note({ id, writer, positions, throughMs, error }: ReadLogsRequest): void {
+    const { archives = [], epoch, settings } = requireJoined(this.context.metadata())
+    if (positions.length > 0 && positions.length !== settings.shardCount + 1)
+      throw invalid('positions', `none, or ${settings.shardCount + 1}`)
+    // A writer's number is the epoch at which it was recorded. This copy of the metadata may be older.
+    if (epoch >= writer && archives.find(each => each.id === id)?.writer !== writer)
+      throw new RoundhouseError('ARCHIVE_TAKEN', { id })
+    for (const known of this.reports.keys())
+      if (known !== id && !archives.some(each => each.id === known)) this.reports.delete(known)
+    const before = this.reportOf(id)
+    if (writer < before.writer) throw new RoundhouseError('ARCHIVE_TAKEN', { id })
+    this.reports.set(id, {
+      writer,
+      error,
+      firstSeenMs: before.firstSeenMs,
+      positions: positions.length === 0 ? before.positions : positions,
+      throughMs: throughMs || before.throughMs,
+    })
+  }
+
+  private reportOf(id: string): Report {
+    const firstSeenMs = this.context.clock.now()
+    if (!this.reports.has(id))
+      this.reports.set(id, { writer: 0, positions: [], throughMs: 0, error: '', firstSeenMs })
+    return this.reports.get(id)!
+  }
+
+  /** The index through which every archive has the group's log. Whatever a node does not know yet counts as not archived. */
+  archivedIndex(group: number): number {
+    const metadata = this.context.metadata()
+    if (metadata === null) return 0
+    const log = group === metaGroup ? metadata.settings.shardCount : group
+    let index = Number.POSITIVE_INFINITY
+    for (const { id } of metadata.archives ?? [])
+      index = Math.min(index, this.reports.get(id)?.positions[log]?.index ?? 0)
+    return index
+  }
+
+  /** Whether a leader should wait before it removes a member, which may have the last copy of entries that are not archived. */
+  delaysRemoval(leader: Replica, operation: number): boolean {
+    if (this.archivedIndex(leader.group) + 1 >= leader.raft.firstIndex) return false
+    const nowMs = this.context.clock.now()
+    // An operation waits once, however many members it removes.
+    if (this.removals.get(leader)?.operation !== operation)
+      this.removals.set(leader, { operation, untilMs: nowMs + removalMsMax })
+    return nowMs < this.removals.get(leader)!.untilMs
+  }
+
+  status(): ArchiveStatus[] {
+    const { metadata, clock, timeMs } = this.context
+    return (metadata()?.archives ?? []).map(({ id, location, coverage }) => {
+      const { throughMs, error, firstSeenMs } = this.reportOf(id)
+      const lagMs = Math.max(
+        0,
+        Math.round(throughMs === 0 ? clock.now() - firstSeenMs : timeMs() - throughMs),
+      )
+      return { id, location, throughMs: throughMs || null, lagMs, state: coverage ?? 'starting', error }
+    })
+  }
+}
+
+/** Any replica that has the next entries is better than one that lacks them. A contradiction overrules both. */
+function rankOf({ state, throughMs }: ReadExcerpt): number {
+  if (state === 'lost' || state === 'diverged') return Number.POSITIVE_INFINITY
+  return state === 'missing' ? -1 : throughMs
+}

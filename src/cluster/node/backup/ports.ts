@@ -1,0 +1,61 @@
+/** The shard copies that a backup reads, and the images that a restore installs. */
+
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Image } from '../../../core/keyspace/rows/image.ts'
+import type { RestoreRequest } from '../../../core/metadata/backups.ts'
+import type { ImageChunk } from '../../shard/catch-up/image-uploads.ts'
+import type { SnapshotManifest } from '../../shard/ports.ts'
+import type { Session, Transfer } from '../ports.ts'
+
+/** A snapshot of a shard at one committed entry, held at `node` for a reader. */
+export interface ShardCopy extends Omit<SnapshotManifest, 'configuration'> {
+  readonly node: string
+}
+
+/** A shard's checkpoint at a backup barrier. The node retains it for a limited time. */
+export interface ShardBarrier {
+  readonly node: string
+  readonly index: number
+}
+
+export interface ClusterBarrier {
+  /** Indexed by shard. */
+  readonly shards: readonly ShardBarrier[]
+  readonly heldMs: number
+}
+
+export interface CopyService {
+  /** Creates a copy with all writes acknowledged before the call or, given `barrier`, exactly those before that barrier. */
+  create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy>
+  /** Pauses writes to establish one consistent point across all shards (backup/shard-copies.ts). */
+  takeBarrier(): Promise<ClusterBarrier>
+  /** Throws NO_SUCH_TRANSFER if the copy was dropped. */
+  read(node: string, transfer: Omit<Transfer, 'shard'>): Promise<Bytes>
+  drop(node: string, id: string): Promise<void>
+  /**
+   * Records the progress of a restore, or only reads it if `request` is null. Returns the note, or '' if no restore is
+   * in progress.
+   */
+  restore(request: RestoreRequest | null, session?: Session | null): Promise<string>
+}
+
+export interface InstallRequest {
+  readonly id: string
+  readonly shard: number
+  /** The total size of the chunks. With 0, nothing is installed, and the outcome can be `vacant`. */
+  readonly bytes: number
+  /** See `Image.revision`. */
+  readonly revision: number
+  /** See `Image.kind`. Any other text is rejected. */
+  readonly kind?: string | undefined
+}
+
+/** `installed`: a majority has the image durably. `occupied`: the shard has other data, and is unchanged. */
+export type InstallOutcome = 'pending' | 'installed' | 'occupied' | 'vacant'
+
+/** Both calls can be repeated, but only at the same node. They throw NO_SUCH_TRANSFER if it has lost the upload. */
+export interface ImageService {
+  write(chunk: ImageChunk): Promise<void>
+  /** `authorize` may reject the image by throwing. */
+  install(request: InstallRequest, authorize?: (image: Image) => void): Promise<InstallOutcome>
+}

@@ -1,0 +1,167 @@
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { hasStartedLeaving, type ReplaceRequest, type StateRequest } from '../../../core/metadata/commands.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import {
+  type ClusterMetadata,
+  memberIdsOf,
+  metaGroup,
+  type NodeRecord,
+  storeExpected,
+} from '../../../core/metadata/metadata.ts'
+import { rejection } from '../../../core/metadata/placement.ts'
+import type { NodeOptions } from '../node-options.ts'
+import type { Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { Controller } from './controller.ts'
+import type { MetaRequests } from './meta-requests.ts'
+import type { NodeTable } from './node-table.ts'
+import type { PlacementChanges } from './placement-changes.ts'
+import { objection, type Waivers } from './placement-rules.ts'
+import type { MetaPlan, VerifyResult } from './ports.ts'
+import type { StopCheck } from './stop-check.ts'
+import type { Verifier } from './verifier.ts'
+
+interface Parts {
+  readonly options: NodeOptions
+  readonly controller: Controller
+  readonly metaRequests: MetaRequests
+  readonly nodes: NodeTable
+  readonly verifier: Verifier
+  /** What a decision is based on. These two fail on a node that reaches no majority. */
+  readonly placement: Pick<PlacementChanges, 'catchUp' | 'preview'>
+  readonly stopCheck: Pick<StopCheck, 'witnessOf'>
+}
+
+/**
+ * Operator actions: removing and replacing nodes, pausing rebalancing, and verifying replicas. Each one is retried
+ * across an election.
+ */
+export class Administration {
+  private readonly parts: Parts
+
+  constructor(parts: Parts) {
+    this.parts = parts
+  }
+
+  /** Starts draining the node, unless that breaks a placement rule that the request does not waive. */
+  async leave(
+    node: string,
+    allowUnderReplicated: boolean,
+    isForced = false,
+    session: Session | null = null,
+  ): Promise<void> {
+    const waivers = {
+      replication_factor: allowUnderReplicated,
+      disk_space: isForced,
+      zones: isForced,
+      pins: isForced,
+    }
+    const reject = (why: string) => new RoundhouseError('LEAVE_REFUSED', { node, why })
+    await this.parts.metaRequests.decide(session, () => this.planRemoval(node, waivers, reject))
+  }
+
+  private async planRemoval(
+    node: string,
+    waivers: Waivers,
+    reject: (why: string) => Error,
+  ): Promise<MetaPlan<NodeRecord>> {
+    const { nodes } = await this.current()
+    const members = memberIdsOf(nodes)
+    const known = recordOf(nodes, node)
+    if (known.state === 'leaving') return { response: known }
+    if (members.every(member => member === node)) throw reject('it is the last member')
+    const { brokenRules } = await this.parts.placement.preview({
+      add: [],
+      remove: [node],
+      replicationFactor: null,
+    })
+    // A move to a node that is down only waits, and the leaving node keeps its votes meanwhile.
+    const why = objection(brokenRules, { ...waivers, nodes_up: true })
+    if (why !== null) throw reject(why)
+    const request: StateRequest = { nodeId: node, state: 'leaving', members, cancels: known.cancels }
+    return { command: 'META.STATE', request, isOutdated: response => !hasStartedLeaving(response) }
+  }
+
+  /** Makes a leaving node a member again. It does nothing for a node that is not leaving. */
+  async cancelLeave(node: string, session: Session | null = null): Promise<void> {
+    requireLevel(await this.current(), 'canceling a leave', featureLevels.canceledLeaves)
+    const plan = () => ({ command: 'META.STAY', request: { nodeId: node } })
+    const { response } = await this.parts.metaRequests.decide<NodeRecord>(session, plan)
+    if (response.state === 'left')
+      throw rejection(
+        `cancel the removal of ${node}`,
+        'it has already left; it can rejoin with an empty data directory',
+      )
+    await this.parts.placement.catchUp()
+  }
+
+  /**
+   * Abandons a dead node's data directory. If the node replaces itself, it may return with an empty directory. If
+   * another member replaces it, its replicas move as they do for any node that leaves.
+   */
+  async replace(dead: string, replacement: string, session: Session | null = null): Promise<void> {
+    await this.parts.metaRequests.decide(session, () => this.planReplacement(dead, replacement))
+  }
+
+  private async planReplacement(dead: string, replacement: string): Promise<MetaPlan<NodeRecord>> {
+    const reject = (why: string) => new RoundhouseError('REPLACE_REFUSED', { node: dead, why })
+    const { nodes, level } = await this.current()
+    const [lost, successor] = [recordOf(nodes, dead), recordOf(nodes, replacement)]
+    if (!this.parts.nodes.isDown(dead))
+      throw reject('it is not dead; use leave instead, or stop it and wait until status shows it as dead')
+    // Just after a partition has healed, this node has a majority again but still considers the others dead.
+    const witness = lost.storeId === storeExpected ? null : await this.parts.stopCheck.witnessOf(dead)
+    if (witness !== null) throw reject(`it is not dead: ${witness} still hears from it`)
+    if (dead === replacement) {
+      const request: ReplaceRequest = { nodeId: dead }
+      const named = level < featureLevels.replacedStores ? request : { ...request, storeId: lost.storeId }
+      return { command: 'META.REPLACE', request: named }
+    }
+    if (successor.state !== 'member' || this.parts.nodes.isDown(replacement))
+      throw reject(`${replacement} is not a live member`)
+    return this.planRemoval(dead, {}, why => reject(`${why}, or use leave, which can waive the rule`))
+  }
+
+  /** The metadata with every change that was acknowledged before. Throws NO_MAJORITY. */
+  private async current(): Promise<ClusterMetadata> {
+    await this.parts.placement.catchUp()
+    return requireJoined(this.parts.controller.metadata)
+  }
+
+  async verify(shard: number): Promise<VerifyResult> {
+    const { shardCount } = requireJoined(this.parts.controller.metadata).settings
+    if (shard !== metaGroup && !(Number.isInteger(shard) && shard >= 0 && shard < shardCount))
+      throw invalid(`shard ${shard}`, `0 to ${shardCount - 1}, or ${metaGroup} for the meta shard`)
+    return this.parts.metaRequests.retry(() => this.parts.verifier.verify(shard))
+  }
+
+  async pauseRebalance(isPaused: boolean, session: Session | null = null): Promise<void> {
+    await this.parts.metaRequests.decide(session, () => ({ command: 'META.PAUSE', request: { isPaused } }))
+    await this.awaitLocally(metadata => metadata.isPaused === isPaused)
+  }
+
+  /** At full speed, moves do not yield to clients. */
+  async setRebalanceSpeed(isFullSpeed: boolean, session: Session | null = null): Promise<void> {
+    const { controller, metaRequests } = this.parts
+    requireLevel(controller.metadata, 'rebalance --full-speed', featureLevels.fullSpeedMoves)
+    await metaRequests.decide(session, () => ({ command: 'META.SPEED', request: { isFullSpeed } }))
+    await this.awaitLocally(metadata => (metadata.isFullSpeed ?? false) === isFullSpeed)
+  }
+
+  /** Resolves when the local metadata shows a change that has been committed, or after one second. */
+  private async awaitLocally(isShown: (metadata: ClusterMetadata) => boolean): Promise<void> {
+    const { controller, options } = this.parts
+    const untilMs = options.clock.now() + 1_000
+    while (!(controller.metadata !== null && isShown(controller.metadata)) && options.clock.now() < untilMs)
+      await sleep(options.clock, 10)
+  }
+}
+
+function recordOf(nodes: readonly NodeRecord[], node: string): NodeRecord {
+  const present = nodes.filter(({ state }) => state !== 'left')
+  const found = present.find(({ nodeId }) => nodeId === node)
+  if (found !== undefined) return found
+  throw new RoundhouseError('UNKNOWN_NODE', { node, known: present.map(({ nodeId }) => nodeId).join(' ') })
+}

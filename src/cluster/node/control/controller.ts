@@ -1,0 +1,630 @@
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import {
+  type CloseRequest,
+  MetadataReader,
+  metaCommands,
+  type ReportRequest,
+  type StateRequest,
+  type UnfitResponse,
+} from '../../../core/metadata/commands.ts'
+import { clipped } from '../../../core/metadata/event-log/rows.ts'
+import { commonLevel, rejectAbove } from '../../../core/metadata/feature-level.ts'
+import {
+  type ClusterMetadata,
+  groupNaming,
+  isOut,
+  memberIdsOf,
+  metaGroup,
+  type NodeRecord,
+  namedBy,
+  type ShardRecord,
+} from '../../../core/metadata/metadata.ts'
+import { encodeChange } from '../../shard/replica/configuration.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { Settled } from '../../shard/writes/proposal.ts'
+import { causeOfMove } from '../event-log/move-cause.ts'
+import type { NewEvent } from '../event-log/ports.ts'
+import { callPeer } from '../peer-methods.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { nextStep } from './next-step.ts'
+import type { Once, QuarantineStore } from './ports.ts'
+import { planRebalance, type RebalanceInput, type RebalancePlan, targetPlacement } from './rebalancer.ts'
+
+/**
+ * Carries out the decisions of the meta shard. The controller has three roles. Each is evaluated from scratch in every
+ * round and keeps no state that a crash could lose:
+ *
+ *   every node           creates the replicas that operations assign to it, and destroys those that were removed
+ *   a shard's leader     takes the next step of the shard's operation
+ *   the meta leader      opens operations, admits and removes nodes, and balances leadership
+ */
+export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'metadata'> {
+  readonly quarantine: QuarantineStore
+  /** Whether the node reports a full or hung disk. Shards that it leads would stall. */
+  readonly isDiskUnusable: (node: string) => boolean
+  /** Whether the node has announced that it is stopping. */
+  readonly isStopping: (node: string) => boolean
+  /** The nodes whose addresses are known. */
+  readonly members: () => readonly string[]
+  /** Whether a leader should not remove a member yet. */
+  readonly delaysRemoval: (leader: Replica, operation: number) => boolean
+  /** Records current sizes, or returns null if sizes do not count. */
+  readonly measureForJoin: () => Promise<void> | null
+  /** Called when the cluster metadata has changed. */
+  readonly onMetadata: (metadata: ClusterMetadata) => void
+  readonly onEvent: (event: NewEvent) => void
+}
+
+/** A follower that is not behind and lags by at most this many entries can become a voter or the leader. */
+const lagEntriesMax = 128
+const metaTimeoutMs = 5_000
+const planningMsMax = 2 * metaTimeoutMs
+/** The maximum number of leadership transfers per round. */
+const transfersMax = 8
+const transferPauseMs = 1_000
+/** The time between rounds while no work is in progress. */
+const idleRoundMs = 450
+const saveRetryMs = 30_000
+
+export class Controller {
+  private readonly options: ControllerOptions
+  private reader = new MetadataReader()
+  private known: ClusterMetadata | null = null
+  /** Whether that metadata has an open operation, or a node that is joining or leaving. */
+  hasOpenWork = false
+  private hasLearners = false
+  /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
+  private lastPlan: {
+    readonly metadata: ClusterMetadata
+    readonly usable: string
+    readonly plan: RebalancePlan
+  } | null = null
+  /** The placement of leaders depends on the metadata, the current leaders and which nodes are lost. */
+  private lastSpread: {
+    readonly metadata: ClusterMetadata
+    readonly facts: string
+    readonly target: RebalancePlan['target']
+  } | null = null
+  private readonly inProgress = new Set<string>()
+  /** When the planning round in progress started. */
+  private planningSinceMs = Number.NEGATIVE_INFINITY
+  private lastRoundMs = Number.NEGATIVE_INFINITY
+  private lastTransferMs = Number.NEGATIVE_INFINITY
+  /**
+   * The shard at which the next round of transfers starts, so that shards that cannot move do not starve the others.
+   */
+  private nextTransfer = 0
+
+  constructor(options: ControllerOptions) {
+    this.options = options
+  }
+
+  get metadata(): ClusterMetadata | null {
+    return this.known
+  }
+
+  /** The plan according to the local copy of the metadata. */
+  plan(): RebalancePlan | null {
+    const { hash64, isDown, isLost, isFull, movesMax } = this.options
+    const metadata = this.known
+    if (metadata === null) return null
+    const usable = metadata.nodes
+      .map(({ nodeId }) => `${isDown(nodeId)} ${isLost(nodeId)} ${isFull(nodeId)}`)
+      .join()
+    if (this.lastPlan?.metadata !== metadata || this.lastPlan.usable !== usable) {
+      const plan = planRebalance({ metadata, isDown, isLost, isFull, hash64, movesMax })
+      this.lastPlan = { metadata, usable, plan }
+    }
+    return this.lastPlan.plan
+  }
+
+  /** Returns a row of the local meta replica, undefined if it is missing, or null if it cannot be read now. */
+  row(key: Bytes): Bytes | undefined | null {
+    const reply = this.options.host.group(metaGroup)?.peek(metaCommands.get('META.READ')!, [key]) ?? null
+    return reply === null ? null : reply.kind === 'value' ? reply.value : undefined
+  }
+
+  /** Reloads the metadata after the meta replica has applied entries. */
+  refresh(): void {
+    if (this.options.host.group(metaGroup) === undefined) return
+    let isComplete = true
+    const metadata = this.reader.read(key => {
+      const row = this.row(key)
+      // An unreadable row must not be mistaken for a missing one.
+      if (row === null) isComplete = false
+      return row ?? undefined
+    })
+    if (!isComplete) {
+      this.reader = new MetadataReader()
+      return
+    }
+    if (metadata === null || metadata === this.known) return
+    this.known = metadata
+    this.hasOpenWork =
+      metadata.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
+      [...metadata.shards.values()].some(record => record.operation !== null)
+    this.hasLearners = [...metadata.shards.values()].some(record => record.learners.length > 0)
+    this.options.onMetadata(metadata)
+    this.runRound()
+  }
+
+  /** Called after a replica has applied entries, which may have completed a step of its operation. */
+  progressed(replica: Replica): void {
+    if (this.known !== null && replica.isLeader) this.drive(this.known, replica)
+  }
+
+  /** Called every few ticks. It runs a round every time while work is in progress, and rarely otherwise. */
+  tick(): void {
+    if (this.hasOpenWork || this.options.clock.now() - this.lastRoundMs > idleRoundMs) this.runRound()
+  }
+
+  /** Runs one round of all three roles. */
+  runRound(): void {
+    const metadata = this.known
+    if (metadata === null) return
+    this.lastRoundMs = this.options.clock.now()
+    this.reconcile(metadata)
+    for (const replica of this.options.host.all()) if (replica.isLeader) this.drive(metadata, replica)
+    if (this.options.host.group(metaGroup)?.isLeader) void this.lead(metadata)
+    if (this.options.isDiskUnusable(this.options.nodeId)) this.handOver()
+  }
+
+  private mayLead(node: string): boolean {
+    return !this.options.isDiskUnusable(node) && !this.options.isStopping(node)
+  }
+
+  // --- Every node ---------------------------------------------------------------------------------------------------
+
+  private reconcile(metadata: ClusterMetadata): void {
+    const { host } = this.options
+    // After a restart, the metadata may be older than this node's actions. A replica that was destroyed would be
+    // created again without its votes and, if it was the first of its group, as the only voter of an empty group.
+    if ((this.hasOpenWork || this.hasLearners) && host.group(metaGroup)?.isFresh === true)
+      for (const [group, record] of metadata.shards) this.createMissing(group, record)
+    for (const [id, { group }] of host.replicas.unreadable)
+      if (group !== null) this.destroyIfOut(metadata, group, id)
+    for (const [id, unfit] of host.replicas.quarantined) {
+      // If the replica's configuration is lost, the metadata may still name its group.
+      const group = unfit.group ?? groupNaming(metadata, id)
+      if (group === null) {
+        // The replica has left its unknown group only if it is out of every group. A forgotten ID is not.
+        if ([...metadata.shards.keys()].every(each => isOut(metadata, each, id))) this.destroy(null, id)
+        continue
+      }
+      this.reportUnfit(metadata, group, id)
+      if (host.replica(id) === undefined) this.destroyIfOut(metadata, group, id)
+    }
+    for (const replica of host.all()) {
+      if (replica.isDiverged) this.saveDiverged(metadata, replica)
+      // A removed replica does not lead, so its copy starts at once (backup/barrier-copies.ts).
+      else if (!replica.awaitsCopy) this.destroyIfOut(metadata, replica.group, replica.id)
+    }
+  }
+
+  private createMissing(group: number, { operation, learners, unfit, birth }: ShardRecord): void {
+    const { host, nodeId, log } = this.options
+    // An operation closes without a learner whose node is down, so that node may never see the operation.
+    const wanted = operation === null ? learners : [...operation.voters, ...operation.learners]
+    for (const { node, replica } of wanted) {
+      // An operation can still name a replica that was lost with this node's directory. An empty one with its ID would
+      // vote for a candidate that lacks the entries which the lost one has acknowledged.
+      if (node !== nodeId || host.replicas.has(replica) || unfit.includes(replica)) continue
+      this.once(`create ${replica}`, async () => {
+        await host.replicas.create(group, replica, birth)
+        log.debug('replica created', { group, replica })
+      })
+    }
+  }
+
+  private destroyIfOut(metadata: ClusterMetadata, group: number, id: number): void {
+    if (isOut(metadata, group, id)) this.destroy(group, id)
+  }
+
+  private destroy(group: number | null, id: number): void {
+    const { host, log } = this.options
+    // The metadata has removed this ID, and IDs are never reused, so the replica no longer counts.
+    this.once(`destroy ${id}`, async () => {
+      await host.destroy(id)
+      log.info('replica removed', { group, replica: id })
+    })
+  }
+
+  /** A diverged replica is replaced only after its rows have been saved. */
+  private saveDiverged(metadata: ClusterMetadata, replica: Replica): void {
+    const { quarantine, log, clock } = this.options
+    const { group, id } = replica
+    if (replica.halted === null) return
+    this.once(`save ${id}`, async () => {
+      const streams = new Map([...metadata.streams.values()].map(stream => [stream.id, stream.name]))
+      try {
+        const file = await quarantine.save(group, id, replica.state, streams)
+        log.error('the cluster has lost committed entries; the data of this replica was saved', {
+          group,
+          replica: id,
+          file,
+        })
+      } catch (error) {
+        log.error('the data of a diverged replica could not be saved', {
+          group,
+          replica: id,
+          error: (error as Error).message,
+        })
+        // Corrupt rows will never become readable. Other failures, such as a full disk, can be fixed.
+        if (!hasCode(error, 'CORRUPT')) return sleep(clock, saveRetryMs)
+      }
+      if (!this.options.host.isStopped) replica.abandonDiverged()
+    })
+  }
+
+  /** Reports a quarantined replica to the meta shard, which then assigns this node a replacement. */
+  private reportUnfit(metadata: ClusterMetadata, group: number, replica: number): void {
+    const record = metadata.shards.get(group)
+    if (record === undefined || record.unfit.includes(replica) || isOut(metadata, group, replica)) return
+    this.once(`report ${replica}`, async () => {
+      const { metaReplica } = await this.execute<UnfitResponse>('META.UNFIT', { group, replica })
+      this.options.log.info('requested a replacement replica', { group, unfit: replica })
+      // The lost replica was the source of the metadata, so its replacement must be created here.
+      if (group === metaGroup && metaReplica !== null)
+        await this.options.host.replicas.create(metaGroup, metaReplica)
+    })
+  }
+
+  /** Runs `work` unless work of that name is in progress. A failure is logged, and the next round retries. */
+  private once(name: string, work: () => Promise<void>): void {
+    if (this.inProgress.has(name)) return
+    this.inProgress.add(name)
+    work()
+      .catch((error: Error) => this.options.log.warn(`${name} failed`, { error: error.message }))
+      .finally(() => this.inProgress.delete(name))
+  }
+
+  // --- A shard's leader ---------------------------------------------------------------------------------------------
+
+  private drive(metadata: ClusterMetadata, replica: Replica): void {
+    const record = metadata.shards.get(replica.group)
+    if (record === undefined) return
+    const { operation } = record
+    // If the group has already taken a step of a newer operation, the local metadata is stale or was forced.
+    if (operation === null || operation.id < replica.configuration.operation) {
+      this.reportForced(record, replica)
+      return
+    }
+    // A forced meta shard must skip forgotten IDs before it assigns any, and its operation may wait for the lost voters.
+    const reportsFirst = replica.group === metaGroup && metadata.level >= featureLevels.recoveredIds
+    if (reportsFirst && this.reportForced(record, replica)) return
+    if (!this.dropLogBeforeForced(replica)) return
+    const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
+    const { isDown, isDiskUnusable, isFull, isStopping } = this.options
+    const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, isDown, isDiskUnusable)
+    switch (step.kind) {
+      case 'wait':
+        return
+      case 'transfer': {
+        const among = (may: (node: string) => boolean) =>
+          step.to.find(id => isCaughtUp(id) && may(replica.nodeOf(id) ?? ''))
+        // If all disks are full, this operation may be what frees one.
+        const successor =
+          among(node => this.mayLead(node)) ?? among(node => isFull(node) && !isStopping(node))
+        if (successor !== undefined) replica.raft.transferLeader(successor)
+        break
+      }
+      case 'change': {
+        if (step.changes[0]!.kind === 'removeNode' && this.options.delaysRemoval(replica, operation.id))
+          return
+        const context = encodeChange({
+          operation: operation.id,
+          expectedIndex: replica.configuration.index,
+          added: step.added,
+        })
+        replica.proposeChange({ transition: 'auto', changes: step.changes, context })
+        break
+      }
+      case 'close': {
+        const { group } = replica
+        const request: CloseRequest = { operation: operation.id, ...currentConfiguration(replica) }
+        this.once(`close ${operation.id}`, async () => {
+          await this.execute('META.CLOSE', request)
+          const nodes = request.voters.map(member => member.node)
+          this.options.log.info('operation completed', { group, operation: operation.id, voters: nodes })
+        })
+        return
+      }
+    }
+    this.options.host.touch(replica)
+  }
+
+  /**
+   * Raft knows only what a follower has stored, and a leader must also have applied it before it can serve. A count of entries
+   * alone would also accept a new replica that has none of a short log.
+   */
+  private isCaughtUp(leader: Replica, member: number): boolean {
+    return (
+      leader.isCaughtUp(member, lagEntriesMax) &&
+      this.options.host.catchUp.syncOf(leader, member) === 'in_sync'
+    )
+  }
+
+  /**
+   * No entry holds a forced configuration, so a member that replayed the log would miss it and ignore every later change.
+   * Returns true once new members can only catch up by a snapshot.
+   */
+  private dropLogBeforeForced(replica: Replica): boolean {
+    const { forced, members, index } = replica.configuration
+    if (forced === undefined || members.length > 1 || replica.raft.firstIndex > index) return true
+    const { checkpointer, compactor } = this.options.host
+    this.once(`compact ${replica.id}`, async () => {
+      await checkpointer.cover(replica, index)
+      compactor.compactThrough(replica, index)
+    })
+    return false
+  }
+
+  /** Returns false if the record lacks no forced configuration. */
+  private reportForced(record: ShardRecord, replica: Replica): boolean {
+    const { forced } = replica.configuration
+    if (forced === undefined || forced.at <= (record.forcedAt ?? 0)) return false
+    this.once(`report of group ${replica.group}`, async () => {
+      await this.execute('META.REPORT', {
+        forcedAt: forced.at,
+        lastOperation: replica.configuration.operation,
+        ...currentConfiguration(replica),
+      } satisfies ReportRequest)
+      this.options.log.warn('the configuration was forced', { group: replica.group, replica: replica.id })
+    })
+    return true
+  }
+
+  // --- The meta shard's leader --------------------------------------------------------------------------------------
+
+  private async lead(metadata: ClusterMetadata): Promise<void> {
+    const nowMs = this.options.clock.now()
+    // A round that hangs, because its commands wait for a lost quorum, must not block all later rounds.
+    if (nowMs - this.planningSinceMs < planningMsMax) return
+    this.planningSinceMs = nowMs
+    try {
+      await this.admit(metadata)
+      await this.raiseLevel(metadata)
+      await this.openOperations(metadata)
+      this.spreadLeaders(metadata)
+    } catch (error) {
+      this.options.log.debug('planning interrupted', { error: (error as Error).message })
+    } finally {
+      this.planningSinceMs = Number.NEGATIVE_INFINITY
+    }
+    // The operations that this round opened may already be complete.
+    if (this.known !== metadata) this.options.clock.after(1, () => this.runRound())
+  }
+
+  private async admit(metadata: ClusterMetadata): Promise<void> {
+    const meta = metadata.shards.get(metaGroup)
+    if (meta === undefined) return
+    const replica = this.options.host.group(metaGroup)
+    // A node has joined once it replicates the metadata, because it can then carry out its part.
+    const follows = (id: number) => replica?.isCaughtUp(id, lagEntriesMax) === true
+    for (const { nodeId, state, metaReplica, cancels } of metadata.nodes) {
+      if (state === 'joining' && follows(metaReplica)) {
+        const measuring = this.options.measureForJoin()
+        if (measuring !== null) await measuring
+        await this.execute('META.STATE', { nodeId, state: 'member' })
+        this.options.log.info('member joined', { member: nodeId })
+      }
+      if (state === 'leaving' && this.isDrained(metadata, nodeId)) {
+        const request: StateRequest = { nodeId, state: 'left', members: memberIdsOf(metadata.nodes), cancels }
+        const node = await this.execute<NodeRecord>('META.STATE', request)
+        if (node.state === 'left') this.options.log.info('member left', { member: nodeId })
+      }
+    }
+  }
+
+  /** Raises the feature level once every member supports a higher one. */
+  private async raiseLevel(metadata: ClusterMetadata): Promise<void> {
+    const level = commonLevel(metadata.nodes)
+    if (level <= metadata.level) return
+    const { raisedTo } = await this.execute<{ raisedTo?: number }>('META.LEVEL', {})
+    // The entry cannot record this itself, because it is written at the level before.
+    if (raisedTo !== undefined) {
+      const message = `the feature level rose from ${metadata.level} to ${raisedTo}`
+      this.options.onEvent({ kind: 'upgrade', message, cause: 'every member supports and allows it' })
+    }
+    this.options.log.info('feature level raised', { from: metadata.level, to: level })
+  }
+
+  private isDrained(metadata: ClusterMetadata, nodeId: string): boolean {
+    const meta = metadata.shards.get(metaGroup)
+    // An open or replaced operation may have promoted the node already.
+    const mayVote =
+      meta === undefined ? [] : [...meta.voters, ...(meta.operation?.voters ?? []), ...meta.former]
+    if (mayVote.some(member => member.node === nodeId)) return false
+    for (const [group, record] of metadata.shards) {
+      if (group === metaGroup) continue
+      // A replaced operation may have promoted its replicas already, so the group may depend on them.
+      if (namedBy(record).some(member => member.node === nodeId)) return false
+    }
+    return true
+  }
+
+  private async openOperations(metadata: ClusterMetadata): Promise<void> {
+    const plan = this.plan()
+    if (plan === null || this.known !== metadata) return
+    // The next round finds the record, and opens the operations.
+    if (plan.target.unrecorded !== undefined) return this.execute('META.TARGET', plan.target.unrecorded)
+    await Promise.all(
+      plan.operations.map(request => {
+        const cause = clipped(request.cause ?? causeOfMove(metadata, request, this.options))
+        return this.execute('META.OPEN', { ...request, cause })
+      }),
+    )
+  }
+
+  /** Moves leaders to the nodes that the placement prefers, a few at a time. It skips shards with an open operation. */
+  private spreadLeaders(metadata: ClusterMetadata): void {
+    const { hash64, clock, leaderOf, isDown, isLost, peers, addressOf, nodeId } = this.options
+    if (metadata.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
+    this.lastTransferMs = clock.now()
+    const { shardCount } = metadata.settings
+    const leaders = Array.from({ length: shardCount }, (_, shard) => leaderOf(shard))
+    const facts = [...leaders, ...metadata.nodes.map(node => isLost(node.nodeId))].join()
+    if (this.lastSpread?.metadata !== metadata || this.lastSpread.facts !== facts)
+      this.lastSpread = { metadata, facts, target: targetPlacement(metadata, isLost, hash64, leaders) }
+    const { target } = this.lastSpread
+    let requested = 0
+    for (let i = 0; i < shardCount && requested < transfersMax; i++) {
+      const shard = this.nextTransfer % shardCount
+      this.nextTransfer = shard + 1
+      const record = metadata.shards.get(shard)
+      const [from, to] = [leaders[shard] ?? null, target.shards[shard]?.leader ?? null]
+      if (record === undefined || record.operation !== null || from === null || to === null || from === to)
+        continue
+      if (isDown(to) || !this.mayLead(to) || !record.voters.some(member => member.node === to)) continue
+      requested++
+      if (from === nodeId) this.balanceLeader(shard, to)
+      else {
+        const address = addressOf(from)
+        if (address === null) continue
+        callPeer(peers, address, 'transfer', { group: shard, to }, metaTimeoutMs).catch((error: Error) => {
+          this.options.log.debug('leadership transfer not requested', {
+            group: shard,
+            to,
+            error: error.message,
+          })
+        })
+      }
+    }
+  }
+
+  /** Like `transfer`, but an even load can wait for followers that catch up, and for a long script that would restart. */
+  balanceLeader(group: number, to: string): void {
+    const { host } = this.options
+    const replica = host.group(group)
+    if (replica === undefined || host.catchUp.isHelping(replica) || replica.writes.isStalled) return
+    this.transfer(group, to)
+  }
+
+  /** Transfers the leadership of a group to the replica on node `to`, if that replica is a voter and has caught up. */
+  transfer(group: number, to: string): void {
+    const replica = this.options.host.group(group)
+    if (replica === undefined || !replica.isLeader) return
+    const { confState, members } = replica.configuration
+    const successor = members.find(member => member.node === to && confState.voters.includes(member.replica))
+    if (successor === undefined || !this.isCaughtUp(replica, successor.replica) || !this.mayLead(to)) return
+    replica.raft.transferLeader(successor.replica)
+    this.options.host.touch(replica)
+  }
+
+  /**
+   * Transfers every leadership that another node can take. Returns the number of groups that are worth waiting for,
+   * because they still have a possible successor or callers are waiting for proposals made here.
+   */
+  handOver(): number {
+    const { isDown } = this.options
+    let left = 0
+    for (const replica of this.options.host.all()) {
+      const { voters } = replica.configuration.confState
+      if (voters.length < 2) continue
+      const others = replica.isLeader ? voters.filter(id => id !== replica.id) : []
+      const usable = others.filter(id => {
+        const node = replica.nodeOf(id) ?? ''
+        return this.mayLead(node) && !isDown(node)
+      })
+      if (usable.length > 0 || replica.hasPendingRequests) left++
+      const successor =
+        usable.find(id => this.isCaughtUp(replica, id)) ??
+        usable.find(id => replica.isCaughtUp(id, lagEntriesMax))
+      if (successor === undefined) continue
+      replica.raft.transferLeader(successor)
+      this.options.host.touch(replica)
+    }
+    return left
+  }
+
+  // --- Metadata commands ---------------------------------------------------------------------------------------------
+
+  /**
+   * Runs a metadata command on the meta leader. Rejects with the command's error or with NO_META_LEADER. With `once`, it
+   * resolves with a `Decision`.
+   */
+  async execute<Response>(command: string, request: unknown, hops = 0, once?: Once): Promise<Response> {
+    const { host, peers } = this.options
+    const replica = host.group(metaGroup)
+    if (replica?.isLeader) return this.executeLocally(replica, command, request, once)
+    if (hops === 0) {
+      for (const address of this.metaAddresses(replica)) {
+        try {
+          return (await callPeer(
+            peers,
+            address,
+            'meta',
+            { command, request, once },
+            metaTimeoutMs,
+          )) as Response
+        } catch (error) {
+          if (!mayTryAnother(error)) throw error
+        }
+      }
+    }
+    throw new RoundhouseError('NO_META_LEADER', { waitedMs: 0 })
+  }
+
+  /**
+   * The addresses at which to look for the meta leader: the known leader's, or else those of all members. A node that
+   * restarts at a new address receives nothing from the leader, and must still be able to announce that address.
+   */
+  private metaAddresses(replica: Replica | undefined): string[] {
+    const { nodeId, addressOf } = this.options
+    const leader = replica?.leaderNode ?? null
+    const targets = leader === null ? this.options.members().filter(node => node !== nodeId) : [leader]
+    return targets.map(addressOf).filter(address => address !== null)
+  }
+
+  private executeLocally<Response>(
+    replica: Replica,
+    command: string,
+    request: unknown,
+    once: Once | undefined,
+  ): Promise<Response> {
+    return new Promise((resolve, reject) => {
+      if (this.options.timeMs() > (once?.untilMs ?? Number.POSITIVE_INFINITY))
+        throw new RoundhouseError('NOT_READY', { why: 'the request reached the meta shard too late' })
+      const settle = (result: Settled) => {
+        if (!result.ok) return reject(result.error)
+        const reply = result.replies[0]
+        const response = JSON.parse(reply?.kind === 'value' ? toUtf8(reply.value) : '{}')
+        resolve(once === undefined ? response : { response, isRepeated: result.isDuplicate === true })
+      }
+      const args = [fromUtf8(JSON.stringify(request ?? null))]
+      const deadline = this.options.clock.now() + metaTimeoutMs
+      const known = metaCommands.get(command)
+      if (known?.access === 'read') replica.enqueueRead({ command: known, args, deadline, settle })
+      else {
+        const operations = [{ command, args }]
+        // The sender has seen the level, so this leader's copy of the metadata is about to have it.
+        if (once !== undefined && (this.known?.level ?? 1) < featureLevels.metaSessions)
+          throw new RoundhouseError('NOT_READY', { why: 'its copy of the cluster metadata is behind' })
+        rejectAbove(this.known, operations, metaCommands)
+        // Before level 4, metadata entries did not record the level.
+        const level =
+          this.known !== null && this.known.level >= featureLevels.metadataLevels ? this.known.level : 1
+        const session =
+          once === undefined
+            ? null
+            : { id: Buffer.from(once.session, 'hex'), sequence: once.sequence, ackedBelow: once.ackedBelow }
+        replica.enqueueWrite({ operations, session, level, deadline, settle })
+      }
+      this.options.host.touch(replica)
+    })
+  }
+}
+
+function currentConfiguration({ group, configuration }: Replica): Omit<CloseRequest, 'operation'> {
+  const { confState, index, members } = configuration
+  const named = (ids: readonly number[]) => members.filter(member => ids.includes(member.replica))
+  return { group, voters: named(confState.voters), learners: named(confState.learners), index }
+}
+
+/** Whether the node did not execute the request, so that another member may be tried. */
+function mayTryAnother(error: unknown): boolean {
+  return hasCode(error) && error.kind === 'unavailable'
+}

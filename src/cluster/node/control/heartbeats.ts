@@ -1,0 +1,236 @@
+import type { Detector } from '../../../core/gossip/detector.ts'
+import {
+  isSuspected,
+  type Leadership,
+  type Load,
+  lagsMax,
+  leadsMax,
+  type MemberDetails,
+  type OverdueLocks,
+} from '../../../core/gossip/member.ts'
+import { metaGroup } from '../../../core/metadata/metadata.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { NodeOptions } from '../node-options.ts'
+import type { Heartbeat } from '../ports.ts'
+import type { ClusterClock } from './cluster-clock.ts'
+import type { Controller } from './controller.ts'
+import type { Membership } from './membership.ts'
+import { MoveMeter } from './move-meter.ts'
+import type { MovePace } from './move-pace.ts'
+import type { NodeTable } from './node-table.ts'
+import type { ProcessGuard } from './process-guard.ts'
+import type { ClusterView } from './status.ts'
+import { StuckReplicas } from './stuck-replicas.ts'
+
+/** The maximum number of addresses to try per gossip round while a member is missing. */
+const searchAddressesMax = 4
+
+interface HeartbeatsOptions {
+  readonly node: NodeOptions
+  readonly host: Host
+  readonly controller: Controller
+  readonly detector: Detector
+  readonly nodes: NodeTable
+  readonly membership: Membership
+  readonly processGuard: ProcessGuard
+  readonly clusterClock: ClusterClock
+  readonly view: ClusterView
+  readonly pace: MovePace
+  /** The calls and reads of records that this node has served since it started. */
+  readonly operations: () => number
+  readonly storedBytes: () => number
+  readonly overdueLocks: () => readonly OverdueLocks[]
+}
+
+/**
+ * Heartbeats between nodes. A heartbeat carries the sender's view of all members (gossip) and its clocks, and the
+ * response carries the receiver's. While a member is missing, heartbeats also go to addresses to which it may have
+ * moved.
+ */
+export class Heartbeats {
+  private readonly options: HeartbeatsOptions
+  private readonly moveMeter: MoveMeter
+  private readonly stuck = new StuckReplicas()
+  private isSearching = false
+  /** As of the last round. */
+  private operations = 0
+  /** The state that was last logged. */
+  private isPartitioned = false
+
+  constructor(options: HeartbeatsOptions) {
+    this.options = options
+    this.moveMeter = new MoveMeter(options.host, options.node.journal, options.node.clock)
+  }
+
+  /** Runs one round of gossip. */
+  tick(): void {
+    const { node, detector, nodes, membership, view } = this.options
+    const disk = nodes.diskOf(node.nodeId)
+    const rules = node.rules?.() ?? ''
+    const tls = node.certificateExpiresMs && { certificateExpiresMs: node.certificateExpiresMs() }
+    nodes.logChanges(
+      detector.update({
+        load: this.load(),
+        leads: this.leads(),
+        disk,
+        rules,
+        overdueLocks: this.options.overdueLocks(),
+        stuckGroups: this.stuck.find(this.options.host.all(), node.clock.now()).slice(0, leadsMax),
+        lags: this.options.host.catchUp.lags.slice(0, lagsMax),
+        moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
+        pace: this.options.pace.report(),
+        ...tls,
+        ...this.accidents(),
+      }),
+    )
+    view.checkLeaders()
+    const { probe, changes } = detector.tick(node.clock.now())
+    nodes.logChanges(changes)
+    for (const nodeId of probe) {
+      const address = nodes.addressOf(nodeId)
+      if (address === null) continue
+      membership.checkRemoval(address, detector.view.self.heartbeat)
+      this.send(nodeId, address)
+    }
+    void this.search()
+    const isPartitioned = !view.hasAnyQuorum()
+    if (isPartitioned === this.isPartitioned) return
+    this.isPartitioned = isPartitioned
+    if (isPartitioned) node.log.warn('cut off: this node cannot reach a quorum of any shard')
+    else node.log.info('this node can reach a quorum again')
+  }
+
+  /**
+   * Looks for missing members. A silent member may have a new address, or may not know this node's new one. Heartbeats
+   * therefore go to the seeds and to the addresses behind the cluster's DNS name, and each response identifies its
+   * sender.
+   */
+  async search(): Promise<void> {
+    const { node, controller, detector, nodes, membership } = this.options
+    if (this.isSearching || !detector.isMemberMissing) return
+    this.isSearching = true
+    const addresses = new Set(await membership.findSeeds())
+    this.isSearching = false
+    // Nodes may have swapped addresses, so another member may respond at the missing node's address.
+    // The metadata also lists every former member, whose address may belong to anyone by now.
+    for (const { peerAddress, state } of controller.metadata?.nodes ?? [])
+      if (state !== 'left') addresses.add(peerAddress)
+    for (const { nodeId, state } of detector.view.otherMembers())
+      if (!isSuspected(state)) addresses.delete(nodes.addressOf(nodeId) ?? '')
+    addresses.delete(node.peerAddress)
+    const left = [...addresses]
+    for (let tried = 0; tried < searchAddressesMax && left.length > 0; tried++) {
+      const [address] = left.splice(node.random.below(left.length), 1)
+      this.exchange(address!).then(
+        response => this.receive(response),
+        () => {},
+      )
+    }
+  }
+
+  private exchange(address: string): Promise<Heartbeat> {
+    const { peers, heartbeatIntervalMs } = this.options.node
+    return peers.heartbeat(address, this.heartbeat(), heartbeatIntervalMs * 2)
+  }
+
+  private send(nodeId: string, address: string): void {
+    const { detector } = this.options
+    this.exchange(address).then(
+      response => {
+        // The response may come from another node at this address, or from the member with a new directory. Neither is a
+        // sign that the member is alive.
+        const [sender] = response.view
+        const { storeId } = detector.view.member(nodeId) ?? {}
+        detector.noteCall(nodeId, sender?.nodeId === nodeId && sender.storeId === storeId)
+        this.receive(response)
+      },
+      () => detector.noteCall(nodeId, false),
+    )
+  }
+
+  sendToAll(): void {
+    const { nodes } = this.options
+    for (const nodeId of nodes.others) {
+      const address = nodes.addressOf(nodeId)
+      if (address !== null) this.send(nodeId, address)
+    }
+  }
+
+  /** Notifies all nodes that this one is stopping. The next gossip round would be too late for some of them. */
+  announceStop(): void {
+    const { detector, nodes } = this.options
+    nodes.logChanges(detector.update({ isStopping: true }))
+    detector.view.beat()
+    this.sendToAll()
+  }
+
+  heartbeat(): Heartbeat {
+    const { node, detector, membership, clusterClock, processGuard } = this.options
+    return {
+      // Nodes of every release respond to a heartbeat without a cluster ID but do not merge it.
+      clusterId: processGuard.mayAnnounce ? (membership.clusterId ?? '') : '',
+      view: detector.payload(),
+      wallMs: node.clock.wall(),
+      clusterMs: clusterClock.heartbeatTimeMs,
+    }
+  }
+
+  receive({ clusterId, view, wallMs, clusterMs }: Heartbeat): void {
+    const { node, detector, nodes, membership, clusterClock, processGuard } = this.options
+    const sender = view[0]
+    processGuard.observe(view, clusterId === membership.clusterId)
+    if (sender === undefined || clusterId === '' || clusterId !== membership.clusterId) return
+    if (wallMs > 0 && detector.view.member(sender.nodeId)?.storeId === sender.storeId)
+      clusterClock.receive(sender.nodeId, wallMs, clusterMs)
+    const changes = detector.receive(view, node.clock.now())
+    nodes.logChanges(changes)
+    // If the local metadata is stale, the sender's address may be the only way to update it.
+    if (this.isMetadataStale() && sender.nodeId !== node.nodeId) nodes.note([sender])
+    for (const change of changes) {
+      const isMoved = change.kind === 'address' && change.nodeId !== node.nodeId
+      const address = isMoved ? nodes.addressOf(change.nodeId) : null
+      // The node that moved may know neither this node's address nor the cluster time.
+      if (address !== null) this.send(change.nodeId, address)
+    }
+  }
+
+  /** Whether the local metadata may lack members, because the meta leader is unknown or is not listed in it. */
+  isMetadataStale(): boolean {
+    const { controller, host } = this.options
+    const { metadata } = controller
+    const leader = host.group(metaGroup)?.leaderNode ?? null
+    return metadata === null || leader === null || !metadata.nodes.some(node => node.nodeId === leader)
+  }
+
+  private accidents(): Pick<MemberDetails, 'duplicateAddress' | 'divergedReplicas' | 'failedReloads'> {
+    const { node, host, processGuard } = this.options
+    const unsaved = [...host.all()].filter(replica => replica.isDiverged).length
+    return {
+      duplicateAddress: processGuard.duplicateAddress ?? '',
+      failedReloads: node.failedReloads?.().join(', ') ?? '',
+      divergedReplicas: unsaved + node.quarantine.count(),
+    }
+  }
+
+  private leads(): Leadership[] {
+    const leads: Leadership[] = []
+    for (const replica of this.options.host.all())
+      if (replica.isLeader && replica.group !== metaGroup)
+        leads.push({ shard: replica.group, term: replica.raft.term })
+    return leads.sort((a, b) => a.shard - b.shard)
+  }
+
+  private load(): Load {
+    const { host, node } = this.options
+    const replicas = [...host.all()].filter(replica => replica.group !== metaGroup)
+    const before = this.operations
+    this.operations = this.options.operations()
+    return {
+      replicas: replicas.length,
+      leaders: replicas.filter(replica => replica.isLeader).length,
+      storedBytes: this.options.storedBytes(),
+      freeBytes: node.disk?.freeBytes ?? 0,
+      operationsPerSecond: Math.round((1_000 * (this.operations - before)) / node.heartbeatIntervalMs),
+    }
+  }
+}

@@ -1,0 +1,15 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+
+/**
+ * Throws NO_MAJORITY unless the node reaches a majority of the meta shard's voters. Without one, it cannot tell nodes that are
+ * down from nodes that it is cut off from, and its metadata may be outdated, so it must decide nothing about other nodes.
+ */
+export function requireMajority(
+  node: string,
+  voters: readonly string[],
+  reaches: (voter: string) => boolean,
+): void {
+  const reached = voters.filter(voter => voter === node || reaches(voter)).length
+  if (voters.length > 0 && 2 * reached <= voters.length)
+    throw new RoundhouseError('NO_MAJORITY', { node, reached, voters: voters.length })
+}

@@ -1,0 +1,424 @@
+import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { thisRelease } from '../../../core/commands/machine/release.ts'
+import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../../core/metadata/commands.ts'
+import { levelOfNode } from '../../../core/metadata/feature-level.ts'
+import { differencesOf, metaGroup, type NodeRecord } from '../../../core/metadata/metadata.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { NodeOptions } from '../node-options.ts'
+import { callPeer } from '../peer-methods.ts'
+import type { Controller } from './controller.ts'
+
+/**
+ * How a node enters a cluster (it bootstraps one, joins one, or is already a member) and how it learns of its removal.
+ * A directory's cluster is chosen once and recorded durably before the node votes or acknowledges anything in it.
+ */
+
+/** How often a member checks whether it was removed while it was down. A leaving node checks with every heartbeat. */
+const heartbeatsBetweenRemovalChecks = 10
+const joinPauseMs = 300
+const requestTimeoutMs = 3_000
+const firstMetaReplica = 1
+const firstShardReplica = 2
+
+export interface MembershipOptions {
+  readonly node: NodeOptions
+  readonly host: Host
+  readonly controller: Controller
+  readonly isStopping: () => boolean
+  /** False while another process may be running with a copy of this data directory. */
+  readonly mayAnnounce: () => boolean
+  /** The addresses of the nodes that this one knows. */
+  readonly addresses: () => readonly string[]
+  /** Receives the members and their addresses, which are needed until the metadata arrives. */
+  readonly onMembers: (nodes: readonly NodeRecord[]) => void
+  readonly onLeft: () => void
+  readonly onFatal: (error: Error) => void
+}
+
+export class Membership {
+  clusterId: string | null
+  /** Whether another node has confirmed the membership since this one started. The local metadata may be stale. */
+  wasMember = false
+  private readonly options: NodeOptions
+  private readonly host: Host
+  private readonly controller: Controller
+  private readonly parent: MembershipOptions
+  private isAnnouncing = false
+  /** The addresses from the last successful lookup of the cluster's DNS name. */
+  private resolved: readonly string[] = []
+  private lookups = 0
+  /** A lower bound of the cluster's feature level, learned from rejected registrations. */
+  private levelReached = 1
+  /** The cluster's replication factor when it was last compared with this node's setting. */
+  private factorReported = 0
+
+  constructor(options: MembershipOptions) {
+    this.parent = options
+    this.options = options.node
+    this.host = options.host
+    this.controller = options.controller
+    this.clusterId = options.node.clusterId
+  }
+
+  async enter(): Promise<void> {
+    const { log } = this.options
+    // Only a directory without a cluster can be given an ID that it has used before.
+    if (this.clusterId === null) await Promise.all(this.host.recovery.erasures)
+    if (this.clusterId === null && this.options.isBootstrap && (await this.mayBootstrap())) {
+      await this.bootstrap()
+      return
+    }
+    const hadCluster = this.clusterId !== null
+    // Replicas from an unfinished bootstrap have no place in the cluster that this node is about to join.
+    if (!hadCluster) await this.discard(replica => replica.configuration.index > 0)
+    const node = await this.join()
+    if (node === null) return
+    const metaReplica =
+      hadCluster && node.state !== 'joining' ? await this.usableMetaReplica(node) : node.metaReplica
+    await this.host.replicas.create(metaGroup, metaReplica)
+    log.info('joined', { cluster: this.clusterId, metaReplica })
+  }
+
+  /** Destroys replicas that were created before the directory had a cluster. No other node has seen them. */
+  private async discard(isLeftover: (replica: Replica) => boolean): Promise<void> {
+    for (const { id } of [...this.host.all()].filter(isLeftover)) await this.host.destroy(id)
+  }
+
+  /**
+   * Joins again when a start has not seen the metadata for a long time. After a crash during a join, the node knows no
+   * other members, and the response supplies their addresses. The meta replica may also have turned out to be corrupt
+   * after it was opened, and without metadata nothing else would request a replacement.
+   */
+  async enterAgain(): Promise<void> {
+    const node = await this.join()
+    if (node === null || this.host.group(metaGroup)?.halted == null) return
+    await this.host.replicas.create(metaGroup, await this.usableMetaReplica(node))
+  }
+
+  /**
+   * Stops the node if all of its seeds belong to another cluster, which means that it has the wrong data directory. One
+   * foreign seed is not enough if another is silent or belongs to this cluster, because addresses are reused.
+   */
+  async checkSeeds(): Promise<void> {
+    const requests = this.seeds().map(seed =>
+      callPeer(this.options.peers, seed, 'cluster', {}, requestTimeoutMs),
+    )
+    const responses = await Promise.allSettled(requests)
+    const ours = this.clusterId
+    let foreign: string | null = null
+    for (const response of responses) {
+      if (response.status === 'rejected') return
+      const theirs = response.value.clusterId
+      if (theirs === ours) return
+      foreign ??= theirs
+    }
+    if (ours !== null && foreign !== null)
+      this.parent.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs: foreign }))
+  }
+
+  /** The seeds and the current addresses behind the cluster's DNS name. */
+  async findSeeds(): Promise<readonly string[]> {
+    await this.resolveName(this.lookups++)
+    return this.seeds()
+  }
+
+  /** Returns the ID of the meta replica for a member that could not open its own. A corrupt one is replaced. */
+  private async usableMetaReplica({ nodeId, metaReplica }: NodeRecord): Promise<number> {
+    const unfit = this.host.replicas.quarantined
+    // If the configuration is lost too, the group is unknown and only the ID identifies the replica.
+    const isCorrupt = unfit.has(metaReplica) || [...unfit.values()].some(({ group }) => group === metaGroup)
+    // Its files were unreadable at startup and will be retried, so nothing is lost yet.
+    if (!isCorrupt && this.host.replicas.has(metaReplica)) return metaReplica
+    // There is no trace of the replica. The journal is lost, along with votes and acknowledged entries.
+    if (!isCorrupt) {
+      const why = `the replica of the meta shard is missing; to rebuild this node from the others, run "roundhouse replace ${nodeId} ${nodeId}", then start it with an empty directory`
+      throw new RoundhouseError('STORAGE_FAILED', { what: 'journal', why })
+    }
+    // An earlier process requested the replacement and exited before it created it.
+    if (!this.host.replicas.has(metaReplica)) return metaReplica
+    const request = { group: metaGroup, replica: metaReplica }
+    const response = await this.retry(() => this.controller.execute<UnfitResponse>('META.UNFIT', request))
+    return response?.metaReplica ?? metaReplica
+  }
+
+  /**
+   * Returns true once every seed has reported that it belongs to no cluster. The node waits for a silent seed, which
+   * may be a member of the cluster that this node belonged to before it lost its volume.
+   */
+  private async mayBootstrap(): Promise<boolean> {
+    const withoutCluster = new Set<string>()
+    for (let round = 0; !this.parent.isStopping(); round++) {
+      const isResolved = await this.resolveName(round)
+      const seeds = this.seeds()
+      for (const seed of seeds) {
+        if (withoutCluster.has(seed)) continue
+        try {
+          const { clusterId } = await callPeer(this.options.peers, seed, 'cluster', {}, requestTimeoutMs)
+          if (clusterId !== null) return false
+          withoutCluster.add(seed)
+        } catch (error) {
+          if (round % 20 === 0)
+            this.options.log.info('waiting for a seed before bootstrapping a cluster', {
+              seed,
+              why: (error as Error).message,
+            })
+        }
+      }
+      // A DNS name without addresses counts as a silent seed.
+      if (isResolved && seeds.every(seed => withoutCluster.has(seed))) return true
+      await sleep(this.options.clock, joinPauseMs)
+    }
+    return true
+  }
+
+  /** Resolves the cluster's DNS name. Returns false if it has no addresses. A failed lookup keeps the previous ones. */
+  private async resolveName(round: number): Promise<boolean> {
+    const { discoverSeeds, log } = this.options
+    if (discoverSeeds === undefined) return true
+    try {
+      this.resolved = await discoverSeeds()
+      return this.resolved.length > 0
+    } catch (error) {
+      if (round % 20 === 0)
+        log.info('waiting for the DNS name of the cluster to resolve', { why: (error as Error).message })
+      return false
+    }
+  }
+
+  private seeds(): string[] {
+    const { seeds, peerAddress } = this.options
+    return [...new Set([...seeds, ...this.resolved])].filter(seed => seed !== peerAddress)
+  }
+
+  private async bootstrap(): Promise<void> {
+    const { options, host } = this
+    const clusterId = hex(options.random.bytes(16))
+    const { shardCount } = options.cluster
+    const groups = [
+      { group: metaGroup, replica: firstMetaReplica },
+      ...Array.from({ length: shardCount }, (_, shard) => ({
+        group: shard,
+        replica: firstShardReplica + shard,
+      })),
+    ]
+    // An unfinished join leaves a blank meta replica.
+    await this.discard(replica => replica.configuration.index === 0)
+    // A crash at this point leaves replicas without a cluster ID, and the next start resumes from there.
+    await Promise.all(
+      groups
+        .filter(({ replica }) => host.replica(replica) === undefined)
+        .map(each => host.replicas.found(each.group, each.replica)),
+    )
+    const request: BootstrapRequest = {
+      clusterId,
+      settings: options.cluster,
+      firstReplica: firstShardReplica,
+      ...(options.awaitsRestore === true && { awaitsRestore: true }),
+      node: { ...this.self(), metaReplica: firstMetaReplica },
+    }
+    await this.retry(() => this.controller.execute('META.FOUND', request))
+    while (this.controller.metadata === null && !this.parent.isStopping()) await sleep(this.options.clock, 5)
+    this.setCluster(this.controller.metadata?.clusterId ?? clusterId)
+    options.log.info('bootstrapped a cluster', { cluster: this.clusterId, shards: shardCount })
+  }
+
+  private async join(): Promise<NodeRecord | null> {
+    const { options } = this
+    if (this.clusterId === null && this.contacts().length === 0 && options.discoverSeeds === undefined)
+      throw new RoundhouseError('NOT_READY', {
+        why: 'this directory belongs to no cluster: start with --bootstrap to create one, or with --seed HOST:PORT to join one',
+      })
+    for (let round = 0; !this.parent.isStopping(); round++) {
+      await this.resolveName(round)
+      for (const seed of this.contacts()) {
+        const request = this.joinRequest()
+        try {
+          const { clusterId, node, nodes } = await callPeer(
+            options.peers,
+            seed,
+            'join',
+            request,
+            requestTimeoutMs,
+          )
+          if (this.clusterId !== null && this.clusterId !== clusterId)
+            throw new RoundhouseError('WRONG_CLUSTER', { ours: this.clusterId, theirs: clusterId })
+          // The meta replica is durable before the cluster ID, so a member without one has lost it and its votes. It cannot
+          // vote earlier, because a node without a cluster admits no peer. A crash in between repeats this join.
+          if (this.clusterId === null) {
+            await this.discard(replica => replica.id !== node.metaReplica)
+            await this.host.replicas.create(metaGroup, node.metaReplica)
+          }
+          this.setCluster(clusterId)
+          this.wasMember = true
+          this.parent.onMembers(nodes)
+          return node
+        } catch (error) {
+          if (!isTransient(error) && !this.relaxHold(error, request)) throw error
+          if (round % 20 === 0) options.log.info('waiting to join', { seed, why: (error as Error).message })
+        }
+      }
+      await sleep(this.options.clock, joinPauseMs)
+    }
+    return null
+  }
+
+  /** The addresses to contact: the seeds and the nodes that have sent a heartbeat. */
+  private contacts(): string[] {
+    const known = this.parent.addresses().filter(address => address !== this.options.peerAddress)
+    return [...new Set([...this.seeds(), ...known])]
+  }
+
+  private joinRequest(): JoinRequest {
+    const { expected } = this.options
+    return expected === undefined ? this.self() : { ...this.self(), expected }
+  }
+
+  private self(): Omit<JoinRequest, 'expected'> {
+    const { nodeId, storeId, peerAddress, clientAddress, zone } = this.options
+    return { nodeId, storeId, peerAddress, clientAddress, zone, level: this.allowedLevel }
+  }
+
+  /**
+   * The level that this node registers. The cluster rises to the lowest registered level, so a lower one holds it back
+   * even under a metadata leader whose release does not know the setting. A hold cannot lower the cluster's level.
+   */
+  private get allowedLevel(): number {
+    const reached = Math.max(this.levelReached, this.controller.metadata?.level ?? 1)
+    return Math.min(this.level, Math.max(this.options.featureLevelMax ?? this.level, reached))
+  }
+
+  /** Returns true if only the hold made the cluster reject `request`. The next request then offers a higher level. */
+  private relaxHold(error: unknown, { level = 1 }: JoinRequest): boolean {
+    if (!hasCode(error, 'RELEASE_TOO_OLD') || level >= this.level) return false
+    this.levelReached = Math.max(this.levelReached, level + 1)
+    return true
+  }
+
+  /** Logs what `feature_level_max` does in this cluster. */
+  reportHold(): void {
+    const { featureLevelMax = this.level, log } = this.options
+    if (featureLevelMax >= this.level) return
+    const fields = { featureLevelMax, cluster: this.controller.metadata?.level, release: this.level }
+    if (this.allowedLevel > featureLevelMax)
+      log.warn('the cluster is already above feature_level_max and cannot be rolled back', fields)
+    else log.info('feature_level_max holds the feature level until the upgrade is finalized', fields)
+  }
+
+  private get level(): number {
+    return (this.options.release ?? thisRelease).level
+  }
+
+  /**
+   * Throws if the cluster's feature level is above this release's, because the log may hold entries that it cannot
+   * read.
+   */
+  rejectOlderRelease(): void {
+    const { metadata } = this.controller
+    if (metadata === null || metadata.level <= this.level) return
+    const { nodeId: node } = this.options
+    throw new RoundhouseError('RELEASE_TOO_OLD', { node, supported: this.level, level: metadata.level })
+  }
+
+  /**
+   * Throws if a member was given settings that differ from the cluster's, as a join would. Otherwise the operator's
+   * settings would be ignored silently, and after a rolling restart on every node.
+   */
+  async rejectOtherSettings(): Promise<void> {
+    const { expected = {}, clock, log } = this.options
+    for (let round = 0; !this.parent.isStopping(); round++) {
+      this.controller.refresh()
+      const isFresh = this.host.group(metaGroup)?.isFresh === true
+      const { metadata } = this.controller
+      const differences = metadata && differencesOf(expected, metadata)
+      if (metadata === null || differences === null) return
+      // The replication factor may have changed while this node was down, so only current metadata can rule it out.
+      const mayBeOutdated =
+        !isFresh && differencesOf(expected, { ...metadata, hasFactorChanged: true }) === null
+      if (!mayBeOutdated) throw new RoundhouseError('SETTINGS_DIFFER', { differences })
+      if (round % 20 === 0) log.info('waiting for the current cluster metadata', { differences })
+      await sleep(clock, joinPauseMs)
+    }
+  }
+
+  /** Warns, once per change, if the cluster's replication factor is no longer the one in this node's settings. */
+  reportOtherFactor(): void {
+    const here = this.options.expected?.replicationFactor
+    const cluster = this.controller.metadata?.settings.replicationFactor
+    if (here === undefined || cluster === undefined || cluster === this.factorReported) return
+    this.factorReported = cluster
+    if (here === cluster) return
+    const message =
+      "replication_factor differs from the cluster's and is ignored; update or remove the setting"
+    this.options.log.warn(message, { here, cluster })
+  }
+
+  private setCluster(clusterId: string): void {
+    this.options.setClusterId(clusterId)
+    this.clusterId = clusterId
+  }
+
+  /**
+   * Updates the metadata if it has outdated addresses, zone or feature level for this node. This runs after every
+   * metadata change, because the local copy may have been stale at startup.
+   */
+  async announce(): Promise<void> {
+    try {
+      this.rejectOlderRelease()
+    } catch (error) {
+      this.parent.onFatal(error as Error)
+      return
+    }
+    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
+    const request = this.joinRequest()
+    if (own === undefined || this.isAnnouncing || !this.parent.mayAnnounce()) return
+    const isSame =
+      own.peerAddress === request.peerAddress &&
+      own.clientAddress === request.clientAddress &&
+      own.zone === request.zone &&
+      levelOfNode(own) === request.level
+    if (isSame) return
+    this.isAnnouncing = true
+    try {
+      await this.retry(() => this.controller.execute('META.JOIN', request))
+    } catch (error) {
+      // The node was removed while it was down, and its local metadata predates that.
+      if (hasCode(error, 'NOT_MEMBER')) this.parent.onLeft()
+      else if (!this.relaxHold(error, request)) this.parent.onFatal(error as Error)
+    } finally {
+      this.isAnnouncing = false
+    }
+  }
+
+  private async retry<Result>(work: () => Promise<Result>): Promise<Result | null> {
+    while (!this.parent.isStopping()) {
+      try {
+        return await work()
+      } catch (error) {
+        if (!isTransient(error)) throw error
+        await sleep(this.options.clock, 50)
+      }
+    }
+    return null
+  }
+
+  /** Polls for this node's removal. The node leaves the meta shard first, so it may never receive that entry. */
+  checkRemoval(address: string, heartbeat: number): void {
+    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
+    if (own?.state !== 'leaving' && heartbeat % heartbeatsBetweenRemovalChecks !== 1) return
+    callPeer(this.options.peers, address, 'cluster', {}, requestTimeoutMs).then(
+      response => {
+        if (response.hasLeft) this.parent.onLeft()
+        else this.wasMember = true
+      },
+      () => {
+        // A later heartbeat tries another node.
+      },
+    )
+  }
+}
+
+function hex(bytes: Uint8Array): string {
+  return Array.from(bytes, byte => byte.toString(16).padStart(2, '0')).join('')
+}

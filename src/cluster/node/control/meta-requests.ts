@@ -1,0 +1,166 @@
+/**
+ * Sends requests to the meta shard, across elections. An administrative call acts once, in the same way as a data command: the
+ * one entry that decides it carries a session, which stores the reply for every later copy (keyspace/sessions.ts).
+ *
+ * The session is the client's, so a retry at another node and a copy that was delayed on its way here find the same reply. For
+ * a caller without one, this node creates a session that covers its own attempts.
+ */
+import { hasCode, isErrorCode, isTransient, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import type { Random } from '../../../base/lib/prng.ts'
+import type { Settlement } from '../../../core/metadata/settlements.ts'
+import type { Pauses } from '../pauses.ts'
+import type { Session } from '../ports.ts'
+import type { Decision, MetaPlan, Once } from './ports.ts'
+
+export interface MetaRequestsOptions {
+  readonly clock: Clock
+  readonly random: Random
+  readonly pauses: Pick<Pauses, 'count'>
+  readonly timeoutMsMax: number
+  /** The cluster time in ms since 1970, or 0 while it is unknown. */
+  readonly timeMs: () => number
+  readonly metadata: () => { readonly level: number; readonly epoch: number } | null
+  /** Makes one attempt (`Controller.execute`). With `once`, it resolves with a `Decision`. */
+  readonly send: <Response>(command: string, request: unknown, once?: Once) => Promise<Response>
+}
+
+/** An attempt fails only if a conflicting change has succeeded. */
+const attemptsMax = 1_024
+const retryPauseMs = 100
+/** A leader accepts an attempt for this long, so that one which its sender has given up cannot arrive much later. */
+const validMs = 5_000
+
+export class MetaRequests {
+  private readonly options: MetaRequestsOptions
+
+  constructor(options: MetaRequestsOptions) {
+    this.options = options
+  }
+
+  /** For a read, or a write that does no harm however late it is repeated. */
+  execute<Response>(command: string, request: unknown): Promise<Response> {
+    return this.retry(() => this.options.send<Response>(command, request))
+  }
+
+  /** Repeats `work` after transient errors, until the timeout. */
+  async retry<Response>(work: () => Promise<Response>): Promise<Response> {
+    const { clock, timeoutMsMax } = this.options
+    const untilMs = clock.now() + timeoutMsMax
+    for (;;) {
+      try {
+        return await work()
+      } catch (error) {
+        if (!isTransient(error) || clock.now() > untilMs) throw error
+        await sleep(clock, retryPauseMs)
+        if (clock.now() > untilMs + retryPauseMs) throw error
+      }
+    }
+  }
+
+  /**
+   * Runs an administrative call. `plan` reads and checks, and must change nothing. If the decision `isRepeated`, another copy
+   * of the call has made it, and whatever this `plan` has read may be about something else.
+   */
+  async decide<Response>(
+    session: Session | null,
+    plan: () => MetaPlan<Response> | Promise<MetaPlan<Response>>,
+  ): Promise<Decision<Response>> {
+    const pauses = this.options.pauses.count
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      let planned: MetaPlan<Response>
+      try {
+        planned = await plan()
+      } catch (error) {
+        // The caller acts on this error, so no later copy may succeed. The error may also be due to an earlier copy's success.
+        if (session === null || !this.hasSessions || !hasCode(error) || isTransient(error)) throw error
+        return this.settle(session, { error: { code: error.code, message: error.message } }, error)
+      }
+      if (!('command' in planned)) {
+        if (session === null || !this.hasSessions) return { response: planned.response, isRepeated: false }
+        return this.settle(session, { response: planned.response })
+      }
+      const { command, request, isOutdated } = planned
+      const isGivenUp = () => session === null && this.options.pauses.count !== pauses
+      const decision = this.hasSessions
+        ? unsettled(await this.sendOnce<Response>(session ?? this.newSession(), command, request, isGivenUp))
+        : { response: await this.sendWithEpoch<Response>(command, request), isRepeated: false }
+      if (decision.isRepeated || isOutdated?.(decision.response) !== true) return decision
+    }
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'other requests keep conflicting with this one' })
+  }
+
+  /** Whether another copy of the call has decided it. For a plan that must change something after all. */
+  async isDecided(session: Session | null): Promise<boolean> {
+    if (session === null || !this.hasSessions) return false
+    return (await this.sendOnce(session, 'META.SETTLE', { isProbe: true } satisfies Settlement)).isRepeated
+  }
+
+  private get hasSessions(): boolean {
+    return (this.options.metadata()?.level ?? 1) >= featureLevels.metaSessions
+  }
+
+  /** Stores the outcome of a call that has changed nothing, unless its session already has one. */
+  private async settle<Response>(
+    session: Session,
+    outcome: Settlement,
+    error?: Error,
+  ): Promise<Decision<Response>> {
+    const decision = await this.sendOnce<Response>(session, 'META.SETTLE', outcome)
+    if (error !== undefined && !decision.isRepeated) throw error
+    return unsettled(decision)
+  }
+
+  /** Without `isGivenUp`, a node that has been paused would act for a caller that has long since repeated the call elsewhere. */
+  private sendOnce<Response>(
+    { id, sequence, ackedBelow }: Session,
+    command: string,
+    request: object,
+    isGivenUp = () => false,
+  ): Promise<Decision<Response>> {
+    const { send, timeMs } = this.options
+    const session = Buffer.from(id).toString('hex')
+    return this.retry(async () => {
+      if (isGivenUp()) return null
+      const untilMs = timeMs() === 0 ? undefined : Math.ceil(timeMs() + validMs)
+      return send<Decision<Response>>(command, request, { session, sequence, ackedBelow, untilMs })
+    }).then(decision => {
+      if (decision !== null) return decision
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'this node was paused during the call' })
+    })
+  }
+
+  /** A session with one write leaves only a receipt. */
+  private newSession(): Session {
+    const { clock, random, timeMs } = this.options
+    const id = Buffer.alloc(16)
+    id.writeUIntBE(Math.floor(timeMs() || clock.wall()), 0, 6)
+    for (const at of [6, 11]) id.writeUIntBE(random.below(2 ** 40), at, 5)
+    return { id, sequence: 1, ackedBelow: 1 }
+  }
+
+  /** Feature level 7 has no sessions in the meta shard, and uses epochs instead (metadata/late-requests.ts). */
+  private async sendWithEpoch<Response>(command: string, request: object): Promise<Response> {
+    const { level = 1, epoch = 0 } = this.options.metadata() ?? {}
+    // An earlier release would store the epoch as a part of a fence.
+    if (level < featureLevels.guardedRequests) return this.execute(command, request)
+    const requestId = this.options.random.below(2 ** 48)
+    for (let attempt = 0, seenEpoch = epoch; attempt < attemptsMax; attempt++) {
+      const response = await this.execute<Response>(command, { ...request, seenEpoch, requestId })
+      const { missedEpoch } = response as { readonly missedEpoch?: number }
+      if (missedEpoch === undefined) return response
+      seenEpoch = missedEpoch
+    }
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `other requests keep conflicting with ${command}` })
+  }
+}
+
+/** Turns the reply of META.SETTLE back into the outcome that it stands for. */
+function unsettled<Response>(decision: Decision<Response>): Decision<Response> {
+  const { settled } = (decision.response ?? {}) as { readonly settled?: Settlement }
+  if (settled === undefined) return decision
+  const { error, response } = settled
+  if (error === undefined) return { response: response as Response, isRepeated: decision.isRepeated }
+  throw new RemoteError(isErrorCode(error.code) ? error.code : 'INVALID_ARGUMENT', error.message)
+}

@@ -1,0 +1,153 @@
+/** Serves an operator's changes to the placement, and previews of them. */
+import type { RebalancePlan } from '../../../base/api/placement.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
+import {
+  checkFactor,
+  type Epoch,
+  type FactorRequest,
+  type PinsRequest,
+  type PinsResponse,
+  pinsOf,
+  rejection,
+} from '../../../core/metadata/placement.ts'
+import type { Session } from '../ports.ts'
+import { requireJoined, requireShard } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { requireMajority } from './majority.ts'
+import type { Survey } from './next-sizes.ts'
+import { pinsAfterMove } from './pins.ts'
+import { objection } from './placement-rules.ts'
+import type { ClusterChange, MetaPlan, MoveRequest } from './ports.ts'
+import { type PreviewInput, previewChange, rulesBrokenByMove } from './preview.ts'
+import type { RebalanceInput } from './rebalancer.ts'
+
+export interface PlacementChangesOptions
+  extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'metadata' | 'meta' | 'decide' | 'isSilent'>,
+    Omit<RebalanceInput, 'metadata'> {
+  readonly survey: () => Promise<Survey>
+  readonly bytesPerSecondMax: number
+}
+
+const catchUpMsMax = 2_000
+
+/** A change resolves when it is committed, and the status then shows its progress. */
+export class PlacementChanges {
+  private readonly options: PlacementChangesOptions
+
+  constructor(options: PlacementChangesOptions) {
+    this.options = options
+  }
+
+  /** Changes nothing. */
+  async preview(change: ClusterChange): Promise<RebalancePlan> {
+    await this.catchUp()
+    return previewChange(await this.measured(), change)
+  }
+
+  private async measured(): Promise<PreviewInput> {
+    const survey = await this.options.survey()
+    return { ...this.options, metadata: requireJoined(this.options.metadata()), survey }
+  }
+
+  /** `isForced` overrides the rules on disk space and zones. */
+  async setFactor(
+    { isForced = false, ...request }: FactorRequest & { isForced?: boolean },
+    session: Session | null = null,
+  ): Promise<void> {
+    const { factor, allowUnderReplicated } = request
+    checkFactor(factor)
+    let from = factor
+    const isRepeated = await this.change(session, async () => {
+      const { settings, epoch } = await this.current('changing the replication factor')
+      from = settings.replicationFactor
+      if (factor === from) return { response: { epoch } }
+      const { brokenRules } = previewChange(await this.measured(), {
+        add: [],
+        remove: [],
+        replicationFactor: factor,
+      })
+      const why = objection(brokenRules, {
+        replication_factor: allowUnderReplicated,
+        disk_space: isForced,
+        zones: isForced,
+        // New replicas can wait for a node to return.
+        ...(factor > from && { nodes_up: true }),
+      })
+      if (why !== null) throw rejection(`change the replication factor from ${from} to ${factor}`, why)
+      // A concurrent change must not turn a rise, which has fewer rules, into a lowering.
+      const allowLowering = request.allowLowering && factor < from
+      return { command: 'META.FACTOR', request: { ...request, allowLowering } }
+    })
+    if (!isRepeated && factor !== from)
+      this.options.log.info('replication factor changed', { from, to: factor })
+  }
+
+  async move(request: MoveRequest, session: Session | null = null): Promise<void> {
+    const { shard } = request
+    await this.change<PinsResponse>(session, async () => {
+      await this.current('moving a shard')
+      const input = await this.measured()
+      const after = pinsAfterMove(input, request)
+      const why = objection(rulesBrokenByMove(input, shard, request.to), {})
+      if (why !== null) throw rejection(`move shard ${shard} to ${request.to}`, why)
+      const pins: PinsRequest = { shard, before: pinsOf(input.metadata.pins ?? [], shard), after }
+      return { command: 'META.PINS', request: pins, isOutdated: ({ isApplied }) => !isApplied }
+    })
+  }
+
+  /** Null unpins all shards. */
+  async unpin(shard: number | null, session: Session | null = null): Promise<void> {
+    await this.change(session, async () => {
+      const metadata = await this.current('unpinning a shard')
+      if (shard !== null) requireShard(shard, metadata.settings.shardCount)
+      return { command: 'META.UNPIN', request: { shard } }
+    })
+  }
+
+  /** Resolves once this node's copy of the metadata has the change, with whether an earlier copy of the call has made it. */
+  private async change<Response extends Epoch>(
+    session: Session | null,
+    plan: () => Promise<MetaPlan<Response>>,
+  ): Promise<boolean> {
+    const { response, isRepeated } = await this.options.decide(session, plan)
+    await this.reach(response)
+    return isRepeated
+  }
+
+  /** Resolves when this node's status shows every change that was acknowledged before the call, through any node. */
+  async catchUp(): Promise<void> {
+    const { nodeId, metadata, meta, isSilent } = this.options
+    const voters =
+      requireJoined(metadata())
+        .shards.get(metaGroup)
+        ?.voters.map(({ node }) => node) ?? []
+    // This only fails fast. The linearizable read is the proof.
+    requireMajority(nodeId, voters, voter => !isSilent(voter))
+    // Below this level, there are no such changes, and the meta leader may not know the command.
+    if (requireJoined(metadata()).level < featureLevels.placement) return
+    if (!(await this.reach(await meta<Epoch>('META.EPOCH', {}))))
+      throw new RoundhouseError('NOT_READY', { why: 'its copy of the cluster metadata is behind' })
+  }
+
+  private async current(description: string): Promise<ClusterMetadata> {
+    const { metadata } = this.options
+    requireLevel(metadata(), description, featureLevels.placement)
+    await this.catchUp()
+    return requireJoined(metadata())
+  }
+
+  /** Returns false if the local metadata does not reach the epoch in time. */
+  private async reach({ epoch }: Epoch): Promise<boolean> {
+    const { clock, metadata } = this.options
+    const untilMs = clock.now() + catchUpMsMax
+    while ((metadata()?.epoch ?? 0) < epoch) {
+      if (clock.now() > untilMs) return false
+      await sleep(clock, 10)
+    }
+    return true
+  }
+}

@@ -1,0 +1,312 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
+import type { OpenRequest } from '../../../core/metadata/commands.ts'
+import {
+  type ClusterMetadata,
+  membersOf,
+  metaGroup,
+  namedBy,
+  type ShardRecord,
+} from '../../../core/metadata/metadata.ts'
+import type { Member } from '../../../core/raft/member.ts'
+import {
+  computePlacement,
+  type PlacementMember,
+  type ShardPlacement,
+  votersFor,
+} from '../../../core/ring/placement.ts'
+import type { Hash64 } from '../../../core/ring/ring.ts'
+import { votersAcrossZones } from '../../../core/ring/zones.ts'
+import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
+
+/**
+ * The input of the rebalancing plan. The plan is a pure function of this input, so it does not matter which node leads
+ * the meta shard. `computePlacement` computes where replicas belong, and the plan turns the difference into a few operations at a
+ * time.
+ */
+export interface RebalanceInput {
+  readonly metadata: ClusterMetadata
+  /** Whether the node is unable to send or receive data now. */
+  readonly isDown: (node: string) => boolean
+  /** Whether the node has been down for too long to wait for it. */
+  readonly isLost: (node: string) => boolean
+  /** Whether the node reports a full or nearly full disk. Such a node can send replicas but not receive them. */
+  readonly isFull: (node: string) => boolean
+  readonly hash64: Hash64
+  /** The maximum number of open operations. Each one costs its nodes the I/O of a snapshot. */
+  readonly movesMax: number
+}
+
+/** A replica that remains to be created. It has no ID until its operation is open. */
+export interface Move {
+  readonly shard: number
+  readonly node: string
+  readonly replica: number | null
+}
+
+export interface RebalancePlan {
+  readonly target: Target
+  readonly operations: readonly OpenRequest[]
+  /** Includes those in progress. */
+  readonly moves: readonly Move[]
+  /** How many of those wait for a node that is down or full. */
+  readonly movesBlocked: number
+  /** Whether a move that can proceed replaces a lost replica. */
+  readonly isRebuilding: boolean
+  /** Why the remaining work cannot proceed, or null if it can. */
+  readonly blockedBy: string | null
+}
+
+/** The maximum number of replicas that one node receives at a time. */
+const receivingMax = 12
+/** The number of voters in the meta shard, unless the data shards have more. */
+const metaVotersUsual = 5
+/** The fewest voters that survive the loss of a zone. */
+const metaVotersMin = 3
+
+/**
+ * The nodes that should hold data: all members except the lost ones. Joining and leaving nodes are not included. A lost
+ * node keeps its replicas if no other node can take them, because dropping them would gain nothing.
+ */
+function holders(metadata: ClusterMetadata, isLost: (node: string) => boolean): ReadonlySet<string> {
+  const members = metadata.nodes.filter(node => node.state === 'member').map(node => node.nodeId)
+  const remaining = members.filter(node => !isLost(node))
+  const missing = Math.max(0, metadata.settings.replicationFactor - remaining.length)
+  return new Set([...remaining, ...members.filter(isLost).slice(0, missing)])
+}
+
+export function currentPlacement(metadata: ClusterMetadata): ShardPlacement[] {
+  return Array.from({ length: metadata.settings.shardCount }, (_, shard) => {
+    const record = metadata.shards.get(shard)
+    return {
+      replicas: record === undefined ? [] : membersOf(record).map(member => member.node),
+      leader: null,
+    }
+  })
+}
+
+export function placementMembers(
+  metadata: ClusterMetadata,
+  isLost: (node: string) => boolean,
+): PlacementMember[] {
+  const held = holders(metadata, isLost)
+  return metadata.nodes
+    .filter(node => node.state === 'member' || node.state === 'leaving')
+    .map(({ nodeId, zone }) => ({ nodeId, zone, weight: 1, isEligible: held.has(nodeId) }))
+}
+
+export function targetPlacement(
+  metadata: ClusterMetadata,
+  isLost: (node: string) => boolean,
+  hash64: Hash64,
+  leaders: readonly (string | null)[] = [],
+): Target {
+  const { shardCount, replicationFactor, vNodeCount } = metadata.settings
+  const members = placementMembers(metadata, isLost)
+  const today = currentPlacement(metadata).map((shard, i) => ({ ...shard, leader: leaders[i] ?? null }))
+  const { pins = [], sizes } = metadata
+  const input = { members, shardCount, replicationFactor, today, pins, hash64, vNodeCount }
+  return sizes === undefined ? computePlacement(input) : sizedTarget(metadata, sizes, input)
+}
+
+export function planRebalance(input: RebalanceInput): RebalancePlan {
+  const { metadata, isDown, isLost, isFull, hash64, movesMax } = input
+  /** Why the node cannot receive a replica now, or null if it can. */
+  const blockerOf = (node: string) =>
+    isDown(node) ? 'which is down' : isFull(node) ? 'whose disk is full or nearly full' : null
+  const held = holders(metadata, isLost)
+  const hasLost = (shard: number) =>
+    hasLostReplica(metadata.shards.get(shard), node => isDown(node) && !held.has(node))
+  // Repair must not wait for a pinned node that cannot receive its replica.
+  const pins = (metadata.pins ?? []).filter(
+    ({ shard, nodeId }) =>
+      blockerOf(nodeId) === null ||
+      !hasLost(shard) ||
+      membersOf(metadata.shards.get(shard)!).some(({ node }) => node === nodeId),
+  )
+  const target = targetPlacement({ ...metadata, pins }, isLost, hash64)
+  const operations: OpenRequest[] = []
+  const meta = planMeta(metadata, held, isDown)
+  if (meta !== null) operations.push(meta)
+  const receiving = new Map<string, number>()
+  let open = 0
+  const moves: Move[] = []
+  const blocked: string[] = []
+  const waitingForSpace: string[] = []
+  for (const [group, record] of metadata.shards) {
+    if (group === metaGroup || record.operation === null) continue
+    open++
+    const known = new Set(membersOf(record).map(member => member.replica))
+    for (const member of [...record.operation.voters, ...record.operation.learners]) {
+      if (known.has(member.replica)) continue
+      moves.push({ shard: group, node: member.node, replica: member.replica })
+      receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
+      const blocker = blockerOf(member.node)
+      if (blocker !== null) blocked.push(`shard ${group} is waiting for ${member.node}, ${blocker}`)
+    }
+  }
+  const { replicationFactor } = metadata.settings
+  const voterCount = votersFor(replicationFactor, held.size)
+  const zones = new Map(metadata.nodes.map(({ nodeId, zone }) => [nodeId, zone]))
+  const space = new SpaceLeft(metadata)
+  const today = currentPlacement(metadata)
+  // Shards that have lost a replica get the free slots first, and those that must wait for space last.
+  const ranks = target.shards.map(({ replicas }, shard) => {
+    const added = replicas.filter(node => !today[shard]!.replicas.includes(node))
+    return hasLost(shard) ? 0 : space.lacking(shard, added, false) === null ? 1 : 2
+  })
+  const shards = [...ranks.keys()].sort((a, b) => ranks[a]! - ranks[b]!)
+  for (const shard of shards) {
+    const record = metadata.shards.get(shard)
+    const wanted = target.shards[shard]
+    if (record === undefined || wanted === undefined) continue
+    const complete = difference(shard, record, wanted, voterCount, zones)
+    const current = record.operation
+    if (current === null && complete !== null) {
+      for (const { node } of addedBy(complete, record)) {
+        moves.push({ shard, node, replica: null })
+        const blocker = blockerOf(node)
+        if (blocker !== null) blocked.push(`shard ${shard} must move to ${node}, ${blocker}`)
+      }
+    }
+    const interim = interimNodes(record, wanted.replicas, node => blockerOf(node) === null)
+    const request =
+      interim === null
+        ? complete
+        : difference(
+            shard,
+            record,
+            { ...wanted, replicas: interim },
+            votersFor(replicationFactor, interim.length),
+            zones,
+          )
+    if (request === null) continue
+    const added = addedBy(request, record)
+    if (added.some(member => blockerOf(member.node) !== null)) continue
+    // A shard has one open operation at a time. A new target waits for it to close, unless it is stuck on a dead node
+    // or an unfit replica.
+    const isStuck = (member: Member) => isDown(member.node) || record.unfit.includes(member.replica)
+    if (current !== null && ![...current.voters, ...current.learners].some(isStuck)) continue
+    // Replacing an operation does not increase the number of open ones.
+    if (metadata.isPaused || (current === null && open >= movesMax)) continue
+    if (added.some(member => (receiving.get(member.node) ?? 0) >= receivingMax)) continue
+    const receivers = added.map(({ node }) => node)
+    const isRepair = hasLost(shard) || membersOf(record).length < wanted.replicas.length
+    const lacking = space.lacking(shard, receivers, isRepair)
+    if (current === null && lacking !== null) {
+      waitingForSpace.push(`shard ${shard} must move to ${lacking}, whose disk has no space for it`)
+      continue
+    }
+    space.take(shard, receivers)
+    for (const member of added) receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
+    if (current === null) open++
+    operations.push(request)
+  }
+  // Moves in progress may still free the space.
+  if (open === 0) blocked.push(...waitingForSpace)
+  return {
+    target,
+    operations,
+    moves,
+    movesBlocked: blocked.length,
+    isRebuilding: moves.some(({ shard, node }) => hasLost(shard) && blockerOf(node) === null),
+    blockedBy: blocked[0] ?? null,
+  }
+}
+
+function hasLostReplica(record: ShardRecord | undefined, isGone: (node: string) => boolean): boolean {
+  if (record === undefined) return false
+  return membersOf(record).some(({ node, replica }) => record.unfit.includes(replica) || isGone(node))
+}
+
+/** The receivers of a request. A replica that only a replaced operation names may still be empty. */
+function addedBy({ voters, learners }: OpenRequest, record: ShardRecord): OpenRequest['voters'] {
+  const present = namedBy({ ...record, former: [] })
+  return [...voters, ...learners].filter(({ replica }) => !present.some(each => each.replica === replica))
+}
+
+/**
+ * A shard that lacks replicas must not wait for all of its new nodes before it gets another copy. Returns its present nodes and
+ * the new ones that can receive, or null if the shard can simply move to `wanted` or gains nothing.
+ */
+function interimNodes(
+  record: ShardRecord,
+  wanted: readonly string[],
+  canReceive: (node: string) => boolean,
+): string[] | null {
+  const fit = membersOf(record).filter(({ replica }) => !record.unfit.includes(replica))
+  const present = [...new Set(fit.map(({ node }) => node))]
+  const missing = wanted.filter(node => !present.includes(node))
+  const usable = missing.filter(canReceive)
+  if (present.length >= wanted.length || usable.length === 0 || usable.length === missing.length) return null
+  return [...present, ...usable]
+}
+
+/** The operation that moves a shard to its target, or null if none is needed. */
+function difference(
+  shard: number,
+  record: ShardRecord,
+  wanted: ShardPlacement,
+  voterCount: number,
+  zones: ReadonlyMap<string, string>,
+): OpenRequest | null {
+  // A node keeps its replica as long as the record names it. A second one would hide it, even while it leads.
+  const byNode = new Map<string, Member>()
+  for (const member of namedBy(record)) {
+    if (!byNode.has(member.node) && !record.unfit.includes(member.replica)) byNode.set(member.node, member)
+  }
+  const votes = new Set(record.voters.map(member => member.node))
+  // A pinned leader must vote. After it, existing voters are preferred, because a promotion costs a joint change.
+  const claimOf = (node: string) =>
+    wanted.isLeaderPinned && node === wanted.leader ? 2 : Number(votes.has(node))
+  const nodes = [...wanted.replicas].sort((a, b) => claimOf(b) - claimOf(a))
+  const named = (node: string) => ({ node, replica: byNode.get(node)?.replica ?? null })
+  const chosen =
+    votersAcrossZones(nodes, node => zones.get(node) ?? '', voterCount) ?? nodes.slice(0, voterCount)
+  const voters = chosen.map(named)
+  const learners = nodes.filter(node => !chosen.includes(node)).map(named)
+  // Compare with the outcome of the open operation. Returning to the previous members also takes an operation.
+  const next = record.operation ?? record
+  if (isSame(voters, next.voters) && isSame(learners, next.learners)) return null
+  return { group: shard, replaces: record.operation?.id ?? 0, voters, learners }
+}
+
+function isSame(wanted: OpenRequest['voters'], now: readonly Member[]): boolean {
+  if (wanted.length !== now.length) return false
+  const ids = new Set(now.map(member => member.replica))
+  return wanted.every(member => member.replica !== null && ids.has(member.replica))
+}
+
+/** Plans the meta shard. Every node has a replica of it, and five of them vote, or seven at that replication factor. */
+function planMeta(
+  metadata: ClusterMetadata,
+  held: ReadonlySet<string>,
+  isDown: (node: string) => boolean,
+): OpenRequest | null {
+  const record = metadata.shards.get(metaGroup)
+  if (record === undefined) return null
+  const nodes = metadata.nodes.filter(node => node.state !== 'left')
+  const mayVote = nodes.filter(node => held.has(node.nodeId))
+  // Earlier releases always choose five, and would undo the change whenever they lead.
+  const factor = metadata.level < featureLevels.placement ? 1 : metadata.settings.replicationFactor
+  const voterCount = votersFor(Math.max(metaVotersUsual, factor), mayVote.length)
+  const votes = new Set(record.voters.map(member => member.node))
+  const ranked = [...mayVote].sort(
+    (a, b) =>
+      Number(votes.has(b.nodeId)) - Number(votes.has(a.nodeId)) ||
+      Number(isDown(a.nodeId)) - Number(isDown(b.nodeId)),
+  )
+  // Promoting a node that is down would stall the operation until that node returns.
+  const available = ranked.filter(({ nodeId }) => votes.has(nodeId) || !isDown(nodeId))
+  const spread = (count: number) => votersAcrossZones(available, node => node.zone, count)
+  // Three voters in three zones are safer than five of which one zone holds three.
+  const elected =
+    spread(voterCount) ?? spread(metaVotersUsual) ?? spread(metaVotersMin) ?? ranked.slice(0, voterCount)
+  const chosen = new Set(elected.map(node => node.nodeId))
+  const named = nodes.map(node => ({ node: node.nodeId, replica: node.metaReplica }))
+  const voters = named.filter(member => chosen.has(member.node))
+  const learners = named.filter(member => !chosen.has(member.node))
+  const { operation } = record
+  const next = operation ?? record
+  if (isSame(voters, next.voters) && isSame(learners, next.learners)) return null
+  return { group: metaGroup, replaces: operation?.id ?? 0, voters, learners }
+}

@@ -1,0 +1,114 @@
+/**
+ * Counts the followers that have all acknowledged writes, for Redis's WAIT. Each shard has its own followers, so the result
+ * is that of the shard with the fewest.
+ */
+import { hasCode } from '../../../base/errors.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { callPeer, type ShardProgress } from '../peer-methods.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { ReplicationService } from './ports.ts'
+
+export interface ReplicationOptions extends NodeContext {
+  readonly execute: (call: Call) => Promise<CallResult>
+}
+
+const reportMsMax = 1_000
+const pollMs = { min: 2, max: 100 }
+
+interface ShardCount {
+  /** The index that followers must reach. The first report fixes it, so that later writes do not prolong the wait. */
+  index: number | null
+  followers: number
+}
+
+export class Replication implements ReplicationService {
+  private readonly options: ReplicationOptions
+
+  constructor(options: ReplicationOptions) {
+    this.options = options
+  }
+
+  async wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number> {
+    const { clock, shardCount } = this.options
+    const deadline = clock.now() + timeoutMs
+    const counts = Array.from(
+      { length: requireJoined(shardCount()) },
+      (): ShardCount => ({ index: null, followers: 0 }),
+    )
+    for (let round = 0; ; round++) {
+      // The first round always gets its full time: without it there is nothing to report.
+      const leftMs = round === 0 ? reportMsMax : Math.max(pollMs.max, deadline - clock.now())
+      await this.poll(
+        counts,
+        round === 0 ? Number.POSITIVE_INFINITY : wanted,
+        Math.min(reportMsMax, Math.ceil(leftMs)),
+      )
+      const followers = Math.min(...counts.map(each => each.followers))
+      if (followers >= wanted || clock.now() >= deadline) return followers
+      await sleep(clock, Math.min(pollMs.max, pollMs.min * 2 ** round, deadline - clock.now()))
+      if (signal.aborted) return followers
+    }
+  }
+
+  /** Queries the leaders of the shards that have fewer than `wanted` followers so far. */
+  private async poll(counts: readonly ShardCount[], wanted: number, timeoutMs: number): Promise<void> {
+    const { leaderOf, metadata } = this.options
+    const byLeader = new Map<string, number[]>()
+    for (const [shard, { followers }] of counts.entries()) {
+      const leader = followers < wanted ? leaderOf(shard) : null
+      if (leader !== null) byLeader.set(leader, [...(byLeader.get(leader) ?? []), shard])
+    }
+    const query = async ([leader, shards]: [string, number[]]) => {
+      try {
+        for (const { shard, index, matches } of await this.reportOf(leader, shards, timeoutMs)) {
+          const count = counts[shard]!
+          const target = count.index ?? index
+          count.index = target
+          count.followers = Math.max(count.followers, matches.filter(match => match >= target).length)
+        }
+      } catch (error) {
+        // A leader that cannot be reached confirms nothing. One that runs an earlier release cannot report, but it
+        // acknowledges a write only when a majority has it.
+        if (!hasCode(error, 'UNKNOWN_COMMAND')) return
+        for (const shard of shards)
+          counts[shard]!.followers = Math.floor((metadata()?.shards.get(shard)?.voters.length ?? 0) / 2)
+      }
+    }
+    await Promise.all([...byLeader].map(query))
+  }
+
+  private async reportOf(
+    node: string,
+    shards: readonly number[],
+    timeoutMs: number,
+  ): Promise<readonly ShardProgress[]> {
+    const { nodeId, peers, addressOf } = this.options
+    if (node === nodeId) return this.report(shards, timeoutMs)
+    const address = addressOf(node)
+    return address === null ? [] : callPeer(peers, address, 'replication', { shards }, timeoutMs)
+  }
+
+  /** Reports on those of the shards that this node leads. */
+  async report(
+    shards: readonly number[],
+    timeoutMs: number = reportMsMax,
+  ): Promise<readonly ShardProgress[]> {
+    const { host, execute } = this.options
+    const reports = await Promise.allSettled(
+      shards.map(async (shard): Promise<ShardProgress[]> => {
+        const replica = host.group(shard)
+        if (replica?.isLeader !== true) return []
+        // A linearizable read proves that this replica still leads and has applied every acknowledged write.
+        await execute({ ...plainCall('DBSIZE', [], timeoutMs), shard, forward: false, hops: 1 })
+        const matches = replica.configuration.members
+          // A follower that has gone silent does not count, even if it had everything.
+          .filter(({ replica: id }) => id !== replica.id && replica.isCaughtUp(id, Number.POSITIVE_INFINITY))
+          .map(({ replica: id }) => replica.raft.progressOf(id)!.match)
+        return [{ shard, index: replica.appliedIndex, matches }]
+      }),
+    )
+    return reports.flatMap(report => (report.status === 'fulfilled' ? report.value : []))
+  }
+}

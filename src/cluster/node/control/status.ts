@@ -1,0 +1,377 @@
+import { slotsOfShard } from '../../../base/api/slot.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import type { Detector } from '../../../core/gossip/detector.ts'
+import { isGone, type MemberRecord, type MoveProgress, type ReplicaLag } from '../../../core/gossip/member.ts'
+import { awaitsRestore } from '../../../core/metadata/backups.ts'
+import { levelOfNode } from '../../../core/metadata/feature-level.ts'
+import {
+  type ClusterMetadata,
+  membersOf,
+  metaGroup,
+  type NodeRecord,
+  type ShardRecord,
+  storeExpected,
+} from '../../../core/metadata/metadata.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
+import { type BackupDuty, backupDutyOf } from '../backup/duty.ts'
+import type { ClusterClock } from './cluster-clock.ts'
+import type { Controller } from './controller.ts'
+import type { MovePace } from './move-pace.ts'
+import { pinStatus } from './pins.ts'
+import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from './ports.ts'
+
+/** Releases before 0.5 gossip no version, and drop it from the records that they relay. */
+const releaseOfLevel: Readonly<Record<number, string>> = { 2: '0.2', 3: '0.3', 4: '0.4', 5: '0.5' }
+
+/** Missed heartbeats after which a voter without a leader considers another node unreachable. */
+const silentHeartbeatsMax = 3
+/** Heartbeats of a stopped node that gossip may still deliver through other nodes. */
+const lateHeartbeatsMax = 3
+/** The limit of the fields that carry durations. */
+const uint32Max = 2 ** 32 - 1
+
+/** The cluster as this node sees it. Sources, in order of precedence: local replicas, gossip, cluster metadata. */
+export class ClusterView {
+  private readonly host: Host
+  private readonly controller: Controller
+  private readonly detector: Detector
+  private readonly clock: Clock
+  private readonly clusterClock: ClusterClock
+  private readonly pace: MovePace
+  /** For each group without a known leader, when that was first observed. */
+  private readonly leaderlessSince = new Map<number, number>()
+  /** For each node that refused a connection, its gossip record at that time. */
+  private readonly refused = new Map<string, MemberRecord>()
+  /** The starting point of the rebalancing in progress. */
+  private run: { readonly startedMs: number; readonly doneBefore: number; readonly epoch: number } | null =
+    null
+
+  constructor(
+    host: Host,
+    controller: Controller,
+    detector: Detector,
+    clock: Clock,
+    clusterClock: ClusterClock,
+    pace: MovePace,
+  ) {
+    this.host = host
+    this.controller = controller
+    this.detector = detector
+    this.clock = clock
+    this.clusterClock = clusterClock
+    this.pace = pace
+  }
+
+  /** Called once per heartbeat, so that the status can tell an election from an outage. */
+  checkLeaders(): void {
+    for (const group of this.controller.metadata?.shards.keys() ?? []) this.usableLeaderOf(group)
+    for (const node of this.refused.keys()) if (!this.isUnreachable(node)) this.refused.delete(node)
+  }
+
+  noteRefused(node: string): void {
+    const member = this.detector.view.member(node)
+    if (member !== undefined) this.refused.set(node, member)
+  }
+
+  /** Whether the node refused a connection and has shown no sign of life since. */
+  private isUnreachable(node: string): boolean {
+    const before = this.refused.get(node)
+    const member = this.detector.view.member(node)
+    if (before === undefined || member === undefined) return false
+    return (
+      member.incarnation === before.incarnation && member.heartbeat <= before.heartbeat + lateHeartbeatsMax
+    )
+  }
+
+  /** The leader of a group whose quorum is reachable. Also records since when there has been none. */
+  private usableLeaderOf(group: number): ReturnType<ClusterView['leaderOf']> {
+    const leader = this.hasQuorum(group) ? this.leaderOf(group) : null
+    if (leader !== null) this.leaderlessSince.delete(group)
+    else if (!this.leaderlessSince.has(group)) this.leaderlessSince.set(group, this.clock.now())
+    return leader
+  }
+
+  /** The leader of a group and its term, as far as this node knows. */
+  leaderOf(group: number): { readonly nodeId: string; readonly term: number } | null {
+    const replica = this.host.group(group)
+    const hint = this.detector.view.leaderHint(group)
+    if (replica === undefined || replica.halted !== null) return hint
+    const nodeId = replica.leaderNode
+    const own = nodeId === null ? null : { nodeId, term: replica.raft.term }
+    // A hint with a later term reports an election that this replica has not seen yet.
+    return hint !== null && hint.term > (own?.term ?? replica.raft.term) ? hint : own
+  }
+
+  /** Other nodes that may lead `shard`, most likely first. */
+  candidates(shard: number): string[] {
+    const self = this.detector.view.self.nodeId
+    const leader = this.leaderOf(shard)?.nodeId
+    const record = this.controller.metadata?.shards.get(shard)
+    const nodes = leader === undefined || leader === self ? [] : [leader]
+    for (const voters of [record?.voters, record?.operation?.voters])
+      for (const { node } of voters ?? []) if (node !== self && !nodes.includes(node)) nodes.push(node)
+    return nodes
+  }
+
+  /**
+   * Whether this node can reach a majority of a group's voters. A voter without a leader has already waited for an election
+   * timeout, so a short silence of the others is conclusive. Otherwise the gossip timeout applies.
+   */
+  hasQuorum(group: number): boolean {
+    const replica = this.host.group(group)
+    const isVoter = replica?.halted === null && replica.configuration.confState.voters.includes(replica.id)
+    if (isVoter && replica.leaderNode !== null) return true
+    const voters = this.votersOf(group)
+    const heartbeats = isVoter ? silentHeartbeatsMax : Number.POSITIVE_INFINITY
+    const responsive = voters.filter(node => this.detector.isResponsive(node, heartbeats))
+    return voters.length === 0 || responsive.length > voters.length / 2
+  }
+
+  /** Whether this node can reach a quorum of any shard, including the meta shard. */
+  hasAnyQuorum(): boolean {
+    const groups = this.controller.metadata?.shards.keys() ?? []
+    return this.hasQuorum(metaGroup) || [...groups].some(group => this.hasQuorum(group))
+  }
+
+  status(): Omit<ClusterStatus, 'timeMs' | 'archives'> {
+    const { metadata } = this.controller
+    const shardCount = metadata?.settings.shardCount ?? 0
+    const shards = Array.from({ length: shardCount }, (_, shard) => this.shardStatus(shard, metadata))
+    const meta = this.shardStatus(metaGroup, metadata)
+    return {
+      clusterId: metadata?.clusterId ?? '',
+      epoch: metadata?.epoch ?? 0,
+      level: metadata?.level ?? 0,
+      shardCount,
+      replicationFactor: metadata?.settings.replicationFactor ?? 0,
+      nodes: this.nodes(metadata, shards),
+      shards,
+      meta,
+      lagging: this.lagging(shard => (shard === metaGroup ? meta : shards[shard])),
+      rebalance: this.rebalance(),
+      pins: (metadata?.pins ?? []).map(pin =>
+        pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
+      ),
+      isRestoring: metadata?.restore?.holdsClients === true,
+      awaitsRestore: awaitsRestore(metadata),
+      backups: metadata?.backups ?? [],
+    }
+  }
+
+  backupDuty(metadata: ClusterMetadata): BackupDuty {
+    const members = metadata.nodes
+      .filter(({ state }) => state !== 'left')
+      .map(({ nodeId }) => this.detector.view.member(nodeId))
+      // This node has not heard of a member whose record is still the one that it was registered with.
+      .map(member => (member?.incarnation === 0 ? undefined : member))
+    return backupDutyOf({ metadata, members, metaLeader: this.leaderOf(metaGroup)?.nodeId ?? null })
+  }
+
+  /** Reports by former leaders and on former members are outdated, and a node that is down cannot withdraw its own. */
+  private lagging(statusOf: (shard: number) => ShardStatus | undefined): ReplicaLag[] {
+    const { view } = this.detector
+    const lagging = view.records().flatMap(({ nodeId, lags = [] }) =>
+      (nodeId === view.self.nodeId ? this.host.catchUp.lags : lags).filter(({ shard, node }) => {
+        const { leader = null, voters = [], learners = [] } = statusOf(shard) ?? {}
+        return leader === nodeId && (voters.includes(node) || learners.includes(node))
+      }),
+    )
+    return lagging.sort((a, b) => a.shard - b.shard)
+  }
+
+  /** Whether the group's leader has reported that this node's snapshot must not be paced. */
+  isHurried(group: number): boolean {
+    const { view } = this.detector
+    const { lags = [] } = view.member(this.leaderOf(group)?.nodeId ?? '') ?? {}
+    return lags.some(
+      ({ shard, node, isHurried }) => isHurried && shard === group && node === view.self.nodeId,
+    )
+  }
+
+  /** The local replica's configuration, or null if there is none or the cluster metadata is newer. */
+  private configurationOf(group: number): Configuration | null {
+    const configuration = this.host.group(group)?.configuration
+    const index = this.controller.metadata?.shards.get(group)?.index ?? 0
+    return configuration !== undefined && configuration.index > 0 && configuration.index >= index
+      ? configuration
+      : null
+  }
+
+  private votersOf(group: number): readonly string[] {
+    const configuration = this.configurationOf(group)
+    if (configuration !== null) return nodesOf(configuration, configuration.confState.voters)
+    return this.controller.metadata?.shards.get(group)?.voters.map(member => member.node) ?? []
+  }
+
+  private shardStatus(group: number, metadata: ClusterMetadata | null): ShardStatus {
+    const replica = this.host.group(group)
+    const record = metadata?.shards.get(group)
+    const leader = this.usableLeaderOf(group)
+    const since = this.leaderlessSince.get(group)
+    const isMeta = group === metaGroup || metadata === null
+    const { from, to } = isMeta ? { from: 0, to: 0 } : slotsOfShard(group, metadata.settings.shardCount)
+    const configuration = this.configurationOf(group)
+    const locked =
+      leader && this.detector.view.member(leader.nodeId)?.overdueLocks?.find(({ shard }) => shard === group)
+    return {
+      shardId: group,
+      slots: [from, to],
+      term: leader?.term ?? replica?.raft.term ?? 0,
+      leader: leader?.nodeId ?? null,
+      ...(since === undefined
+        ? {}
+        : { leaderlessMs: Math.min(Math.round(this.clock.now() - since), uint32Max) }),
+      ...(locked ? { locked: { keys: locked.keys, primary: locked.primary } } : {}),
+      failuresTolerated: failuresTolerated(record, this.votersOf(group)),
+      voters: this.votersOf(group),
+      learners:
+        configuration === null
+          ? (record?.learners.map(member => member.node) ?? [])
+          : nodesOf(configuration, configuration.confState.learners),
+      applied: replica?.appliedIndex ?? 0,
+    }
+  }
+
+  private nodes(metadata: ClusterMetadata | null, shards: readonly ShardStatus[]): NodeStatus[] {
+    const registered = metadata?.nodes.filter(node => node.state !== 'left') ?? []
+    const mismatches = metadata && this.backupDuty(metadata).mismatches
+    return registered.map(node => {
+      const { nodeId, storeId, state } = node
+      const member = this.detector.view.member(nodeId)
+      // Gossip reports a new address sooner than the cluster metadata, which needs a quorum.
+      const { peerAddress, clientAddress, zone } = member ?? node
+      const responsive = member?.state ?? 'joining'
+      const seen = storeId === storeExpected ? 'dead' : responsive
+      const replicas = [...(metadata?.shards ?? [])].filter(
+        ([group, record]) => group !== metaGroup && membersOf(record).some(member => member.node === nodeId),
+      ).length
+      // Without a record in gossip, the registered level may be that of `feature_level_max`.
+      const version = member && (member.version ?? releaseOfLevel[member.releaseLevel ?? levelOfNode(node)])
+      return {
+        nodeId,
+        address: peerAddress,
+        clientAddress,
+        state: state === 'joining' ? 'joining' : state === 'leaving' && seen === 'alive' ? 'leaving' : seen,
+        zone,
+        replicas,
+        leaders: shards.filter(shard => shard.leader === nodeId).length,
+        disk: member?.disk ?? 'ok',
+        silentMs: this.detector.silenceMs(nodeId),
+        redisClusterPort: member?.redisClusterPort ?? 0,
+        rules: member?.rules ?? '',
+        level: levelOfNode(node),
+        isUnreachable: state !== 'joining' && this.isUnreachable(nodeId),
+        clockAheadMs: this.clusterClock.offMs(nodeId),
+        ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
+        ...(state === 'leaving' && { leaving: true }),
+        ...(version ? { version } : {}),
+        ...(member && bytesOf(member, node)),
+        ...(member?.failedReloads ? { failedReloads: member.failedReloads } : {}),
+        ...(mismatches?.has(nodeId) && { backupMismatch: mismatches.get(nodeId)! }),
+        ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
+        ...(member?.stuckGroups?.length ? { stuck: { shardIds: [...member.stuckGroups] } } : {}),
+        ...(member?.divergedReplicas ? { divergedReplicas: member.divergedReplicas } : {}),
+        ...((member?.releaseLevel ?? 0) > levelOfNode(node) ? { releaseLevel: member!.releaseLevel! } : {}),
+      }
+    })
+  }
+
+  rebalance(): RebalanceStatus {
+    const plan = this.controller.plan()
+    const { metadata } = this.controller
+    if (plan === null || metadata === null) {
+      return { ...idle, state: 'blocked', blockedBy: 'the cluster metadata is not known yet' }
+    }
+    const isOpen = [...metadata.shards.values()].some(record => record.operation !== null)
+    const isDraining = metadata.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
+    const isMoving = plan.moves.length > 0 || isOpen || plan.operations.length > 0 || isDraining
+    const speed = metadata.isFullSpeed && { isFullSpeed: true }
+    if (!isMoving) {
+      this.run = null
+      return { ...idle, ...speed, state: metadata.isPaused ? 'paused' : 'idle' }
+    }
+    this.run ??= { startedMs: this.clock.now(), doneBefore: metadata.movesDone, epoch: metadata.epoch }
+    const movesDone = metadata.movesDone - this.run.doneBefore
+    const movesTotal = movesDone + plan.moves.length
+    const { doneBytes, leftBytes, bytesPerSecond } = this.moveProgress()
+    const seconds = (this.clock.now() - this.run.startedMs) / 1000
+    // No bytes remain while the last snapshots are installed, and leaders of release 0.5 report none.
+    const secondsLeft =
+      leftBytes > 0 && bytesPerSecond > 0
+        ? leftBytes / bytesPerSecond
+        : (seconds * plan.moves.length) / movesDone
+    const blockedBy = plan.blockedBy ?? this.senderFailure(plan.moves)
+    const limitedBy = this.pace.limit()
+    return {
+      ...speed,
+      ...(limitedBy !== null && { limitedBy }),
+      state: metadata.isPaused ? 'paused' : blockedBy !== null ? 'blocked' : 'running',
+      movesDone,
+      movesTotal,
+      movesBlocked: plan.movesBlocked,
+      bytesDone: doneBytes,
+      bytesTotal: doneBytes + leftBytes,
+      bytesPerSecond,
+      etaSeconds: Number.isFinite(secondsLeft) ? Math.min(Math.ceil(secondsLeft), uint32Max) : null,
+      blockedBy: metadata.isPaused ? 'paused by the operator' : blockedBy,
+    }
+  }
+
+  private senderFailure(moves: readonly { readonly shard: number }[]): string | null {
+    const isLeaderless = (shard: number) =>
+      this.leaderOf(shard) === null &&
+      this.clock.now() - (this.leaderlessSince.get(shard) ?? this.clock.now()) > electionMsMax
+    const stuck = moves.find(({ shard }) => isLeaderless(shard))
+    if (stuck !== undefined) return `shard ${stuck.shard} has no leader`
+    const sender = this.detector.view
+      .records()
+      .find(({ state, moves }) => moves?.unsent !== undefined && !isGone(state))
+    return sender === undefined ? null : `${sender.nodeId} cannot send ${sender.moves!.unsent}`
+  }
+
+  /** The sum of what the leaders report (move-meter.ts). */
+  private moveProgress(): MoveProgress {
+    const sum = { doneBytes: 0, leftBytes: 0, bytesPerSecond: 0 }
+    for (const { state, moves } of this.detector.view.records()) {
+      if (moves == null || isGone(state)) continue
+      sum.doneBytes += moves.doneBytes
+      sum.leftBytes += moves.leftBytes
+      sum.bytesPerSecond += moves.bytesPerSecond
+    }
+    return sum
+  }
+}
+
+/**
+ * The group's own configuration lists new voters while it is still joint, and so still needs the old ones. The record lists them
+ * only after the operation has closed. A removal shows in the configuration first, so the lower of the two counts.
+ */
+function failuresTolerated(record: ShardRecord | undefined, voters: readonly string[]): number {
+  if (record === undefined) return 0
+  const spare = (count: number) => Math.floor((count - 1) / 2)
+  const unfit = record.voters.filter(({ replica }) => record.unfit.includes(replica)).length
+  return Math.max(0, Math.min(spare(record.voters.length) - unfit, spare(voters.length)))
+}
+
+/** A shard without a leader for longer than this blocks its move. */
+const electionMsMax = 10_000
+
+const idle: RebalanceStatus = {
+  state: 'idle',
+  movesDone: 0,
+  movesTotal: 0,
+  bytesDone: 0,
+  bytesTotal: 0,
+  bytesPerSecond: 0,
+  etaSeconds: null,
+  blockedBy: null,
+}
+
+/** A member that has not been heard from has an empty load, and earlier releases leave out the records of streams. */
+function bytesOf({ load, releaseLevel }: MemberRecord, node: NodeRecord): Pick<NodeStatus, 'bytes'> {
+  const isKnown =
+    load.storedBytes + load.freeBytes > 0 && (releaseLevel ?? levelOfNode(node)) >= featureLevels.placement
+  return isKnown ? { bytes: { data: load.storedBytes, free: load.freeBytes } } : {}
+}

@@ -1,0 +1,180 @@
+/**
+ * Decides whether a node can stop without a shard losing its majority of in-sync voters (shard/catch-up/follower-lag.ts).
+ *
+ * Gossip is seconds old, and the previous node of a rolling restart has typically returned within those seconds. The check
+ * therefore queries all live nodes. It reserves nothing: two nodes that are checked at the same time can both pass.
+ */
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { nodesOf } from '../../shard/replica/configuration.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import { callPeer, type ShardSync, type SyncReport } from '../peer-methods.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { requireMajority } from './majority.ts'
+import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from './ports.ts'
+
+export interface StopCheckOptions
+  extends Pick<NodeContext, 'nodeId' | 'host' | 'peers' | 'addressOf' | 'isSilent' | 'metadata'> {
+  readonly status: () => Pick<ClusterStatus, 'nodes' | 'shards' | 'meta'>
+  /** Whether this node is shutting down. */
+  readonly isStopping: () => boolean
+}
+
+/** By node. A node of release 0.5 or earlier responds but cannot report. One that is missing did not respond. */
+export type SyncReports = ReadonlyMap<string, SyncReport | 'older_release'>
+
+const reportMsMax = 2_000
+
+export class StopCheck {
+  private readonly options: StopCheckOptions
+  /** Concurrent checks share their queries, because /readyz needs no credentials. */
+  private collecting: Promise<SyncReports> | null = null
+
+  constructor(options: StopCheckOptions) {
+    this.options = options
+  }
+
+  /** Returns the shards that need the node. It can stop if there are none. */
+  async check(node: string): Promise<StopBlocker[]> {
+    const { nodeId, status } = this.options
+    const known = status().nodes.map(each => each.nodeId)
+    if (node !== nodeId && !known.includes(node))
+      throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
+    // A node may check itself even in a minority, or no node of a broken cluster could be restarted. It knows what it follows.
+    const reports = await (node === nodeId ? this.reports() : this.reportsOfMajority())
+    return stopBlockers(node, status(), reports)
+  }
+
+  /** A node that still hears from `node`, or null if a majority agrees that it is silent. Throws NO_MAJORITY. */
+  async witnessOf(node: string): Promise<string | null> {
+    for (const [reporter, report] of await this.reportsOfMajority())
+      if (report !== 'older_release' && report.silent?.includes(node) === false) return reporter
+    return null
+  }
+
+  private async reportsOfMajority(): Promise<SyncReports> {
+    const { nodeId, status } = this.options
+    const reports = await this.reports()
+    requireMajority(nodeId, status().meta.voters, voter => reports.has(voter))
+    return reports
+  }
+
+  private reports(): Promise<SyncReports> {
+    this.collecting ??= this.collect().finally(() => {
+      this.collecting = null
+    })
+    return this.collecting
+  }
+
+  /** This node's part. */
+  report(): SyncReport {
+    const { nodeId: self, host, isStopping, isSilent, metadata } = this.options
+    const replicas = [...host.all()]
+    return {
+      led: replicas.filter(replica => replica.isLeader).map(replica => this.syncOf(replica)),
+      lags: host.catchUp.lags,
+      stale: replicas.filter(replica => !replica.isFresh).map(replica => replica.group),
+      following: replicas.filter(replica => replica.leaderNode !== null).map(replica => replica.group),
+      silent: (metadata()?.nodes ?? [])
+        .map(each => each.nodeId)
+        .filter(node => node !== self && isSilent(node)),
+      isStopping: isStopping(),
+    }
+  }
+
+  private syncOf(replica: Replica): ShardSync {
+    const { configuration, group, raft } = replica
+    const { voters, votersOutgoing } = configuration.confState
+    const isInSync = (id: number) => this.options.host.catchUp.syncOf(replica, id) === 'in_sync'
+    return {
+      shard: group,
+      term: raft.term,
+      quorums: [voters, votersOutgoing].filter(ids => ids.length > 0).map(ids => nodesOf(configuration, ids)),
+      inSync: nodesOf(configuration, [...voters, ...votersOutgoing].filter(isInSync)),
+    }
+  }
+
+  private async collect(): Promise<SyncReports> {
+    const { nodeId: self, status, peers, addressOf } = this.options
+    const reports = new Map<string, SyncReport | 'older_release'>()
+    const query = async ({ nodeId, state }: NodeStatus) => {
+      const address = nodeId === self || state === 'dead' ? null : addressOf(nodeId)
+      try {
+        if (address !== null) reports.set(nodeId, await callPeer(peers, address, 'sync', {}, reportMsMax))
+      } catch (error) {
+        if (hasCode(error, 'UNKNOWN_COMMAND')) reports.set(nodeId, 'older_release')
+      }
+    }
+    await Promise.all(status().nodes.map(query))
+    return reports.set(self, this.report())
+  }
+}
+
+export function stopBlockers(
+  node: string,
+  { nodes, shards, meta }: Pick<ClusterStatus, 'nodes' | 'shards' | 'meta'>,
+  reports: SyncReports,
+): StopBlocker[] {
+  const down = new Set(
+    nodes.filter(each => isDown(each) && !reports.has(each.nodeId)).map(each => each.nodeId),
+  )
+  // A deposed leader that is cut off still reports, but with an earlier term.
+  const led = new Map<number, { readonly sync: ShardSync; readonly report: SyncReport }>()
+  for (const report of reports.values()) {
+    if (report === 'older_release') continue
+    for (const sync of report.led)
+      if (sync.term > (led.get(sync.shard)?.sync.term ?? 0)) led.set(sync.shard, { sync, report })
+  }
+
+  const blockerOf = ({ shardId: shard, voters, leader }: ShardStatus): StopBlocker | null => {
+    const known = led.get(shard)
+    const quorums = known?.sync.quorums ?? [voters]
+    const hasMajority = (counts: (voter: string) => boolean) =>
+      quorums.every(quorum => quorum.filter(counts).length > quorum.length / 2)
+    if (!quorums.flat().includes(node)) return null
+    // A shard that has already lost its quorum gains nothing if the node keeps running. But the voters that seem to be down may
+    // only be out of this node's reach, so the node in question must confirm that it has no leader either.
+    if (!hasMajority(voter => !down.has(voter))) {
+      const own = reports.get(node)
+      if (own === 'older_release' || (own !== undefined && !own.following?.includes(shard))) return null
+      return { shard, reason: 'out_of_reach', lagging: [] }
+    }
+    if (quorums.every(quorum => quorum.length === 1)) return { shard, reason: 'only_voter', lagging: [] }
+    if (known === undefined && reports.get(leader ?? '') !== 'older_release')
+      return { shard, reason: 'no_leader', lagging: [] }
+    // A leader notices only after seconds that a follower has stopped, so each voter must also have responded here.
+    const isUp = (voter: string) => {
+      const report = reports.get(voter)
+      return report === 'older_release' || report?.isStopping === false
+    }
+    const isInSync = (voter: string) => {
+      const report = reports.get(voter)
+      // Under a leader that cannot report, a voter at least knows whether it has caught up since its start.
+      const follows =
+        known?.sync.inSync.includes(voter) ?? (report === 'older_release' || !report?.stale.includes(shard))
+      return isUp(voter) && follows
+    }
+    if (hasMajority(voter => voter !== node && isInSync(voter))) return null
+    const lagging = [...new Set(quorums.flat())]
+      .filter(voter => voter !== node && !isInSync(voter))
+      .map(
+        voter =>
+          known?.report.lags.find(lag => lag.shard === shard && lag.node === voter) ?? {
+            shard,
+            node: voter,
+            isVoter: true,
+            state: isUp(voter) ? ('log' as const) : ('absent' as const),
+            bytes: 0,
+            secondsLeft: null,
+            isHurried: false,
+            isThrottled: false,
+          },
+      )
+    // Without lagging voters, the node is the only voter of one half of a joint configuration, which ends by itself.
+    return { shard, reason: lagging.length === 0 ? 'changing_voters' : 'not_in_sync', lagging }
+  }
+  return [...shards, meta].flatMap(shard => blockerOf(shard) ?? [])
+}
+
+function isDown({ state, isUnreachable }: NodeStatus): boolean {
+  return state === 'dead' || state === 'suspect' || isUnreachable === true
+}

@@ -1,0 +1,39 @@
+/**
+ * Tracks whether an orchestrator is waiting to stop this node, as the Helm chart's preStop hook does while the node is
+ * needed for a quorum. If it waits for every running node, the whole cluster is being stopped, and waiting protects no client.
+ */
+import type { Clock } from '../../../base/lib/clock.ts'
+import { callPeer } from '../peer-methods.ts'
+import type { OtherNodes } from '../ports.ts'
+
+export interface TerminationOptions extends OtherNodes {
+  readonly clock: Clock
+}
+
+/** The hook calls every second, and stops the node five seconds after its last call. */
+const leaseMs = 10_000
+const peerTimeoutMs = 2_000
+
+export class Termination {
+  private readonly options: TerminationOptions
+  private untilMs = Number.NEGATIVE_INFINITY
+
+  constructor(options: TerminationOptions) {
+    this.options = options
+  }
+
+  get isPending(): boolean {
+    return this.options.clock.now() < this.untilMs
+  }
+
+  /** Notes that this node is about to be stopped, and returns whether all other live nodes are too. */
+  async announce(): Promise<boolean> {
+    const { clock, peers, others } = this.options
+    this.untilMs = clock.now() + leaseMs
+    // A node that does not respond, or has an earlier release, may still be serving clients.
+    const responses = await Promise.all(
+      others().map(address => callPeer(peers, address, 'termination', {}, peerTimeoutMs).catch(() => null)),
+    )
+    return responses.every(response => response?.isPending === true)
+  }
+}

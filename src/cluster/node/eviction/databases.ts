@@ -1,0 +1,146 @@
+/** The administration of databases: lists them and changes their limits. */
+import { type DatabaseLimit, databaseCount, noLimit, shardOfDatabase } from '../../../base/api/databases.ts'
+import { isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import type { Command, Reply } from '../../../core/commands/command.ts'
+import { type ShardUsage, sampleSize, usage } from '../../../core/commands/eviction/eviction.ts'
+import { integerBytes } from '../../../core/commands/shared/integer.ts'
+import { changeDatabase, type DatabaseChange } from '../../../core/metadata/databases.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import { plainCall, type Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { ShardCalls } from '../routing/shard-calls.ts'
+import type { Evictor } from './evictor.ts'
+import type { DatabaseStatus, DatabaseUsage } from './ports.ts'
+
+export interface DatabasesOptions
+  extends Pick<NodeContext, 'clock' | 'metadata' | 'shardCount' | 'decide' | 'timeoutMsMax'> {
+  readonly shards: Pick<ShardCalls, 'run'>
+  readonly evictor: Pick<Evictor, 'status'>
+  /** Resolves when the local metadata has every acknowledged change. */
+  readonly catchUp: () => Promise<void>
+}
+
+export interface ListedDatabase extends DatabaseUsage {
+  readonly isEstimate: boolean
+}
+
+const sampledKeys = { perDatabase: 512, perShardMin: 64 } as const
+const pollMs = 20
+
+const unmeasured = (limit: DatabaseLimit) => ({
+  ...limit,
+  keys: 0,
+  bytes: 0,
+  evictedKeys: 0,
+  isEstimate: false,
+})
+
+export class Databases {
+  private readonly options: DatabasesOptions
+
+  constructor(options: DatabasesOptions) {
+    this.options = options
+  }
+
+  /** What this node knows without a call. */
+  status(): DatabaseStatus[] {
+    return this.options.evictor.status()
+  }
+
+  /** The limits that were ever changed. */
+  async limits(): Promise<readonly DatabaseLimit[]> {
+    await this.options.catchUp()
+    return this.options.metadata()!.databases ?? []
+  }
+
+  /** Returns database 0, and the others that have keys or whose limit was ever changed. */
+  async list(isLimitsOnly = false): Promise<ListedDatabase[]> {
+    const limits = await this.limits()
+    requireLevel(this.options.metadata(), 'listing the databases', featureLevels.databaseLimits)
+    if (isLimitsOnly) return limits.map(unmeasured)
+    const all = await Promise.all(
+      Array.from({ length: databaseCount }, (_, number) =>
+        this.measure(limits.find(({ database }) => database === number) ?? noLimit(number)),
+      ),
+    )
+    return all.filter(({ database, keys, revision }) => database === 0 || keys > 0 || revision > 0)
+  }
+
+  private async measure(limit: DatabaseLimit): Promise<ListedDatabase> {
+    const { database } = limit
+    const shards = this.shardsOf(database)
+    const samples = integerBytes(Math.max(sampledKeys.perShardMin, sampledKeys.perDatabase / shards.length))
+    const total = unmeasured(limit)
+    await Promise.all(
+      shards.map(async shard => {
+        const { keys, bytes, evictedKeys } = await this.usageIn(database, shard)
+        const sampled = bytes === null ? await this.read(database, shard, sampleSize, [samples]) : null
+        total.keys += keys
+        total.evictedKeys += evictedKeys
+        total.bytes += sampled?.kind === 'count' ? Number(sampled.count) : bytes!
+        total.isEstimate ||= bytes === null
+      }),
+    )
+    return total
+  }
+
+  /** Resolves when no shard can evict under an earlier limit anymore. */
+  async change(request: DatabaseChange, session: Session | null = null): Promise<DatabaseLimit> {
+    const { metadata, decide, clock, timeoutMsMax, catchUp } = this.options
+    await catchUp()
+    requireLevel(metadata(), 'a limit for a database', featureLevels.databaseLimits)
+    const { response: limit } = await decide<DatabaseLimit>(session, () => ({
+      command: changeDatabase.name,
+      request,
+    }))
+    const untilMs = clock.now() + timeoutMsMax
+    await Promise.all(
+      this.shardsOf(limit.database).map(async shard => {
+        while (!(await this.hasAdopted(shard, limit))) {
+          if (clock.now() >= untilMs)
+            throw new RoundhouseError('OUTCOME_UNKNOWN', {
+              why: `the change is recorded, but shard ${shard} has not confirmed it`,
+              advice: 'that shard may still follow the previous limit, so repeat the change',
+            })
+          await sleep(clock, pollMs)
+        }
+      }),
+    )
+    return limit
+  }
+
+  private async hasAdopted(shard: number, { database, revision }: DatabaseLimit): Promise<boolean> {
+    try {
+      return (await this.usageIn(database, shard)).limitRevision >= revision
+    } catch (error) {
+      if (!isTransient(error)) throw error
+      return false
+    }
+  }
+
+  private shardsOf(database: number): number[] {
+    const length = requireJoined(this.options.shardCount())
+    return database === 0 ? Array.from({ length }, (_, shard) => shard) : [shardOfDatabase(database, length)]
+  }
+
+  private async usageIn(database: number, shard: number): Promise<ShardUsage> {
+    const reply = await this.read(database, shard, usage, [])
+    assert(reply.kind === 'value', `a ${reply.kind} for ${usage.name}`)
+    return JSON.parse(toUtf8(reply.value)) as ShardUsage
+  }
+
+  private async read(
+    database: number,
+    shard: number,
+    command: Command,
+    args: readonly Bytes[],
+  ): Promise<Reply> {
+    const call = { ...plainCall(command.name, args, this.options.timeoutMsMax), database }
+    return (await this.options.shards.run({ shard, command, args }, call)).reply
+  }
+}

@@ -1,0 +1,162 @@
+/** Connects the databases that have a limit to the node: its metadata, replicas, calls and peers. Without one, it does nothing. */
+import { evicts, isOutsideDatabases, shardOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Command } from '../../../core/commands/command.ts'
+import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { LimitedDatabase } from './limited-database.ts'
+import { evictionLimits } from './limits.ts'
+import type { DatabaseReport, DatabaseStatus } from './ports.ts'
+import { hashOfKey, slotBytes } from './recency.ts'
+import { Reports, type ReportsOptions, visitUses } from './reports.ts'
+
+export interface EvictorOptions extends ReportsOptions, Pick<NodeContext, 'host'> {
+  readonly recencyBytesMax: number | undefined
+  readonly onFatal: (error: Error) => void
+}
+
+/** As in Redis, inspecting a key does not use it. */
+const inspections = ['EXISTS', 'TYPE', 'TTL', 'PTTL', 'EXPIRETIME', 'PEXPIRETIME', 'OBJECT', 'MEMORY']
+
+export class Evictor {
+  static readonly tickMs = 200
+  private readonly options: EvictorOptions
+  private readonly all = new Map<number, { readonly database: LimitedDatabase; readonly reports: Reports }>()
+  private readonly isUse = new Map<Command, boolean>()
+  private shardCount = 0
+  private isScheduled = false
+  private hasYielded = false
+
+  constructor(options: EvictorOptions) {
+    this.options = options
+  }
+
+  registered({ databases = [], settings }: ClusterMetadata): void {
+    const { clock, host, recencyBytesMax = evictionLimits.recencyBytesMax } = this.options
+    const changed = databases.filter(
+      each => each.revision !== this.all.get(each.database)?.database.limit.revision,
+    )
+    if (changed.length === 0) return
+    this.shardCount = settings.shardCount
+    for (const limit of changed) {
+      this.all.get(limit.database)?.database.change(limit)
+      if (this.all.has(limit.database)) continue
+      const shardCount = limit.database === 0 ? this.shardCount : 1
+      const database = new LimitedDatabase(limit, shardCount, clock, replica => host.touch(replica))
+      this.all.set(limit.database, { database, reports: new Reports(this.options, database) })
+    }
+    const slotsMax = recencyBytesMax / slotBytes / Math.max(1, databases.filter(evicts).length)
+    for (const { database } of this.all.values()) database.slotsMax = slotsMax
+    this.tick()
+  }
+
+  private hasShard(database: number, shard: number): boolean {
+    return database === 0
+      ? shard >= 0 && shard < this.shardCount
+      : shard === shardOfDatabase(database, this.shardCount)
+  }
+
+  progressed(replica: Replica): void {
+    if (this.all.size === 0 || this.options.host.group(replica.group) !== replica) return
+    for (const { database, reports } of this.all.values()) {
+      if (!this.hasShard(database.limit.database, replica.group)) continue
+      if (replica.writes.sizeLimits === null) this.attach(replica)
+      if (database.refresh(replica)) this.schedule()
+      reports.sendIfUrgent()
+    }
+  }
+
+  private attach(replica: Replica): void {
+    const { all } = this
+    const { clock } = this.options
+    replica.writes.sizeLimits = {
+      isFull: number => all.get(number)?.database.isFull === true,
+      mustWait: (number, inFlightBytes) =>
+        all.get(number)?.database.mustWait(replica, inFlightBytes) === true,
+    }
+    replica.sizes.onStored = (number, name, header) => {
+      const database = all.get(number)?.database
+      if (database !== undefined && evicts(database.limit))
+        database.shards.get(replica.group)?.noteStored(name, header, clock.now())
+    }
+  }
+
+  tick(): void {
+    if (this.all.size === 0) return
+    const { host } = this.options
+    for (const { database } of this.all.values())
+      for (const [group, shard] of database.shards) {
+        if (host.group(group) === shard.replica) shard.retryLocked()
+        else database.forget(group)
+      }
+    for (const replica of host.all()) this.progressed(replica)
+    for (const { reports } of this.all.values()) reports.tick()
+    // Expired keys and trimmed elements count until they are swept.
+    if ([...this.all.values()].some(({ database }) => database.isNearLimit)) host.sweep()
+  }
+
+  /** The increment runs at the start of a turn, so its entries precede the writes of that turn. */
+  private schedule(): void {
+    const { host, onFatal } = this.options
+    if (this.isScheduled || host.isStopped) return
+    this.isScheduled = true
+    host.background
+      .run(async () => {
+        this.isScheduled = false
+        return !host.isStopped && this.work()
+      })
+      .then(hasMore => hasMore && this.schedule(), onFatal)
+  }
+
+  private work(): boolean {
+    // Committed sweeps and evictions need the same budget, and writes wait behind them.
+    this.hasYielded = this.options.host.applier.isBehind && !this.hasYielded
+    if (this.hasYielded) return true
+    let hasMore = false
+    for (const { database, reports } of this.all.values()) {
+      if (database.work()) hasMore = true
+      reports.sendIfUrgent()
+    }
+    return hasMore
+  }
+
+  get isActive(): boolean {
+    return this.all.size > 0
+  }
+
+  /** Called by the node that a client has called, whichever replica or thread then reads the keys. */
+  noteUse(number: number, command: Command, keys: readonly Bytes[]): void {
+    const found = this.all.get(number)
+    if (found === undefined || !evicts(found.database.limit)) return
+    if (!this.isUse.has(command))
+      this.isUse.set(command, !inspections.includes(command.name) && !isOutsideDatabases(command.name))
+    if (!this.isUse.get(command)) return
+    const nowMs = this.options.clock.now()
+    for (const key of keys) {
+      const shard =
+        number === 0 ? shardOfSlot(slotOf(key), this.shardCount) : shardOfDatabase(number, this.shardCount)
+      const hash = hashOfKey(key)
+      found.database.shards.get(shard)?.use(hash, nowMs)
+      found.reports.noteUse(shard, hash)
+    }
+  }
+
+  receive({ database: number, shards, uses }: DatabaseReport): void {
+    const found = this.all.get(number)
+    if (found === undefined) return
+    const { database, reports } = found
+    const nowMs = this.options.clock.now()
+    visitUses(uses, (shard, hash) => database.shards.get(shard)?.use(hash, nowMs))
+    for (const report of shards) if (this.hasShard(number, report[0])) database.receive(report)
+    if (database.isOver) this.schedule()
+    reports.sendIfUrgent()
+  }
+
+  status(): DatabaseStatus[] {
+    return [...this.all.values()]
+      .map(({ database }) => database.status())
+      .sort((a, b) => a.database - b.database)
+  }
+}

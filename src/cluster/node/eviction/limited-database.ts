@@ -1,0 +1,279 @@
+/**
+ * One node's part in keeping a database within its limit. No shard has a quota and no node coordinates: each leader reports the
+ * size and the horizon (hand.ts) of its shards, and while their sum is above the limit, the shards with the oldest keys evict.
+ * A stale report can make eviction early or late, but the log decides which keys it may take (commands/eviction/eviction.ts).
+ *
+ * As with sweeps (shard/upkeep/sweep-debt.ts), writes pay for the work that they cause. What they add above the limit is
+ * *debt*, and writers wait while that is large. A database that is far above a lowered limit thus still accepts writes.
+ */
+import { type DatabaseLimit, evicts } from '../../../base/api/databases.ts'
+import { isError } from '../../../base/errors.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import { LimitedShard } from './limited-shard.ts'
+import { evictionLimits } from './limits.ts'
+import type { DatabaseStatus, ShardReport } from './ports.ts'
+
+/** Shares of the limit, for all nodes together. The first four add up to the most that the size should exceed it by. */
+const shares = {
+  unreported: 0.02,
+  writesInFlight: 0.05,
+  debt: 0.04,
+  credit: 0.05,
+  /** Eviction goes this far below the limit, so that its entries are not tiny. */
+  batch: 0.02,
+  victimsInFlight: 0.1,
+} as const
+/** A shard evicts if its victims are at least this old, relative to the oldest. Several nodes can then work at once. */
+const ageRatioMin = 0.7
+/** No node waits for a shard whose leader has not reported for this long. */
+const reportAgeMsMax = 1_000
+
+interface Known {
+  readonly bytes: number
+  readonly keys: number
+  readonly evictedKeys: number
+  readonly isExhausted: boolean
+  readonly horizonMs: number | null
+  readonly atMs: number
+}
+
+export class LimitedDatabase {
+  limit: DatabaseLimit
+  /** This node's replicas, by shard. */
+  readonly shards = new Map<number, LimitedShard>()
+  /** The slots of all their recency tables. */
+  slotsMax = 0
+  /** How soon the other nodes need a report. */
+  news: 'none' | 'some' | 'urgent' = 'some'
+  private readonly shardCount: number
+  private readonly clock: Clock
+  private readonly touch: (replica: Replica) => void
+  private readonly led = new Set<LimitedShard>()
+  private readonly known = new Map<number, Known>()
+  private bytes = 0
+  private exhaustedShards = 0
+  private unreportedBytes = 0
+  private debtBytes = 0
+  /** The share of further debt that a search without victims allows, so that a long run of recent keys slows writers without stopping them. */
+  private credit = 0
+  /** Whether waiting writers can expect some shard to evict. */
+  private isProgressing = true
+  private readonly waiting = new Set<Replica>()
+
+  constructor(limit: DatabaseLimit, shardCount: number, clock: Clock, touch: (replica: Replica) => void) {
+    this.limit = limit
+    this.shardCount = shardCount
+    this.clock = clock
+    this.touch = touch
+  }
+
+  change(limit: DatabaseLimit): void {
+    this.limit = limit
+    for (const shard of this.shards.values()) shard.change(limit)
+    for (const [shard, known] of this.known) this.learn(shard, { ...known, isExhausted: false })
+  }
+
+  // --- Sizes --------------------------------------------------------------------------------------------------------
+
+  get isOver(): boolean {
+    return this.limit.maxBytes > 0 && this.bytes > this.limit.maxBytes
+  }
+
+  get isNearLimit(): boolean {
+    return this.limit.maxBytes > 0 && this.bytes > (1 - shares.victimsInFlight) * this.limit.maxBytes
+  }
+
+  get isFull(): boolean {
+    return this.isOver && (!evicts(this.limit) || this.exhaustedShards === this.shardCount)
+  }
+
+  /** This node's part of a share of the limit. */
+  private own(share: number): number {
+    return (share * this.limit.maxBytes * this.led.size) / this.shardCount
+  }
+
+  /** Returns whether `work` has something to do. */
+  refresh(replica: Replica): boolean {
+    const atMs = this.clock.now()
+    let shard = this.shards.get(replica.group)
+    if (shard?.replica !== replica) {
+      this.forget(replica.group)
+      shard = new LimitedShard(replica, this.limit, atMs)
+      this.shards.set(replica.group, shard)
+    }
+    haltIfCorrupt(replica, () => shard.refresh(this.slotsMax / this.shards.size))
+    if (!shard.isLeading) {
+      this.led.delete(shard)
+      return false
+    }
+    const { bytes, keys, evictedKeys, isExhausted, needs } = shard
+    const horizonMs = shard.horizonMs(atMs)
+    const old = this.known.get(replica.group)
+    const growth = bytes - (old?.bytes ?? 0)
+    this.led.add(shard)
+    this.unreportedBytes += growth
+    const { isFull: wasFull } = this
+    this.learn(replica.group, { bytes, keys, evictedKeys, isExhausted, horizonMs, atMs })
+    const isUrgent =
+      old === undefined ||
+      Math.abs(this.unreportedBytes) > this.own(shares.unreported) ||
+      this.isFull !== wasFull ||
+      (this.isOver && horizonMs !== old?.horizonMs)
+    if (isUrgent) this.news = 'urgent'
+    else if (this.news === 'none' && (growth !== 0 || evictedKeys !== old?.evictedKeys)) this.news = 'some'
+    return this.isOver || needs !== 'nothing'
+  }
+
+  forget(group: number): void {
+    const shard = this.shards.get(group)
+    if (shard !== undefined) this.led.delete(shard)
+    this.shards.delete(group)
+  }
+
+  private learn(shard: number, known: Known): void {
+    const old = this.known.get(shard)
+    this.known.set(shard, known)
+    this.bytes += known.bytes - (old?.bytes ?? 0)
+    this.exhaustedShards += Number(known.isExhausted) - Number(old?.isExhausted ?? false)
+    // A shard without a horizon may still be counting what it had before.
+    if (old !== undefined && (old.horizonMs !== null || old.isExhausted))
+      this.debtBytes += known.bytes - old.bytes
+    this.debtBytes = Math.max(0, Math.min(this.debtBytes, this.bytes - this.limit.maxBytes))
+    this.resumeWriters()
+  }
+
+  noteReported(): void {
+    this.news = 'none'
+    this.unreportedBytes = 0
+  }
+
+  report(): ShardReport[] {
+    const nowMs = this.clock.now()
+    return [...this.led].map(({ replica: { group } }) => {
+      const { bytes, keys, evictedKeys, isExhausted, horizonMs } = this.known.get(group)!
+      const ageMs = horizonMs === null ? -1 : Math.max(0, Math.round(nowMs - horizonMs))
+      return [group, bytes, keys, evictedKeys, Number(isExhausted), ageMs]
+    })
+  }
+
+  receive([shard, bytes, keys, evictedKeys, exhausted, ageMs]: ShardReport): void {
+    if (this.shards.get(shard)?.isLeading) return
+    const atMs = this.clock.now()
+    // The sender has just learned of the limit, so it has dropped any earlier report.
+    if (!this.known.has(shard)) this.news = 'urgent'
+    const horizonMs = ageMs < 0 ? null : atMs - ageMs
+    this.learn(shard, { bytes, keys, evictedKeys, isExhausted: exhausted === 1, horizonMs, atMs })
+  }
+
+  status(): DatabaseStatus {
+    const sum = (field: 'keys' | 'evictedKeys') =>
+      [...this.known.values()].reduce((all, each) => all + each[field], 0)
+    const { bytes, isFull } = this
+    const isKnown = this.known.size === this.shardCount
+    return { ...this.limit, bytes, isFull, isKnown, keys: sum('keys'), evictedKeys: sum('evictedKeys') }
+  }
+
+  // --- Backpressure -------------------------------------------------------------------------------------------------
+
+  private get isInDebt(): boolean {
+    return (
+      this.debtBytes > shares.debt * this.limit.maxBytes + this.credit * this.limit.maxBytes &&
+      this.isOver &&
+      this.isProgressing &&
+      !this.isFull
+    )
+  }
+
+  /** See `SizeLimits.mustWait`. */
+  mustWait(replica: Replica, inFlightBytes: number): boolean {
+    const { maxBytes } = this.limit
+    if (maxBytes === 0 || this.isFull) return false
+    if (this.isInDebt) {
+      this.waiting.add(replica)
+      return true
+    }
+    if (inFlightBytes <= evictionLimits.windowBytesMin) return false
+    // The size shows a write only when it is applied.
+    const windowBytes = Math.max(shares.writesInFlight * maxBytes, (maxBytes - this.bytes) / 2)
+    const share = (this.known.get(replica.group)?.bytes ?? 0) / Math.max(maxBytes, this.bytes)
+    return inFlightBytes > windowBytes * Math.max(share, 1 / this.shardCount)
+  }
+
+  private resumeWriters(): void {
+    if (this.waiting.size === 0 || this.isInDebt) return
+    for (const replica of this.waiting) replica.writes.resume()
+    this.waiting.clear()
+  }
+
+  // --- Entries ------------------------------------------------------------------------------------------------------
+
+  /** Does one increment, and returns whether the next one need not wait for an entry or a report. */
+  work(): boolean {
+    const nowMs = this.clock.now()
+    const shards = [...this.led].filter(shard => !shard.isStalled(nowMs))
+    let counts = shards.filter(({ needs, inFlight }) => needs === 'count' && inFlight.length > 0).length
+    for (const shard of shards) {
+      const isDue =
+        shard.needs === 'limit' || (shard.needs === 'count' && counts < evictionLimits.countsInFlightMax)
+      if (!isDue || !shard.prepare(nowMs)) continue
+      counts++
+      this.touch(shard.replica)
+    }
+    if (!this.isOver || !evicts(this.limit)) return false
+    let oldestMs = Number.POSITIVE_INFINITY
+    for (const { horizonMs, atMs } of this.known.values())
+      if (horizonMs !== null && nowMs - atMs <= reportAgeMsMax) oldestMs = Math.min(oldestMs, horizonMs)
+    this.isProgressing = Number.isFinite(oldestMs)
+    this.resumeWriters()
+    return this.evict(shards, Math.max(oldestMs, nowMs - ageRatioMin * (nowMs - oldestMs)), nowMs)
+  }
+
+  private evict(shards: readonly LimitedShard[], horizonMsMax: number, nowMs: number): boolean {
+    const { evictionsInFlightMax, victimsPerEntryMax, scannedRowsMax, scannedBytesMax } = evictionLimits
+    const { maxBytes } = this.limit
+    const sum = (of: (shard: LimitedShard) => number) => shards.reduce((all, shard) => all + of(shard), 0)
+    const ownBytes = sum(shard => shard.bytes)
+    const keyBytes =
+      ownBytes /
+      Math.max(
+        1,
+        sum(shard => shard.keys),
+      )
+    const inFlightBytes = sum(shard => shard.inFlightBytes)
+    // All nodes see the same excess, so each takes only its part, and reports before it has taken much.
+    const dueBytes = ((this.bytes - maxBytes) * ownBytes) / this.bytes
+    const batchBytes = Math.min(this.own(shares.batch), victimsPerEntryMax * keyBytes)
+    let bytesLeft = 1 + Math.min(dueBytes + batchBytes, shares.victimsInFlight * ownBytes - inFlightBytes)
+    let entriesLeft = evictionsInFlightMax - sum(shard => shard.inFlight.length)
+    let spent = 0
+    const oldest = shards.filter(shard => (shard.horizonMs(nowMs) ?? Number.NaN) <= horizonMsMax)
+    for (const shard of oldest.sort((a, b) => a.horizonMs(nowMs)! - b.horizonMs(nowMs)!)) {
+      const horizonMs = shard.horizonMs(nowMs)
+      while (bytesLeft > 0 && entriesLeft > 0 && spent < 1 && shard.horizonMs(nowMs) === horizonMs) {
+        const victims = haltIfCorrupt(shard.replica, () => shard.evict(bytesLeft, nowMs))
+        if (victims === null) break
+        spent += Math.max((1 + victims.scannedRows) / scannedRowsMax, victims.scannedBytes / scannedBytesMax)
+        bytesLeft -= victims.bytes
+        const earned =
+          (shares.credit * victims.scannedRows * keyBytes - victims.bytes / 2) / Math.max(1, ownBytes)
+        this.credit = Math.max(0, Math.min(this.credit + earned, shares.credit))
+        this.refresh(shard.replica)
+        if (victims.names.length === 0) continue
+        entriesLeft--
+        this.touch(shard.replica)
+      }
+    }
+    return spent > 0 && this.isOver
+  }
+}
+
+function haltIfCorrupt<Result>(replica: Replica, read: () => Result): Result | null {
+  try {
+    return read()
+  } catch (error) {
+    if (!isError(error, 'CORRUPT')) throw error
+    replica.halt(error.message)
+    return null
+  }
+}

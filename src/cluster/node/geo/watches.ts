@@ -1,0 +1,160 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import type { ListItem } from '../../../core/commands/command.ts'
+import { type AreaCursor, readAreaCursor, writeAreaCursor } from '../../../core/commands/geo/area-cursor.ts'
+import { checkNamespace, positionText, readAreaQuery } from '../../../core/commands/geo/arguments.ts'
+import type { Area } from '../../../core/geometry/area.ts'
+import { movementsOf, readMovement } from '../../../core/keyspace/geo/movements.ts'
+import type { Change } from '../../../core/keyspace/watch/changes.ts'
+import { plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
+import type { AreaWatchOptions, GeoWatchService, OpenWatch, WatchResult } from '../watch/ports.ts'
+import type { Watches } from '../watch/watches.ts'
+
+/**
+ * Watches the geo objects of a namespace relative to an area. A change's key is the object's ID, its type is `enter`,
+ * `inside` or `exit`, and its value is the position as GEO.GET returns it.
+ *
+ * A watch can start with the existing objects. They are sent shard by shard, followed by the changes after the revision at
+ * which each was read, so no object is missed or reported twice.
+ */
+export interface GeoWatchesOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
+  /** The watches of object movements. */
+  readonly watches: Pick<Watches, 'open'>
+  readonly router: Pick<Router, 'execute'>
+}
+
+const shardsAtOnce = 16
+const pageObjects = 10_000
+
+/** A shard's objects after the ID `behind` (or from the first, if it is null) were sent as of `revision`. */
+interface Given {
+  readonly behind: string | null
+  readonly revision: number
+}
+
+export class GeoWatches implements GeoWatchService {
+  private readonly options: GeoWatchesOptions
+
+  constructor(options: GeoWatchesOptions) {
+    this.options = options
+  }
+
+  async open({ namespace, area, from, onObjects, isPrompt, signal }: AreaWatchOptions): Promise<OpenWatch> {
+    checkNamespace(namespace)
+    const query = readAreaQuery(area)
+    const { watches, clock } = this.options
+    const given = onObjects === undefined ? null : await this.deliver(namespace, area, onObjects, signal)
+    const positions = given && new Map([...given].map(([shard, [first]]) => [shard, first!.revision]))
+    const watch = await watches.open({
+      key: null,
+      prefix: fromLatin1(movementsOf(toLatin1(namespace))),
+      isSpread: true,
+      isPrompt,
+      from: positions ?? from,
+      ...(signal === undefined ? {} : { signal }),
+    })
+    return new GeoWatch(watch, query.area, given, clock)
+  }
+
+  private async deliver(
+    namespace: Bytes,
+    area: readonly Bytes[],
+    onObjects: NonNullable<AreaWatchOptions['onObjects']>,
+    signal: AbortSignal | undefined,
+  ): Promise<Map<number, readonly Given[]>> {
+    const shardCount = requireJoined(this.options.shardCount())
+    const given = new Map<number, readonly Given[]>()
+    let next = 0
+    const work = async () => {
+      while (next < shardCount && signal?.aborted !== true) {
+        const shard = next++
+        given.set(shard, await this.deliverShard(shard, [namespace, ...area], onObjects, signal))
+      }
+    }
+    await Promise.all(Array.from({ length: shardsAtOnce }, work))
+    return given
+  }
+
+  private async deliverShard(
+    shard: number,
+    args: readonly Bytes[],
+    onObjects: NonNullable<AreaWatchOptions['onObjects']>,
+    signal: AbortSignal | undefined,
+  ): Promise<readonly Given[]> {
+    const given: Given[] = []
+    const words = ['LIMIT', String(pageObjects), 'CURSOR'].map(fromLatin1)
+    for (let cursor: AreaCursor = { shard, after: null, view: 0 }; ; ) {
+      const { reply } = await this.options.router.execute({
+        ...plainCall('GEO.WITHIN', [...args, ...words, writeAreaCursor(cursor)], this.options.timeoutMsMax),
+        shard,
+        ...(signal === undefined ? {} : { signal }),
+      })
+      if (reply.kind !== 'list' || reply.cursor === undefined)
+        throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
+      const next = readAreaCursor(reply.cursor)
+      // If the revision differs from that of the previous page, the shard's leader has changed.
+      if (given.at(-1)?.revision !== next.view)
+        given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
+      if (reply.items.length > 0) await onObjects(reply.items as readonly Required<ListItem>[])
+      if (next.shard !== shard) return given
+      cursor = next
+    }
+  }
+}
+
+class GeoWatch implements OpenWatch {
+  private readonly watch: OpenWatch
+  private readonly area: Area
+  private readonly given: ReadonlyMap<number, readonly Given[]> | null
+  private readonly clock: Clock
+
+  constructor(
+    watch: OpenWatch,
+    area: Area,
+    given: ReadonlyMap<number, readonly Given[]> | null,
+    clock: Clock,
+  ) {
+    this.watch = watch
+    this.area = area
+    this.given = given
+    this.clock = clock
+  }
+
+  get cursor(): ReadonlyMap<number, number> {
+    return this.watch.cursor
+  }
+
+  async next(bytesMax: number, waitMs: number): Promise<WatchResult> {
+    const untilMs = this.clock.now() + waitMs
+    for (;;) {
+      const result = await this.watch.next(bytesMax, Math.max(0, untilMs - this.clock.now()))
+      if (result.kind === 'idle') return result
+      const changes = result.changes.flatMap(each => this.seen(result.shard, each))
+      if (changes.length > 0) return { ...result, changes }
+      if (this.clock.now() >= untilMs) return { kind: 'idle' }
+    }
+  }
+
+  close(): void {
+    this.watch.close()
+  }
+
+  /** Converts a movement to a change relative to the area. Returns nothing if both positions are outside it. */
+  private seen(shard: number, change: Change): Change[] {
+    const { id, to, from } = readMovement(change.key)
+    const was = from !== null && this.area.contains(from)
+    const is = to !== null && this.area.contains(to)
+    if ((!was && !is) || this.wasGiven(shard, id, change.index)) return []
+    const type = is ? (was ? 'inside' : 'enter') : 'exit'
+    return [{ ...change, key: id, type, value: fromLatin1(positionText((to ?? from)!)) }]
+  }
+
+  private wasGiven(shard: number, id: string, index: number): boolean {
+    const part = this.given?.get(shard)?.findLast(({ behind }) => behind === null || id > behind)
+    return part !== undefined && index <= part.revision
+  }
+}

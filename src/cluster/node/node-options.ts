@@ -1,0 +1,123 @@
+import type { Clock } from '../../base/lib/clock.ts'
+import type { Logger } from '../../base/lib/logger.ts'
+import type { Random } from '../../base/lib/prng.ts'
+import type { Release } from '../../core/commands/machine/release.ts'
+import type { BackupSettings } from '../../core/gossip/member.ts'
+import type { ClusterSettings } from '../../core/metadata/metadata.ts'
+import type { Hash64 } from '../../core/ring/ring.ts'
+import type { HostLimits } from '../shard/loop/host-options.ts'
+import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
+import type { RaftSettings } from '../shard/replica/replica-options.ts'
+import type { ClockMemory, NodeDisk, PasswordUse, QuarantineStore } from './control/ports.ts'
+import type { BacklogStore } from './event-log/ports.ts'
+import type { Peers } from './ports.ts'
+import type { ScriptThreads } from './scripts/ports.ts'
+
+/** A node's identity, settings and I/O dependencies. */
+export interface NodeOptions {
+  readonly nodeId: string
+  readonly storeId: string
+  /** Null if the data directory does not belong to a cluster yet. */
+  readonly clusterId: string | null
+  /** Incremented on every start from this directory. Gossip uses it as the incarnation number. */
+  readonly startCount: number
+  readonly peerAddress: string
+  readonly clientAddress: string
+  readonly zone: string
+  /** The version of the program, for the cluster status. */
+  readonly version?: string
+  /** The Redis Cluster port. 0 or absent if disabled. */
+  readonly redisClusterPort?: number
+  /** Digest of the current access rules. Empty or absent if there are none. */
+  readonly rules?: () => string
+  /** The kinds of credential files that have changed and could not be reloaded. */
+  readonly failedReloads?: () => readonly string[]
+  /** Absent without scheduled backups. */
+  readonly backups?: BackupSettings
+  readonly passwordUse?: () => readonly PasswordUse[]
+  /** When the first of the current TLS certificates expires, in ms since 1970. Absent without TLS. */
+  readonly certificateExpiresMs?: () => number
+  /** Addresses to contact to find a cluster. */
+  readonly seeds: readonly string[]
+  readonly isBootstrap: boolean
+  /** If this node bootstraps the cluster, clients are rejected until a restore has finished. */
+  readonly awaitsRestore?: boolean
+  /** Resolves the discovery name to the current node addresses. Rejects if there are none. */
+  readonly discoverSeeds?: () => Promise<readonly string[]>
+  /** The settings to use if this node bootstraps a cluster. A joining node adopts the cluster's. */
+  readonly cluster: ClusterSettings
+  /** The settings that the operator gave explicitly. The node does not start if the cluster's differ. */
+  readonly expected?: Partial<ClusterSettings>
+  readonly raft: RaftSettings
+  readonly hostLimits?: Partial<HostLimits>
+  /** Without it, each part uses its own default. */
+  readonly memory?: MemoryBudgets
+  readonly tickMs: number
+  readonly heartbeatIntervalMs: number
+  readonly gossipPeerCount: number
+  readonly cleanupIntervalMs: number
+  readonly messageTimeoutMs: number
+  /** 0 disables the slow log. */
+  readonly slowlogThresholdMs?: number
+  /** The most replica moves in progress at once. */
+  readonly rebalanceMovesMax: number
+  /** A node that is dead for longer counts as lost, and its replicas are moved. 0 disables this. */
+  readonly nodeDownAfterMs: number
+  /** Interval between consistency checks of a shard's replicas. With 0, they run only on request. */
+  readonly verifyIntervalMs: number
+  readonly rebalanceBytesPerSecond: number
+  /** Replicas are also balanced by size once a node holds this much. Absent: by count alone. */
+  readonly sizedBytesMin?: number
+  /** The node does not let the cluster's feature level rise above this. Absent: no limit. */
+  readonly featureLevelMax?: number
+  /** Defaults to this release. Simulations mix releases. */
+  readonly release?: Release
+
+  readonly journal: Journal
+  readonly recovered: readonly ReplicaRecovery[]
+  readonly state: StateStore
+  /** If absent, long scripts run on the main thread and cannot be killed. */
+  readonly scriptThreads?: ScriptThreads
+  readonly peers: Peers
+  readonly clock: Clock
+  readonly random: Random
+  readonly hash64: Hash64
+  readonly log: Logger
+  readonly schedule: (run: () => void) => void
+  /** Durably records which cluster this directory belongs to. */
+  readonly setClusterId: (clusterId: string) => void
+  readonly quarantine: QuarantineStore
+  /** If absent, the disk is never considered full. */
+  readonly disk?: NodeDisk
+  /** If absent, a restarted node does not know the cluster time until another node reports it. */
+  readonly clockMemory?: ClockMemory
+  /** If absent, a restart loses the events that are not in the event log yet. */
+  readonly eventBacklog?: BacklogStore
+  /** The space into which replicas can grow. If absent, the node counts as having a disk of the median size. */
+  readonly spareBytes?: () => number
+  /** Process metrics for the Stats RPC, such as CPU seconds. */
+  readonly processStats: () => Readonly<Record<string, number>>
+}
+
+/** Why a node stopped on its own. */
+export type NodeEnd =
+  /** `hadLeft` is true if the node had already been removed when it started. */
+  { readonly kind: 'left'; readonly hadLeft: boolean } | { readonly kind: 'failed'; readonly error: Error }
+
+/** Sizes that follow from the `memory` setting. server/memory-plan.ts describes them. */
+export type MemoryBudgets = Readonly<
+  Record<
+    | 'memtablesBytes'
+    | 'changesBytes'
+    | 'scanCursorsBytes'
+    | 'trackingBytes'
+    | 'recencyBytes'
+    | 'scriptBodiesBytes'
+    | 'recentWritesBytes'
+    | 'callsBytes'
+    | 'repliesBytes'
+    | 'publishedBytes'
+    | 'uncommittedBytes',
+    number
+  >
+>

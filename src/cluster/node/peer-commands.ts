@@ -1,0 +1,28 @@
+/**
+ * The calls between nodes that have binary arguments. They travel as forwarded commands, unlike the JSON methods of
+ * `peer-methods.ts`, but no client can call them. Each name is defined next to the encoding of its arguments.
+ *
+ * Names and encodings are a protocol between releases. A node that lacks one rejects it with UNKNOWN_COMMAND. The name
+ * SHARD.PARTS is retired: earlier releases still send it, and then read each shard with a call of its own.
+ */
+import { stepsByName } from '../../core/commands/transactions/commands.ts'
+import { type Archives, readLogsCommand } from './archive/archives.ts'
+import type { Call, CallResult } from './ports.ts'
+import type { Channels } from './pubsub/channels.ts'
+import { deliverCommand } from './pubsub/peer-outbox.ts'
+import { batchCommand } from './routing/batch-codec.ts'
+import type { Router } from './routing/router.ts'
+
+type Handler = (call: Call) => Promise<CallResult>
+
+export type PeerCommands = ReadonlyMap<string, Handler>
+
+export function peerCommands(router: Router, channels: Channels, archives: Archives): PeerCommands {
+  const serveStep: Handler = call => router.transactions.steps.serve(call)
+  return new Map<string, Handler>([
+    [deliverCommand, call => Promise.resolve(channels.received(call))],
+    [readLogsCommand, call => archives.serve(call)],
+    [batchCommand, call => router.shards.serveBatch(call)],
+    ...[...stepsByName.keys()].map(name => [name, serveStep] as const),
+  ])
+}

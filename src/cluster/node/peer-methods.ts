@@ -1,0 +1,331 @@
+/**
+ * The JSON methods that nodes call on each other, with their request and response types. `peer-requests.ts` has a handler for
+ * each; `callPeer` is the client side. Calls with binary arguments are in `peer-commands.ts`.
+ *
+ * Names and fields are a protocol between releases: never rename one, and make a new field optional. A node of an earlier
+ * release rejects a method that it does not know with UNKNOWN_COMMAND.
+ */
+
+import { invalid } from '../../base/errors.ts'
+import { fits } from '../../base/lib/shape.ts'
+import { isTransfer } from '../../base/transfer/parts.ts'
+import { type Image, isImageKind } from '../../core/keyspace/rows/image.ts'
+import type { JoinRequest } from '../../core/metadata/commands.ts'
+import type { NodeRecord } from '../../core/metadata/metadata.ts'
+import type { Lag } from '../shard/catch-up/catch-up.ts'
+import type { RowsDigest } from '../shard/ports.ts'
+import type { InstallOutcome, ShardBarrier, ShardCopy } from './backup/ports.ts'
+import type { NodeMetrics, Once, PasswordUse, VerifyResult } from './control/ports.ts'
+import type { DatabaseReport } from './eviction/ports.ts'
+import type { Peers } from './ports.ts'
+import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
+import type { SlowCall } from './slow-log/ports.ts'
+import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
+
+export interface ClusterResponse {
+  /** Null if the responding node belongs to no cluster. */
+  readonly clusterId: string | null
+  /** The caller was removed from the cluster, so it no longer receives metadata entries. */
+  readonly hasLeft: boolean
+}
+
+export interface ProcessRequest {
+  readonly storeId: string
+  /** The caller's address, if it has lost to the callee and is about to exit. */
+  readonly yieldsAt?: string
+}
+
+/** Distinguishes processes that run with copies of one data directory. */
+export interface ProcessInfo {
+  readonly storeId: string
+  /** Drawn at random when the process starts. */
+  readonly id: number
+  readonly startCount: number
+  readonly isAdmitted: boolean
+}
+
+export interface JoinResponse {
+  readonly clusterId: string
+  readonly node: NodeRecord
+  readonly nodes: readonly NodeRecord[]
+}
+
+export interface DigestRequest {
+  readonly group: number
+  readonly replica: number
+  readonly index: number
+}
+
+export type DigestResponse =
+  | { readonly state: 'given'; readonly digest: RowsDigest }
+  /** The entry is not yet applied or not yet checkpointed. */
+  | { readonly state: 'waiting' }
+  /** The node passed the entry without a digest (a snapshot, a restart), has no such replica, or has quarantined it. */
+  | { readonly state: 'passed' | 'unknown' | 'quarantined' }
+  /** The node did not respond. */
+  | { readonly state: 'silent' }
+
+/**
+ * The steps of a backup barrier: checkpoint in advance, pause new transactions, wait for the prepared ones, hold new calls,
+ * propose the marker entries, resume.
+ */
+const barrierSteps = ['prepare', 'pause', 'drain', 'hold', 'mark', 'release'] as const
+export type BarrierStep = (typeof barrierSteps)[number]
+
+export interface LeaderBarrier extends ShardBarrier {
+  readonly shard: number
+}
+
+export interface ImageRequest {
+  readonly shard: number
+  readonly image: Image
+  /** The node to which the client has uploaded it. */
+  readonly source: string
+}
+
+/** A long poll for the records of a partition after `offset`. */
+export interface WaitRequest {
+  readonly shard: number
+  /** The stream's ID. */
+  readonly id: number
+  readonly partition: number
+  readonly offset: number
+  readonly timeoutMs: number
+}
+
+export interface ShardProgress {
+  readonly shard: number
+  /** Every acknowledged write has at most this Raft index. */
+  readonly index: number
+  /** The last durable index of each live follower. */
+  readonly matches: readonly number[]
+}
+
+export interface ShardSync {
+  readonly shard: number
+  readonly term: number
+  /** The nodes of the voters. A joint configuration has two sets, and needs a majority of each. */
+  readonly quorums: readonly (readonly string[])[]
+  readonly inSync: readonly string[]
+}
+
+/** A node's contribution to the check whether a node can stop (cluster/stop-check.ts). */
+export interface SyncReport {
+  /** The shards that it leads. */
+  readonly led: readonly ShardSync[]
+  readonly lags: readonly Lag[]
+  /** The shards in which its own replica has not caught up since it was opened. */
+  readonly stale: readonly number[]
+  /** The shards in which it knows a leader, and the nodes that it does not hear from. Absent before release 0.7. */
+  readonly following?: readonly number[]
+  readonly silent?: readonly string[]
+  readonly isStopping: boolean
+}
+
+/** A node's contribution to balancing by size (cluster/size-survey.ts). */
+export interface SizeReport {
+  readonly shards: readonly (readonly [shard: number, bytes: number, withUnflushedBytes?: number])[]
+  /** The size of its replicas plus the space into which they can grow. Null if unknown. */
+  readonly capacityBytes: number | null
+}
+
+type Check = (value: unknown) => boolean
+type Empty = Record<never, never>
+
+interface Method<Request, Response> {
+  /** A check for each field of the request. Other fields are ignored: a later release may have added them. */
+  readonly fields: { readonly [Field in keyof Request]-?: Check }
+  /** Never set; it only carries the types. */
+  readonly types?: { readonly request: Request; readonly response: Response }
+}
+
+/** Without `Response`, the handler returns nothing and the caller receives `{}`. */
+function method<Request, Response = void>(
+  fields: Method<Request, Response>['fields'],
+): Method<Request, Response> {
+  return { fields }
+}
+
+const nameLengthMax = 300
+
+const isInteger: Check = Number.isSafeInteger
+const isCount: Check = value => isInteger(value) && (value as number) >= 0
+const isString: Check = value => typeof value === 'string'
+const isName: Check = value => typeof value === 'string' && value.length <= nameLengthMax
+const isChannelKind: Check = value => value === 'channel' || value === 'pattern' || value === 'sharded'
+const checkedByHandler: Check = () => true
+const optional =
+  (check: Check): Check =>
+  value =>
+    value === undefined || check(value)
+
+const replicaAtIndex = { group: isInteger, replica: isInteger, index: isCount }
+
+const imageRequest = {
+  shard: isCount,
+  image: (value: unknown) => {
+    const image = (value ?? {}) as Image
+    return isTransfer(image) && (image.kind === undefined || isImageKind(image.kind))
+  },
+  source: isName,
+}
+
+const readChanges = method<ChangesRequest, ChangesJson>({
+  shard: isCount,
+  after: value => value === -1 || isCount(value),
+  target: value => {
+    const { kind, key, prefix } = (value ?? {}) as Record<string, unknown>
+    return kind === 'key' ? isString(key) : kind === 'prefix' && isString(prefix)
+  },
+  bytesMax: isCount,
+  waitMs: isCount,
+})
+
+const peerMethods = {
+  // Membership and metadata
+  cluster: method<Empty, ClusterResponse>({}),
+  join: method<JoinRequest, JoinResponse>({
+    nodeId: isName,
+    storeId: isName,
+    peerAddress: isName,
+    clientAddress: isName,
+    zone: isName,
+    level: checkedByHandler,
+    expected: checkedByHandler,
+  }),
+  process: method<ProcessRequest, ProcessInfo>({ storeId: isName, yieldsAt: optional(isName) }),
+  meta: method<{ command: string; request: unknown; once?: Once | undefined }, unknown>({
+    command: isString,
+    request: checkedByHandler,
+    once: optional(
+      fits<Once>({
+        session: value => typeof value === 'string' && /^[0-9a-f]{32}$/.test(value),
+        sequence: value => isCount(value) && value !== 0,
+        ackedBelow: isCount,
+        untilMs: optional(isCount),
+      }),
+    ),
+  }),
+  figures: method<{ after: number }, NodeMetrics>({ after: Number.isFinite }),
+  sizes: method<Empty, SizeReport>({}),
+  'slow-log': method<{ limit: number }, readonly SlowCall[]>({ limit: isCount }),
+  passwords: method<Empty, readonly PasswordUse[]>({}),
+  termination: method<Empty, { readonly isPending: boolean }>({}),
+
+  // Replicas
+  transfer: method<{ group: number; to: string }>({ group: isInteger, to: isName }),
+  'snapshot-failed': method<{ group: number; receiver: number }>({ group: isInteger, receiver: isInteger }),
+  verify: method<{ group: number }, VerifyResult>({ group: isInteger }),
+  digest: method<DigestRequest, DigestResponse>(replicaAtIndex),
+  /** Quarantines a replica whose digest differs from the majority's. */
+  odd: method<DigestRequest>(replicaAtIndex),
+  replication: method<{ shards: readonly number[] }, readonly ShardProgress[]>({
+    shards: value => Array.isArray(value) && value.every(isCount),
+  }),
+  sync: method<Empty, SyncReport>({}),
+  /** Whether the callee leads the shard and is working on its calls. */
+  busy: method<{ shard: number }, { readonly isBusy: boolean }>({ shard: isCount }),
+
+  // Transactions
+  /** The caller is still coordinating these transactions. */
+  'renew-leases': method<{ ids: readonly string[] }>({
+    ids: value => Array.isArray(value) && value.every(isName),
+  }),
+
+  // Scripts
+  'kill-scripts': method<Empty, { readonly killed: number }>({}),
+
+  // Eviction
+  'database-report': method<DatabaseReport>({
+    database: isCount,
+    shards: value =>
+      Array.isArray(value) &&
+      value.every(item => Array.isArray(item) && item.length >= 6 && item.every(isInteger)),
+    uses: isString,
+  }),
+
+  // Scans
+  'SCAN.POSITION': method<{ id: string }, { readonly position: string | null }>({ id: isString }),
+
+  // Backups
+  cut: method<{ step: BarrierStep }, readonly LeaderBarrier[]>({
+    step: value => barrierSteps.includes(value as BarrierStep),
+  }),
+  'copy-shard': method<{ shard: number; index?: number }, ShardCopy>({
+    shard: isCount,
+    index: optional(isCount),
+  }),
+  'drop-copy': method<{ id: string }>({ id: isString }),
+  'install-image': method<ImageRequest, { readonly outcome: InstallOutcome }>(imageRequest),
+  'fetch-image': method<ImageRequest, { readonly isComplete: boolean }>(imageRequest),
+
+  // Streams and watches
+  'STREAM.WAIT': method<WaitRequest, { readonly end: number }>({
+    shard: isCount,
+    id: isCount,
+    partition: isCount,
+    offset: isCount,
+    timeoutMs: isCount,
+  }),
+  'WATCH.READ': readChanges,
+  'WATCH.THINGS': readChanges,
+
+  // Pub/sub
+  /** The caller has subscribers to key notifications, so expired keys must be swept promptly. */
+  'KEYS.HEARD': method<Empty>({}),
+  'CHANNEL.COUNT': method<ChannelQuery, ChannelCounts>({
+    kind: isChannelKind,
+    names: optional(value => Array.isArray(value) && value.every(isString)),
+    pattern: optional(isString),
+  }),
+  'CHANNEL.ANNOUNCE': method<Announcement, { readonly isKnown: boolean }>({
+    id: isCount,
+    isFirst: value => typeof value === 'boolean',
+    counts: value =>
+      Array.isArray(value) &&
+      value.every(
+        item => Array.isArray(item) && isChannelKind(item[0]) && isString(item[1]) && isCount(item[2]),
+      ),
+  }),
+}
+
+export type PeerMethod = keyof typeof peerMethods
+type TypesOf<Name extends PeerMethod> = NonNullable<(typeof peerMethods)[Name]['types']>
+export type PeerRequest<Name extends PeerMethod> = TypesOf<Name>['request']
+export type PeerResponse<Name extends PeerMethod> = TypesOf<Name>['response']
+
+export function isPeerMethod(name: string): name is PeerMethod {
+  return Object.hasOwn(peerMethods, name)
+}
+
+/** Parses and checks the body of a request. Throws INVALID_ARGUMENT. */
+export function parsePeerRequest<Name extends PeerMethod>(name: Name, body: string): PeerRequest<Name> {
+  const request = parseObject(body)
+  const what = `peer request ${name}`
+  if (request === null) throw invalid(what, 'a JSON object')
+  for (const [field, isValid] of Object.entries<Check>(peerMethods[name].fields))
+    if (!isValid(request[field])) throw invalid(what, `a valid field "${field}"`)
+  return request as PeerRequest<Name>
+}
+
+/** Calls a method on the node at `address`. Rejects as `Peers.request` does. */
+export async function callPeer<Name extends PeerMethod>(
+  peers: Pick<Peers, 'request'>,
+  address: string,
+  name: Name,
+  request: PeerRequest<Name>,
+  timeoutMs: number,
+): Promise<PeerResponse<Name>> {
+  return JSON.parse(
+    await peers.request(address, name, JSON.stringify(request), timeoutMs),
+  ) as PeerResponse<Name>
+}
+
+function parseObject(body: string): Record<string, unknown> | null {
+  try {
+    const value: unknown = JSON.parse(body)
+    return typeof value === 'object' ? (value as Record<string, unknown> | null) : null
+  } catch {
+    return null
+  }
+}

@@ -1,0 +1,179 @@
+/** Calls, which a node runs or forwards, and the interfaces between nodes. service.ts has the interface for clients. */
+
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { extended } from '../../base/lib/extended.ts'
+import type { Reply } from '../../core/commands/command.ts'
+import type { ScriptFlush } from '../../core/commands/scripts/calls.ts'
+import type { MemberRecord } from '../../core/gossip/member.ts'
+import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
+import type { CallOrder, KeptTicket } from './routing/call-order.ts'
+import type { ScriptAccess } from './scripts/ports.ts'
+import type { Trace } from './slow-log/trace.ts'
+
+export interface Call {
+  /** The name as the client wrote it. Names are case-insensitive. */
+  readonly command: string
+  /** All arguments. If the command has keys, args[0] is the first. */
+  readonly args: readonly Bytes[]
+  /** The database of the keys (api/databases.ts). Absent: 0. */
+  readonly database?: number | undefined
+  readonly session: Session | null
+  /** The session belongs to this node, and the client cannot send the call again under it. */
+  readonly isSessionOwn?: true | undefined
+  readonly read: 'linearizable' | 'stale'
+  /** If false, a node that is not the leader returns NOT_LEADER instead of forwarding. */
+  readonly forward: boolean
+  /** The number of times this call has been forwarded. */
+  readonly hops: number
+  /** This node built the call from validated input, so the command's `check` can be skipped. */
+  readonly isChecked?: true
+  /** The target shard of a forwarded call or of one part of a multi-shard call. Null in calls from clients. */
+  readonly shard: number | null
+  /** Limits a keyless read to these shards, as if the others were empty. */
+  readonly shards?: ReadonlySet<number> | undefined
+  /** Calls that share this object keep their order. Absent if order does not matter. */
+  readonly order?: CallOrder
+  /** With `order`: the call is one attempt of several, which share a position in their shard. */
+  readonly kept?: KeptTicket
+  /** How long the caller waits, capped by the node's `message_timeout`. */
+  readonly timeoutMs: number
+  /** The time left until the caller's own deadline, if it has one. Unlike `timeoutMs`, a busy shard does not extend it. */
+  readonly callerTimeoutMs?: number | undefined
+  /** What is left of that time, on an attempt of a script. The attempt is dropped if it still waits in a queue after it. */
+  readonly startWithinMs?: number | undefined
+  readonly signal?: AbortSignal
+  /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
+  readonly access?: ScriptAccess
+  /** Absent: the call is not for the slow log. A node sets it when it receives a forwarded call. */
+  trace?: Trace | undefined
+  /** Called for each of the call's scripts that has flushed a database, even if the script has then failed. */
+  onFlush?: (call: Call, flush: ScriptFlush) => void
+}
+
+/** A protocol may define `signal` as a getter, which spreading alone does not copy. */
+export function changedCall(call: Call, changes: Partial<Call>): Call {
+  const { signal } = call
+  return extended(call, signal === undefined ? changes : { signal, ...changes })
+}
+
+export interface Session {
+  /** 16 bytes; the first six are the creation time in ms, big-endian. */
+  readonly id: Bytes
+  readonly sequence: number
+  readonly ackedBelow: number
+}
+
+/** Builds an internal call with default options. */
+export function plainCall(
+  command: string,
+  args: readonly Bytes[],
+  timeoutMs: number,
+  session: Session | null = null,
+  trace?: Trace,
+): Call {
+  return {
+    command,
+    args,
+    session,
+    read: 'linearizable',
+    forward: true,
+    hops: 0,
+    shard: null,
+    timeoutMs,
+    trace,
+  }
+}
+
+export interface CallResult {
+  readonly reply: Reply
+  /** The revision, in the key's shard, that a write created or a read observed. 0 if no shard was involved. */
+  readonly revision: number
+  /** For a stale read, an upper bound on the age of the state. */
+  readonly lagMs: number
+  /**
+   * If a command that `destroys` was applied: the lowest log time of its entries, or 0 if that is unknown because an earlier
+   * attempt may have been applied. No such command can be part of a transaction across shards (`maySpanShards`).
+   */
+  readonly stampMs?: number | undefined
+}
+
+/** A heartbeat request or response. The sender's own record comes first. */
+export interface Heartbeat {
+  readonly clusterId: string
+  readonly view: readonly MemberRecord[]
+  /** The sender's wall clock in ms since 1970, or 0 from a third-party client. */
+  readonly wallMs: number
+  /**
+   * The sender's estimate of the cluster time (cluster/cluster-clock.ts) in ms since 1970, or 0 if it is unknown or the
+   * sender's release does not report it.
+   */
+  readonly clusterMs: number
+}
+
+/** Takes the outcome of a call, exactly once and never before `submit` has returned. It must not throw. */
+export interface CallReceiver {
+  receive(outcome: CallResult | Error): void
+}
+
+export type Scan = { readonly database?: number } & (
+  | { readonly command: 'SCAN' }
+  | { readonly command: 'HSCAN' | 'SSCAN' | 'ZSCAN'; readonly key: Bytes }
+)
+
+/** Translates between scan positions and the integers below 2^53 that Redis clients use (routing/scan-cursors.ts). */
+export interface ScanCursorService {
+  encode(scan: Scan, position: Bytes): number
+  /** Returns the cursor's position if that takes no request, and otherwise null. */
+  known(scan: Scan, cursor: number): Bytes | null
+  /** Returns the cursor's position, or an earlier one. */
+  decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes>
+}
+
+export interface Transfer {
+  readonly shard: number
+  readonly snapshot: string
+  readonly part: string
+  readonly position: number
+  readonly length: number
+}
+
+/** The caller's identity, checked at the start of every stream and on every request. */
+export interface Identity {
+  /** Empty for a node that is still joining, which may only request to join. */
+  readonly clusterId: string
+  readonly nodeId: string
+  readonly storeId: string
+}
+
+/** The interface that the server side of `peer/` calls. */
+export interface PeerService {
+  /** Throws WRONG_CLUSTER, STORE_MISMATCH or NOT_MEMBER when `from` may not send Raft messages. */
+  admit(from: Identity): void
+  receive(from: string, messages: readonly PeerMessage[]): void
+  receiveRound(from: string, frame: RoundFrame): void
+  /** Handles a request from another node. `body` and the response are JSON. Throws a RoundhouseError to reject it. */
+  handleRequest(from: Identity, method: string, body: string): Promise<string>
+}
+
+/** The dependencies of a component that calls all other nodes. */
+export interface OtherNodes {
+  readonly peers: Pick<Peers, 'request'>
+  /** The addresses of the other nodes that are not down. */
+  readonly others: () => readonly string[]
+}
+
+/** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
+export interface Peers extends Outbox {
+  /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
+  request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
+  heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat>
+  /**
+   * Forwards a call whose `hops` is already incremented. UNREACHABLE means that it was definitely not executed. Once it has
+   * been sent, its response is awaited for `graceMs` beyond its timeout.
+   */
+  execute(address: string, call: Call, graceMs?: number): Promise<CallResult>
+  fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes>
+  /** Called when a reconnect to a node is refused, which proves that its process is down and leads no shard. */
+  onRefused(listener: (node: string) => void): void
+  close(): Promise<void>
+}

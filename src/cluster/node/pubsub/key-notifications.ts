@@ -1,0 +1,107 @@
+import { isDatabase } from '../../../base/api/databases.ts'
+import { hasCode } from '../../../base/errors.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import type { Change } from '../../../core/keyspace/watch/changes.ts'
+import { AllKeysWatch } from '../watch/all-keys-watch.ts'
+import type { WatchService } from '../watch/ports.ts'
+import type { Channels } from './channels.ts'
+import type { KeyNotificationService } from './ports.ts'
+
+/**
+ * Redis's keyspace notifications: `__keyspace@N__:KEY` reports the events of a key in database N, and `__keyevent@N__:EVENT` the
+ * keys of an event. While a client of this node subscribes to such a channel, the node runs one shared watch on all keys. Like any
+ * message, a notification is delivered at most once: changes that the watch falls too far behind on are lost.
+ *
+ * A setting that enables them, as in Redis, would apply to only one node and be lost on restart.
+ */
+export interface KeyNotificationsOptions {
+  readonly watches: WatchService
+  readonly clock: Clock
+  readonly channels: Pick<Channels, 'hasKeyspaceSubscribers' | 'notify'>
+  /** Called when the first subscriber arrives. */
+  readonly onStart: () => void
+}
+
+const notificationPrefix = /^__key(space|event)@(0|[1-9]\d?)__:/
+
+/** The longest time that a new subscriber waits for the watch to catch up, and the polling interval. */
+const settleMs = { max: 2_000, poll: 3 }
+
+/** The key that a notification is about, one character per byte, or null for other messages. */
+export function notifiedKey(channel: string, message: Bytes): { database: number; key: string } | null {
+  const found = notificationPrefix.exec(channel)
+  if (found === null || !isDatabase(Number(found[2]))) return null
+  return {
+    database: Number(found[2]),
+    key: found[1] === 'space' ? channel.slice(found[0].length) : toLatin1(message),
+  }
+}
+
+export class KeyNotifications implements KeyNotificationService {
+  private readonly options: KeyNotificationsOptions
+  /** The number of clients that are waiting to subscribe. */
+  private joining = 0
+  private isRunning = false
+  private readonly watch: AllKeysWatch
+
+  constructor(options: KeyNotificationsOptions) {
+    this.options = options
+    this.watch = new AllKeysWatch(options.watches, options.clock, { isLenient: true })
+  }
+
+  get areWanted(): boolean {
+    return this.joining > 0 || this.options.channels.hasKeyspaceSubscribers
+  }
+
+  async join<Result>(subscribe: () => Result): Promise<Result> {
+    this.joining++
+    try {
+      if (!this.isRunning) this.start()
+      await this.catchUp()
+      return subscribe()
+    } finally {
+      this.joining--
+    }
+  }
+
+  /** Resolves when the subscribers have been notified of every change acknowledged before the call. */
+  private async catchUp(): Promise<void> {
+    const { clock } = this.options
+    const untilMs = clock.now() + settleMs.max
+    try {
+      const positions = await this.watch.leaderPositions()
+      while (!this.watch.hasReached(positions) && clock.now() < untilMs) await sleep(clock, settleMs.poll)
+    } catch (error) {
+      // The shared watch keeps retrying a watch that cannot be opened now.
+      if (!hasCode(error)) throw error
+    }
+  }
+
+  private start(): void {
+    let isShuttingDown = false
+    this.isRunning = true
+    this.options.onStart()
+    void this.watch.run({
+      isWanted: () => this.areWanted && !isShuttingDown,
+      changed: changes => {
+        for (const change of changes) this.notify(change)
+      },
+      failed: code => {
+        isShuttingDown = code === 'SHUTTING_DOWN'
+      },
+      stopped: () => {
+        this.isRunning = false
+      },
+    })
+  }
+
+  private notify({ key, database = 0, kind, events = kind === 'expire' ? 'expired' : '' }: Change): void {
+    if (events === '') return
+    const { channels } = this.options
+    for (const event of events.split(' ')) {
+      channels.notify(`__keyspace@${database}__:${key}`, event)
+      channels.notify(`__keyevent@${database}__:${event}`, key)
+    }
+  }
+}

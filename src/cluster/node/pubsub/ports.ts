@@ -1,0 +1,76 @@
+/** Channels and blocking pops, as the protocols see them. Channel names and patterns are strings of one character per byte. */
+import type { CollectionType } from '../../../base/api/pubsub/blocking-pops.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { StreamReader } from '../redis-streams/tail.ts'
+
+/** `sharded` is the separate namespace of Redis's SSUBSCRIBE. */
+export type ChannelKind = 'channel' | 'pattern' | 'sharded'
+
+/** `pattern` is the pattern that matched the channel, or null for a subscription by name. */
+export type Subscriber = (channel: string, message: Bytes, pattern: string | null) => void
+
+/** Selects channels, or patterns, that have subscribers. */
+export interface ChannelQuery {
+  readonly kind: ChannelKind
+  /** Only these names. */
+  readonly names?: readonly string[]
+  /** Only the names that match this glob. */
+  readonly pattern?: string
+}
+
+export type ChannelCounts = readonly (readonly [name: string, subscribers: number])[]
+
+/** Subscriber counts that one node sends to another (subscriber-directory.ts). */
+export interface Announcement {
+  /** Identifies the series. */
+  readonly id: number
+  readonly isFirst: boolean
+  readonly counts: readonly (readonly [kind: ChannelKind, name: string, subscribers: number])[]
+}
+
+export interface ChannelService {
+  /** Subscribing twice has no further effect. `onRevoked` runs if the subscriber loses its right to a subscription. */
+  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onRevoked?: (error: Error) => void): void
+  unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
+  /** Resolves when scripts on other nodes count the subscribers so far, or soon. Null if there is nothing to wait for. */
+  announced(): Promise<void> | null
+  /** The number of subscribers by name, on this node or on all nodes that respond. Throws REPLY_TOO_LARGE. */
+  count(query: ChannelQuery, scope: 'node' | 'cluster'): Promise<ReadonlyMap<string, number>>
+  /** Resolves with the number of subscribers that received the message, on all nodes that respond. */
+  publish(channel: Bytes, message: Bytes, isSharded: boolean): Promise<number>
+}
+
+export interface KeyNotificationService {
+  /**
+   * Calls `subscribe` once the existing subscribers have been notified of all earlier changes. The new subscriber receives
+   * every change made after the promise resolves, and none that was acknowledged before the call.
+   */
+  join<Result>(subscribe: () => Result): Promise<Result>
+}
+
+/** A pop that waits. Both functions run with the caller's rights. */
+export interface WaitingPop<Result> {
+  readonly type: CollectionType | 'stream'
+  readonly keys: readonly Bytes[]
+  /** Present for the type `stream`. */
+  readonly reader?: StreamReader
+  /** The default is 0. */
+  readonly database?: number | undefined
+  /**
+   * Whether one of the keys has an element. This read comes first because even an empty pop is a log entry. Rejects if the
+   * first existing key has another type.
+   */
+  readonly isReady: () => Promise<boolean>
+  /** Resolves with null if there was no element. */
+  readonly pop: () => Promise<Result | null>
+  /** `pop` only reports an element; the client removes it in a separate request. */
+  readonly isDeferred?: true
+}
+
+export interface PopService {
+  /**
+   * Resolves with null after `waitMs` (0 waits forever) or when `signal` aborts. Throws OVERLOADED, SHUTTING_DOWN and the
+   * errors of the pop.
+   */
+  take<Result>(pop: WaitingPop<Result>, waitMs: number, signal: AbortSignal): Promise<Result | null>
+}

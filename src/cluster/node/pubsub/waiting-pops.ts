@@ -1,0 +1,247 @@
+/**
+ * The clients that wait on this node for an element of a list, sorted set or stream. Waiting is not replicated. Each key has a queue
+ * of waiters and one watch. When the key changes, the queue counts the elements and lets that many waiters run an ordinary
+ * pop, oldest first. Queues on different nodes are independent, so between nodes the fastest pop wins.
+ */
+import type { CollectionType } from '../../../base/api/pubsub/blocking-pops.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { readersToWake, tailCall, tailIn } from '../redis-streams/tail.ts'
+import type { OpenWatch, WatchService } from '../watch/ports.ts'
+import type { PopService, WaitingPop } from './ports.ts'
+
+export interface WaitingPopsOptions {
+  readonly execute: (call: Call) => Promise<CallResult>
+  readonly watches: WatchService
+  readonly clock: Clock
+  readonly timeoutMs: number
+}
+
+/** The command that counts the elements of a key. */
+export const lengthCommands: Readonly<Record<CollectionType, string>> = { list: 'LLEN', zset: 'ZCARD' }
+
+const waitersMax = 50_000
+/** An empty queue keeps its watch this long, because a client that took an element often returns for the next. */
+const idleMsMax = 5_000
+const watchBytesMax = 64 * 1024
+/** The polling interval while no watch is available or the shard has no leader. */
+const retryMs = 200
+/** How long an element is set aside for a client that pops it in a separate request. */
+const claimMs = 200
+
+export class WaitingPops implements PopService {
+  private readonly options: WaitingPopsOptions
+  private readonly queues = new Map<string, KeyQueue>()
+  private readonly waiters = new Set<Waiter>()
+  private isStopped = false
+
+  constructor(options: WaitingPopsOptions) {
+    this.options = options
+  }
+
+  get size(): number {
+    return this.waiters.size
+  }
+
+  /** Rejects all waiters with SHUTTING_DOWN, so that they continue on another node. */
+  stop(): void {
+    this.isStopped = true
+    for (const waiter of [...this.waiters]) waiter.end(new RoundhouseError('SHUTTING_DOWN', {}))
+  }
+
+  async take<Result>(pop: WaitingPop<Result>, waitMs: number, signal: AbortSignal): Promise<Result | null> {
+    const group = pop.reader?.group ?? null
+    const kind = group === null ? pop.type : `group ${group.length} ${toLatin1(group)}`
+    const names = pop.keys.map(key => `${pop.database ?? 0} ${kind} ${toLatin1(key)}`)
+    const isReady = await pop.isReady()
+    // An element that is popped for a caller that has gone is lost.
+    if (signal.aborted) return null
+    const isFirst = !names.some(name => this.queues.get(name)?.hasWaiters)
+    const found = isReady && isFirst ? await pop.pop() : null
+    if (found !== null || signal.aborted) return found
+    if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+    if (this.waiters.size >= waitersMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'blocking pops on this node', max: waitersMax })
+    return new Promise((resolve, reject) => {
+      const waiter = new Waiter(pop, (result, error) => {
+        cancelTimer()
+        signal.removeEventListener('abort', end)
+        this.waiters.delete(waiter)
+        for (const queue of queues) queue.waiters.delete(waiter)
+        if (error === null) resolve(result as Result | null)
+        else reject(error)
+      })
+      const end = () => waiter.end(null)
+      const cancelTimer = waitMs > 0 ? this.options.clock.after(waitMs, end) : () => {}
+      signal.addEventListener('abort', end, { once: true })
+      this.waiters.add(waiter)
+      const queues = pop.keys.map((key, i) => this.queueOf(names[i]!, key, pop))
+      for (const queue of queues) queue.join(waiter)
+    })
+  }
+
+  private queueOf(name: string, key: Bytes, pop: WaitingPop<unknown>): KeyQueue {
+    const queue =
+      this.queues.get(name) ?? new KeyQueue(this.options, key, pop, () => this.queues.delete(name))
+    this.queues.set(name, queue)
+    return queue
+  }
+}
+
+class Waiter {
+  readonly request: WaitingPop<unknown>
+  private readonly settle: (result: unknown, error: Error | null) => void
+  private attempt: Promise<void> | null = null
+  private ending: { readonly error: Error | null } | null = null
+
+  constructor(request: WaitingPop<unknown>, settle: Waiter['settle']) {
+    this.request = request
+    this.settle = settle
+  }
+
+  /** Concurrent calls from the queues of several keys share one pop. */
+  tryPop(): Promise<void> {
+    this.attempt ??= this.request.pop().then(
+      result => this.tried(result, null),
+      (error: Error) => this.tried(null, error),
+    )
+    return this.attempt
+  }
+
+  /** A pop in flight may already have removed an element, so its result takes precedence. */
+  end(error: Error | null): void {
+    this.ending ??= { error }
+    if (this.attempt === null) this.settle(null, error)
+  }
+
+  private tried(result: unknown, error: Error | null): void {
+    this.attempt = null
+    if (result !== null || error !== null) this.settle(result, error)
+    else if (this.ending !== null) this.settle(null, this.ending.error)
+  }
+}
+
+/** The waiters for one key, oldest first. */
+class KeyQueue {
+  readonly waiters = new Set<Waiter>()
+  private readonly options: WaitingPopsOptions
+  private readonly database: number
+  private readonly key: Bytes
+  private readonly type: WaitingPop<unknown>['type']
+  /** Each consumer group of a stream has a queue of its own. */
+  private readonly group: Bytes | null
+  private readonly onEnd: () => void
+  /**
+   * One timer for each element that a woken client is about to pop, oldest first. Claims only keep one element from waking
+   * every waiter; correctness does not depend on them.
+   */
+  private readonly claims: (() => void)[] = []
+  private lastWaitedMs = 0
+  private isServing = false
+  private isDue = false
+  private isRetrying = false
+
+  constructor(options: WaitingPopsOptions, key: Bytes, pop: WaitingPop<unknown>, onEnd: () => void) {
+    this.options = options
+    this.database = pop.database ?? 0
+    this.key = key
+    this.type = pop.type
+    this.group = pop.reader?.group ?? null
+    this.onEnd = onEnd
+    void this.run()
+  }
+
+  get hasWaiters(): boolean {
+    return this.waiters.size > 0
+  }
+
+  join(waiter: Waiter): void {
+    this.waiters.add(waiter)
+    void this.serve()
+  }
+
+  private async run(): Promise<void> {
+    const { watches, clock } = this.options
+    // The first waiter joins right after the constructor returns.
+    await Promise.resolve()
+    while (this.isNeeded()) {
+      let watch: OpenWatch | null = null
+      try {
+        watch = await watches.open({ key: this.key, prefix: null, database: this.database, from: null })
+        // The watch does not report elements that arrived before it opened.
+        await this.serve()
+        while (this.isNeeded()) {
+          const found = await watch.next(watchBytesMax, idleMsMax)
+          if (found.kind === 'idle') continue
+          // A change is either the claimed pop or a push, and both make the count meaningful again.
+          for (const cancel of this.claims.splice(0, found.changes.length)) cancel()
+          await this.serve()
+        }
+      } catch {
+        await sleep(clock, retryMs)
+        await this.serve()
+      } finally {
+        watch?.close()
+      }
+    }
+    // No await lies between the last check and this call, so no waiter can join a queue that has ended.
+    this.onEnd()
+  }
+
+  private isNeeded(): boolean {
+    const nowMs = this.options.clock.now()
+    if (this.hasWaiters) this.lastWaitedMs = nowMs
+    return nowMs - this.lastWaitedMs < idleMsMax
+  }
+
+  /** Hands out elements until the key or the queue is empty. */
+  private async serve(): Promise<void> {
+    this.isDue = true
+    if (this.isServing) return
+    this.isServing = true
+    while (this.isDue) {
+      this.isDue = false
+      for (let ready = await this.ready(); ready.length > 0; ready = await this.ready())
+        await Promise.all(ready.filter(waiter => this.waiters.has(waiter)).map(waiter => this.wake(waiter)))
+    }
+    this.isServing = false
+  }
+
+  private wake(waiter: Waiter): Promise<void> {
+    if (waiter.request.isDeferred === true) {
+      const expire = () => {
+        this.claims.shift()?.()
+        void this.serve()
+      }
+      this.claims.push(this.options.clock.after(claimMs, expire))
+    }
+    return waiter.tryPop()
+  }
+
+  /** Returns the waiters for which there are unclaimed elements. A key of another type counts as empty. */
+  private async ready(): Promise<Waiter[]> {
+    if (!this.hasWaiters) return []
+    const { key, type, waiters, claims } = this
+    const { execute, timeoutMs, clock } = this.options
+    const [command, args] = type === 'stream' ? tailCall(key, this.group) : [lengthCommands[type], [key]]
+    try {
+      const { reply } = await execute({ database: this.database, ...plainCall(command, args, timeoutMs) })
+      if (type === 'stream') return readersToWake(key, tailIn(reply), waiters, claims.length)
+      const available = reply.kind === 'count' ? Number(reply.count) - claims.length : 0
+      return available > 0 ? [...waiters].slice(0, available) : []
+    } catch (error) {
+      if (hasCode(error, 'WRONG_TYPE') || hasCode(error, 'NO_STREAM_KEY_GROUP'))
+        return type === 'stream' ? readersToWake(key, null, waiters, 0) : []
+      if (this.isRetrying) return []
+      // The shard has no leader, or the node is stopping.
+      this.isRetrying = true
+      clock.after(retryMs, () => {
+        this.isRetrying = false
+        void this.serve()
+      })
+      return []
+    }
+  }
+}

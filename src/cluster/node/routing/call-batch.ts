@@ -1,0 +1,155 @@
+/**
+ * The calls that one client has queued for a shard travel to its leader as one batch, which keeps their order by position.
+ * Sent one at a time, a pipeline would cost a round trip and a sync per call. Each call still has its own outcome.
+ *
+ * A client has one batch per shard in flight, and the leader *stops* it at the first call that must be sent again: the calls
+ * behind that one are withdrawn, and travel with the next batch. Whatever has been applied is therefore a prefix of the calls.
+ *
+ * A batch of plain writes becomes entries of commands. Any other batch is *computed*: the leader runs it like scripts
+ * (shard/jobs), and so knows the result of each call before it runs the next.
+ *
+ * A read in a batch cannot run again, because it would see the writes behind it. It therefore gets a session, which stores its
+ * reply in the same entry as those writes, or in an earlier one. The leader *declines* a read that fails, is slow or has a large
+ * reply. That is stored too and stops every copy of the batch, so the read can then run like any other.
+ */
+
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { equalBytes, toUpperName } from '../../../base/lib/bytes.ts'
+import type { Command, CommandTable } from '../../../core/commands/command.ts'
+import { internalNames } from '../../../core/commands/scripts/run.ts'
+import { batchedReplyBytesMax, mayShareBatch } from '../../shard/jobs/computed-batch.ts'
+import type { Ticket } from './call-order.ts'
+import type { LocatedCall, Part } from './located-call.ts'
+
+export const callBatchLimits = {
+  callsMax: 256,
+  argumentBytesMax: 1024 * 1024,
+  /** A computed batch stops when its replies exceed this size. */
+  replyBytes: 2 * 1024 * 1024,
+  /** More writes that return data are not started at once, because the size of their replies is unknown. */
+  blindWritesMax: 16,
+  /** What a read adds to the log besides its reply. */
+  readOverheadBytes: 64,
+} as const
+
+export interface BatchRules {
+  readonly level: number
+  readonly commands: CommandTable
+}
+
+export const isRead = ({ command }: LocatedCall) => command.access === 'read'
+const isScript = ({ command }: LocatedCall) => command.name === internalNames.run
+export const bytesOf = ({ args }: LocatedCall) => args.reduce((sum, { length }) => sum + length + 1, 0)
+
+/** Whether the reply of a write can be large. That of SET can only with the option GET. */
+export function returnsData({ command, args }: Part): boolean {
+  if (command.name === 'SET')
+    return args.some((arg, i) => i > 1 && arg.length === 3 && toUpperName(arg) === 'GET')
+  return (
+    command.access === 'write' &&
+    (command.takes === true || command.isReplyLong === true || command.operations !== undefined)
+  )
+}
+
+/** A read that may have been applied stays a batch even if it is alone, because only its session has its reply. */
+export const isBatch = (calls: readonly LocatedCall[]) => calls.length > 1 || calls[0]!.readSession !== null
+
+/** A reply that does not fit in the response of a batch is lost unless a session stores it in full. */
+function mayLoseReply(located: LocatedCall): boolean {
+  const { command, call } = located
+  if (command.operations !== undefined || command.isReplyLong === true) return true
+  return call.session === null && returnsData(located)
+}
+
+/** Whether the leader must know the result of the call before it runs the next. */
+const needsResult = (located: LocatedCall) => isRead(located) || isScript(located) || mayLoseReply(located)
+
+function isSameSession({ call: a }: LocatedCall, { call: b }: LocatedCall): boolean {
+  return a.session === null || b.session === null
+    ? a.session === b.session
+    : equalBytes(a.session.id, b.session.id)
+}
+
+/** A shard may reject one session and accept another, so the writes of different sessions need their results too. */
+export function isComputed(batch: readonly LocatedCall[]): boolean {
+  if (batch.some(each => needsResult(each) || !isSameSession(each, batch[0]!))) return true
+  return (
+    batch.length > callBatchLimits.blindWritesMax &&
+    batch.filter(returnsData).length > callBatchLimits.blindWritesMax
+  )
+}
+
+export function mayBeBatched(located: LocatedCall, { level, commands }: BatchRules): boolean {
+  const { command, args, call } = located
+  if (level < featureLevels.largeLimits || command.keys === 'catalogue') return false
+  if (level < featureLevels.mixedBatches)
+    return !isRead(located) && call.session !== null && !mayLoseReply(located)
+  if (isRead(located))
+    return call.read === 'linearizable' && !located.isDeclined && isReadOfKeys(command, call.database)
+  // Without a session, an idempotent write would be repeated after the writes behind it.
+  if (call.session === null && command.isIdempotent === true) return false
+  return (
+    command.operations === undefined ||
+    mayShareBatch({ level, operations: command.operations(args) }, commands)
+  )
+}
+
+/** In database 0, a read of all keys must wait for transactions that lock none of its arguments (transactions/all-keys.ts). */
+function isReadOfKeys({ name, redis, mayBeAtomic, keys }: Command, database = 0): boolean {
+  if (name === internalNames.read) return true
+  const isOnAllKeys = keys === 'shard-by-shard' || keys === 'every-shard'
+  return redis !== undefined && mayBeAtomic !== false && (database !== 0 || !isOnAllKeys)
+}
+
+function mayFollow(write: LocatedCall, next: LocatedCall, { level, commands }: BatchRules): boolean {
+  if (isSameSession(write, next))
+    // The leader of an earlier release does not stop at a script that it lacks.
+    return level >= featureLevels.mixedBatches || !isScript(write) || isScript(next)
+  // Only a session in the log shows that a retried script has run before the write behind it (`Write.successor`).
+  if (level < featureLevels.mixedBatches || write.call.session === null || next.call.session === null)
+    return false
+  const operations = write.command.operations?.(write.args) ?? [
+    { command: write.command.name, args: write.args },
+  ]
+  return mayShareBatch({ level, operations }, commands)
+}
+
+export interface BatchOptions extends BatchRules {
+  /** The expected size of the reply of a read. */
+  readonly readBytes: number
+  readonly isOver: (located: LocatedCall) => boolean
+}
+
+/**
+ * Returns the call and those directly behind it that can be sent with it. It leaves out so many reads in a row that storing
+ * their replies would cost more than the round trip that it saves, and reads at the end unless the batch is computed anyway.
+ */
+export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOptions): LocatedCall[] {
+  const batch = [first]
+  if (ticket.next === null || !mayBeBatched(first, options)) return batch
+  // A read that has not waited for a write stays out of the log. One that is not first could overtake earlier reads.
+  if (isRead(first) && first.unknown === null && (ticket.previous === null || !ticket.isFirst)) return batch
+  const readsMax = batchedReplyBytesMax / (options.readBytes + callBatchLimits.readOverheadBytes)
+  let bytes = bytesOf(first)
+  let lastWrite = isRead(first) ? null : first
+  /** The length of the batch without the reads at its end. */
+  let length = isRead(first) && first.unknown === null ? 0 : 1
+  for (
+    let next: Ticket | null = ticket.next;
+    next !== null && batch.length < callBatchLimits.callsMax;
+    next = next.next
+  ) {
+    const call = next.waiting as LocatedCall | null
+    if (call === null || call.outcome !== null || options.isOver(call)) break
+    if (call.call.forward !== first.call.forward || !mayBeBatched(call, options)) break
+    bytes += bytesOf(call)
+    if (bytes > callBatchLimits.argumentBytesMax || batch.length - length > readsMax) break
+    if (!isRead(call) && lastWrite !== null && !mayFollow(lastWrite, call, options)) break
+    batch.push(call)
+    if (!isRead(call)) lastWrite = call
+    if (!isRead(call) || call.unknown !== null) length = batch.length
+  }
+  if (batch.length === length) return batch
+  const needed = batch.slice(0, Math.max(1, length))
+  return length > 0 && batch.length - length <= readsMax && isComputed(needed) ? batch : needed
+}

@@ -1,0 +1,209 @@
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { ChurnMap } from '../../../base/lib/churn-map.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import { type Outcome, reportIn } from '../../../core/commands/machine/call-codec.ts'
+import { Backlog, backlogMsMin } from '../../shard/loop/backlog.ts'
+import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
+import type { CallResult } from '../ports.ts'
+import { spansOfReport } from '../slow-log/timeline.ts'
+import { bytesOf } from './call-batch.ts'
+import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
+import type { LocatedCall } from './located-call.ts'
+
+export interface ForwardedCallsOptions {
+  readonly clock: Clock
+  readonly delays: Delays
+  readonly timeoutMsMax: number
+  /** The shard's known leader, which may be this node. */
+  readonly leaderOf: (shard: number) => string | null
+  readonly leaderTerm: (shard: number) => number
+  /** True if the shard's quorum is unreachable from here. */
+  readonly isPartitioned: (shard: number) => boolean
+  /** Whether the call's time is up. */
+  readonly isLate: (located: LocatedCall) => boolean
+  /** Called repeatedly while a response is slow to arrive. */
+  readonly onSlow: (shard: number, node: string) => void
+  /** Whether the shard's leader has responded to `onSlow` since this time. */
+  readonly hasResponded: (shard: number, sinceMs: number) => boolean
+  /** Called when a call's deadline passes while it waits behind other calls to its node. */
+  readonly onBacklog: (shard: number) => void
+}
+
+/** A call that is waiting for another node's response. */
+interface ForwardedCall {
+  readonly located: LocatedCall
+  /** The calls that were sent together, starting with `located`. */
+  readonly batch: readonly LocatedCall[]
+  readonly isRepeatable: boolean
+  readonly node: string
+  /** The presumed leader when the call was sent. */
+  readonly likeliest: string | null
+  readonly leaderTerm: number
+  readonly sentMs: number
+  readonly resolve: (outcome: CallOutcome) => void
+  isAbandoned: boolean
+}
+
+/** The minimum wait, so that a response in flight during a leader change can still arrive. */
+const responseMsMax = 300
+/** The longest wait beyond a call's timeout, for a shard that stays busy. */
+export const forwardedGraceMs = 300_000
+/** A connection moves one flow-control window per round trip, and a round trip between overloaded nodes can take seconds. */
+const bytesPerMsMin = 256
+
+/**
+ * Ends the wait for responses that can no longer be expected. A call times out here instead of in the transport, because
+ * its deadline may be renewed.
+ *
+ * A partitioned leader never responds, and the other nodes elect a new one. A retryable call then fails early instead
+ * of waiting for its deadline, so that it can be sent to the new leader.
+ */
+export class ForwardedCalls {
+  private readonly options: ForwardedCallsOptions
+  private readonly byShard = new Map<number, ChurnMap<number, ForwardedCall>>()
+  /** By node. The leader knows nothing of a call that is still on its way, or whose response is. */
+  private readonly backlogs = new Map<string, Backlog>()
+  /** The results of `bytesTo` in the current review. */
+  private readonly reviewedBytes = new Map<string, number>()
+  private lastId = 0
+
+  constructor(options: ForwardedCallsOptions) {
+    this.options = options
+  }
+
+  /** Resolves with the response, or with a failure once it can no longer be expected. */
+  waitFor(
+    response: Promise<CallResult>,
+    batch: readonly LocatedCall[],
+    isRepeatable: boolean,
+    { node, likeliest }: Pick<ForwardedCall, 'node' | 'likeliest'>,
+  ): Promise<CallOutcome> {
+    return new Promise(resolve => {
+      const located = batch[0]!
+      const { shard } = located
+      const id = ++this.lastId
+      const leaderTerm = this.options.leaderTerm(shard)
+      const sentMs = this.options.clock.now()
+      const each: ForwardedCall = {
+        located,
+        batch,
+        isRepeatable,
+        node,
+        likeliest,
+        leaderTerm,
+        sentMs,
+        resolve,
+        isAbandoned: false,
+      }
+      const waiting = this.byShard.get(shard) ?? this.addShard(shard)
+      waiting.set(id, each)
+      response.then(
+        result => {
+          waiting.delete(id)
+          this.backlogOf(node).noteCompleted(this.options.clock.now() - sentMs)
+          this.explain(each, result)
+          resolve(applied(result))
+        },
+        error => {
+          waiting.delete(id)
+          this.explain(each, error)
+          if (node === likeliest && leaderTerm > 0 && hasCode(error, 'UNREACHABLE')) this.noteLost(each)
+          resolve(failureOf(error))
+        },
+      )
+    })
+  }
+
+  /**
+   * Tells the calls where the round trip went. What the leader has not reported counts as the network. A report that arrives
+   * after the timeout still reaches the entry in the slow log.
+   */
+  private explain(call: ForwardedCall, outcome: Outcome | null): void {
+    const { clock, delays } = this.options
+    const nowMs = clock.now()
+    const report = outcome === null ? undefined : reportIn(outcome)
+    if (report === undefined && nowMs - call.sentMs < delays.floorMs) return
+    const trip = spanOf('network', call.located.shard, call.sentMs, nowMs, call.node)
+    if (!call.isAbandoned) this.add(call, trip)
+    for (const span of spansOfReport(report ?? [], trip)) this.add(call, span)
+  }
+
+  private noteLost(call: ForwardedCall): void {
+    const span = spanOf('no_leader', call.located.shard, call.sentMs, this.options.clock.now())
+    this.add(call, { ...span, lostLeader: call.node })
+  }
+
+  private add({ batch, located }: ForwardedCall, span: Span): void {
+    const { delays } = this.options
+    for (const { trace } of batch) trace?.add(span)
+    // These causes concern only some keys or calls of the shard.
+    if (span.cause === 'lock' || span.cause === 'earlier_calls') return
+    if (span.cause !== 'execution') delays.share(span)
+    else if (located.command.access === 'write') delays.share({ ...span, cause: 'long_write' })
+  }
+
+  private backlogOf(node: string): Backlog {
+    const { clock, timeoutMsMax } = this.options
+    if (!this.backlogs.has(node)) this.backlogs.set(node, new Backlog(clock, timeoutMsMax))
+    return this.backlogs.get(node)!
+  }
+
+  private isLate({ located, node, sentMs }: ForwardedCall, nowMs: number): boolean {
+    if (nowMs < located.deadline) return false
+    const { shard, timeoutMs } = located
+    // Large calls are sent interleaved, so none may have completed yet.
+    const sendingMs = this.options.hasResponded(shard, sentMs) ? this.bytesTo(node) / bytesPerMsMin : 0
+    const delayMs = Math.max(this.backlogOf(node).delayMs, sendingMs)
+    if (delayMs >= backlogMsMin && nowMs < sentMs + delayMs + timeoutMs) this.options.onBacklog(shard)
+    return this.options.isLate(located)
+  }
+
+  /** The size of the calls that wait for the node. */
+  private bytesTo(node: string): number {
+    const known = this.reviewedBytes.get(node)
+    if (known !== undefined) return known
+    let bytes = 0
+    for (const waiting of this.byShard.values())
+      for (const call of waiting.values())
+        if (call.node === node) for (const each of call.batch) bytes += bytesOf(each)
+    this.reviewedBytes.set(node, bytes)
+    return bytes
+  }
+
+  private addShard(shard: number): ChurnMap<number, ForwardedCall> {
+    const waiting = new ChurnMap<number, ForwardedCall>()
+    this.byShard.set(shard, waiting)
+    return waiting
+  }
+
+  /** Must be called every few ticks. */
+  review(): void {
+    const nowMs = this.options.clock.now()
+    const beforeMs = nowMs - responseMsMax
+    if (this.reviewedBytes.size > 0) this.reviewedBytes.clear()
+    for (const [shard, waiting] of this.byShard) {
+      if (waiting.size === 0) continue
+      const leader = this.options.leaderOf(shard)
+      const isPartitioned = this.options.isPartitioned(shard)
+      const term = this.options.leaderTerm(shard)
+      for (const [id, call] of waiting.entries()) {
+        const { located, node, likeliest, leaderTerm, sentMs, resolve } = call
+        // A node that was only a guess when the call was sent may have been elected since.
+        const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
+        if (call.isRepeatable && sentMs <= beforeMs && (isElsewhere || isPartitioned)) {
+          waiting.delete(id)
+          this.noteLost(call)
+          call.isAbandoned = true
+          const why = `${node} did not respond and no longer leads shard ${shard}`
+          resolve(failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why })))
+        } else if (this.isLate(call, nowMs)) {
+          waiting.delete(id)
+          this.explain(call, null)
+          call.isAbandoned = true
+          const facts = { afterMs: Math.round(located.timeoutMs), what: `a call at ${node}` }
+          resolve(failureOf(new RoundhouseError('DEADLINE', facts)))
+        } else if (sentMs <= beforeMs) this.options.onSlow(shard, node)
+      }
+    }
+  }
+}

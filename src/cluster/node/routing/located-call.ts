@@ -1,0 +1,89 @@
+import type { SequenceNumber } from '../../../base/api/sessions.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Command } from '../../../core/commands/command.ts'
+import { asFurtherCopy } from '../../../core/commands/scripts/request.ts'
+import { internalNames } from '../../../core/commands/scripts/run.ts'
+import type { SessionUse } from '../../../core/keyspace/sessions.ts'
+import type { Call } from '../ports.ts'
+import type { Trace } from '../slow-log/trace.ts'
+import type { CallOutcome, Failure } from './call-outcome.ts'
+import type { ShardContext } from './context.ts'
+
+/** The part of a call that runs in one shard. */
+export interface Part {
+  readonly shard: number
+  readonly command: Command
+  readonly args: readonly Bytes[]
+}
+
+/** A call routed to one shard, with its deadline and the results of its attempts. */
+export interface LocatedCall extends Part {
+  args: readonly Bytes[]
+  readonly call: Call
+  readonly timeoutMs: number
+  /** On the node's monotonic clock. It is renewed if it passes while the shard is busy (busy-shards.ts). */
+  deadline: number
+  /** The time until the call must have started (`Call.startWithinMs`), or null if it has no such limit. */
+  readonly startLeftMs: (() => number) | null
+  /** The next attempt is a read at the local follower. */
+  isAtFollower: boolean
+  /** The outcome of an attempt that was made early, as part of a batch. */
+  outcome: CallOutcome | null
+  /** The first attempt that may have been applied. */
+  unknown: Failure | null
+  /** For a read that has been part of a batch: its number in a session of this node (read-sessions.ts). */
+  sequence: SequenceNumber | null
+  /** Set if the current attempt of a read is part of a batch. */
+  readSession: SessionUse | null
+  /** Set while an earlier call has this one in its batch. It resolves when the batch has a response. */
+  carried: Promise<unknown> | null
+  /** A leader has declined to run the read in a batch. */
+  isDeclined: boolean
+  /** The size of a reply that was dropped, which the next attempt reserves (reply-budget.ts). Otherwise 0. */
+  replyBytes: number
+  /** See `Write.successor`. */
+  successor: SessionUse | null
+  trace: Trace | undefined
+}
+
+export function locate(
+  { shard, command, args }: Part,
+  call: Call,
+  { clock, timeoutMsMax }: Pick<ShardContext, 'clock' | 'timeoutMsMax'>,
+): LocatedCall {
+  const timeoutMs = Math.min(call.timeoutMs, timeoutMsMax)
+  const { trace } = call
+  trace?.visit(shard)
+  return {
+    shard,
+    command,
+    args,
+    call,
+    timeoutMs,
+    deadline: clock.now() + timeoutMs,
+    startLeftMs: call.startWithinMs === undefined ? null : countdown(clock, call.startWithinMs),
+    isAtFollower: false,
+    outcome: null,
+    unknown: null,
+    sequence: null,
+    readSession: null,
+    carried: null,
+    isDeclined: false,
+    replyBytes: 0,
+    successor: null,
+    trace,
+  }
+}
+
+/** Returns a function that tells how much of `ms` is left, in whole milliseconds. */
+export function countdown(clock: ShardContext['clock'], ms: number): () => number {
+  const untilMs = clock.now() + ms
+  return () => Math.max(0, Math.ceil(untilMs - clock.now()))
+}
+
+/** Records an attempt that may have been applied, or may still be. */
+export function noteUnknown(located: LocatedCall, outcome: Failure): void {
+  located.unknown ??= outcome
+  // Even if the next copy of a script changes nothing, its session must store that, because this one may still arrive.
+  if (located.command.name === internalNames.run) located.args = asFurtherCopy(located.args)
+}

@@ -1,0 +1,184 @@
+/** Hands calls and batches to the local replica of their shard. Nothing is retried here. */
+
+import { type ErrorKind, isError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Command, type CommandTable, destroys, type Reply } from '../../../core/commands/command.ts'
+import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import { isOnlyCopy } from '../../../core/commands/scripts/request.ts'
+import { internalNames } from '../../../core/commands/scripts/run.ts'
+import { atomicReply } from '../../../core/commands/server/atomic.ts'
+import { rejectAbove, rejectEarlyDatabase } from '../../../core/metadata/feature-level.ts'
+import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { Settled, Write } from '../../shard/writes/proposal.ts'
+import type { CallResult } from '../ports.ts'
+import type { LockGate } from '../transactions/lock-gate.ts'
+import { callBatchLimits, isBatch, isComputed } from './call-batch.ts'
+import { applied, type CallOutcome, failureOf, notSent } from './call-outcome.ts'
+import type { LocatedCall } from './located-call.ts'
+import type { ReplyBudget } from './reply-budget.ts'
+
+export interface ReplicaCallsOptions {
+  readonly host: Host
+  readonly commands: CommandTable
+  readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
+  readonly gate: LockGate
+  readonly replies: ReplyBudget
+  /** Drops the reply of a read if there is no memory for it. */
+  readonly fitted: (located: LocatedCall, outcome: CallOutcome) => CallOutcome
+}
+
+/** What ties a call to the others of its batch or pipeline. */
+type Position = Pick<Write, 'isWithdrawn' | 'onComputed' | 'orderKey'>
+
+const proposalFailures: readonly ErrorKind[] = ['unavailable', 'outcome_unknown', 'exhausted', 'data_loss']
+
+export class ReplicaCalls {
+  /** Writes proposed to local leaders, and those that failed to commit, by kind of error. */
+  readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
+  private readonly options: ReplicaCallsOptions
+
+  constructor(options: ReplicaCallsOptions) {
+    this.options = options
+  }
+
+  /**
+   * Proposes the calls in order, and withdraws all behind the one that stops the batch. That one may be sent again, and it
+   * must not be applied after its successor.
+   */
+  startAll(replica: Replica, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
+    return new Promise(resolve => {
+      const outcomes = new Array<CallOutcome>(batch.length)
+      const needsResults = isBatch(batch) && isComputed(batch)
+      let left = batch.length
+      let stoppedAt = batch.length
+      let replyBytes = 0
+      for (const [i, located] of batch.entries()) {
+        const settle = (outcome: CallOutcome) => {
+          if (outcome.status !== 'applied') stoppedAt = Math.min(stoppedAt, i)
+          outcomes[i] = outcome
+          if (--left === 0) resolve(outcomes)
+        }
+        const onComputed = !needsResults
+          ? undefined
+          : (resultBytes: number, mustStop: boolean) => {
+              replyBytes += resultBytes
+              if (mustStop || replyBytes > callBatchLimits.replyBytes) stoppedAt = Math.min(stoppedAt, i)
+            }
+        const orderKey = located.call.order ?? batch
+        this.start(replica, located, settle, { isWithdrawn: () => stoppedAt < i, onComputed, orderKey })
+      }
+    })
+  }
+
+  /** Submits the call to the local replica, after any locks on its keys are released. Writes keep the order of their `orderKey`. */
+  start(
+    replica: Replica,
+    located: LocatedCall,
+    done: (outcome: CallOutcome) => void,
+    position?: Position,
+  ): void {
+    const { gate } = this.options
+    const settle = (outcome?: CallOutcome) => {
+      if (outcome !== undefined && (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')))
+        return done(outcome)
+      const submit = (next: typeof done) => this.submit(replica, located, next, position)
+      const orderKey = position?.orderKey ?? located.call.order
+      gate.enter(replica, { located, orderKey, submit, done })
+    }
+    if (gate.isOpen(replica, located.command)) this.submit(replica, located, settle, position)
+    else settle()
+  }
+
+  private submit(
+    replica: Replica,
+    located: LocatedCall,
+    done: (outcome: CallOutcome) => void,
+    position: Position | undefined,
+  ): void {
+    const { command, args, call, deadline, isAtFollower, readSession, successor, trace } = located
+    const settle = (result: Settled) => {
+      if (!result.ok) this.countProposal(command, result.error)
+      else if (command.access === 'write' && trace !== undefined)
+        for (const reply of result.replies) this.options.replies.keep(reply)
+      done(
+        result.ok
+          ? this.options.fitted(located, applied(resultOf(command, result, isStamped ? replica : null)))
+          : failureOf(result.error, result.isDefinite),
+      )
+    }
+    let isStamped = false
+    const { database = 0 } = call
+    if (command.access === 'read' && readSession === null)
+      replica.enqueueRead({
+        command,
+        args,
+        database,
+        mayFollow: isAtFollower,
+        client: call.order,
+        startLeftMs: located.startLeftMs,
+        deadline,
+        trace,
+        settle,
+      })
+    else {
+      const operations = command.operations?.(args) ?? [{ command: command.name, args }]
+      try {
+        rejectEarlyDatabase(this.options.metadata(), database)
+        rejectAbove(this.options.metadata(), neededBy(command, operations), this.options.commands)
+      } catch (error) {
+        done(notSent(error as Error))
+        return
+      }
+      const level = this.options.metadata()?.level ?? 1
+      isStamped =
+        level >= featureLevels.restoreTimes &&
+        (command.destroys ??
+          (command.operations !== undefined && destroys(operations, this.options.commands)))
+      const isIndependent = command.isIndependent === true
+      this.proposals.count++
+      replica.enqueueWrite({
+        operations,
+        session: readSession ?? call.session,
+        level,
+        isIndependent,
+        database,
+        isOnlyCopy: command.name === internalNames.run && isOnlyCopy(args),
+        successor,
+        startLeftMs: located.startLeftMs,
+        isWithdrawn: position?.isWithdrawn,
+        onComputed: position?.onComputed,
+        isRead: readSession !== null,
+        orderKey: position?.orderKey ?? call.order,
+        deadline,
+        trace,
+        settle,
+      })
+    }
+    this.options.host.touch(replica)
+  }
+
+  /** Counts a failed proposal. A rejection by the command itself is not a failure to commit. */
+  private countProposal(command: Command, error: Error): void {
+    const { failures } = this.proposals
+    if (command.access === 'read' || !isError(error) || !proposalFailures.includes(error.kind)) return
+    failures.set(error.kind, (failures.get(error.kind) ?? 0) + 1)
+  }
+}
+
+/** Returns the operations that determine the required feature level, including the call that wraps them. */
+export function neededBy(command: Command, operations: readonly Operation[]): readonly Operation[] {
+  return command.operations === undefined ? operations : [{ command: command.name, args: [] }, ...operations]
+}
+
+/** A write is settled as soon as its entry is applied, so the log clock of `stamper` is the time of that entry. */
+function resultOf(
+  command: Command,
+  { replies, index, isDuplicate }: Settled & { readonly ok: true },
+  stamper: Replica | null,
+): CallResult {
+  const reply = command.operations === undefined ? (replies[0] as Reply) : atomicReply(replies)
+  if (stamper === null) return { reply, revision: index, lagMs: 0 }
+  return { reply, revision: index, lagMs: 0, stampMs: isDuplicate === true ? 0 : stamper.logClockMs }
+}

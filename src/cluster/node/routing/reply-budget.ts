@@ -1,0 +1,181 @@
+/**
+ * Limits the memory of the large replies that a node has not sent yet, for all protocols and for other nodes.
+ *
+ * The size of a reply is known only once its read has run. A large reply that does not fit is therefore dropped at once. The
+ * read waits for a reservation of that size, and runs again. Until then it holds no memory.
+ *
+ * A write cannot run again, so its reply is always kept, and its shard never waits. A pipeline of such writes reserves memory for
+ * each batch (shard-calls.ts). Otherwise only the hard limits of the connections bound them (wire/shared/connections.ts).
+ *
+ * Clients that do not read must not stop the others:
+ *
+ * - A reply fits only if it leaves as much space as it takes. Replies of one size therefore cannot fill the budget, and smaller
+ *   ones pass them.
+ * - While memory is short, connections that take nothing are closed (wire/shared/slow-readers.ts).
+ */
+
+import type { Clock } from '../../../base/lib/clock.ts'
+import { Fifo } from '../../../base/lib/fifo.ts'
+import type { Reply } from '../../../core/commands/command.ts'
+import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
+
+export const replyLimits = {
+  bytesMax: 128 * 1024 * 1024,
+  /** A smaller reply never waits. */
+  largeBytes: 64 * 1024,
+  reviewMs: 250,
+  /** A reply of any size fits while less than this part of the limit is held. */
+  idleShare: 1 / 8,
+} as const
+
+/** The connections that hold the unsent responses. */
+export interface Readers {
+  /**
+   * Called every `elapsedMs` while memory is short. Closes the connections that take nothing, and returns the bytes that are
+   * unsent because their connections are behind.
+   */
+  review(elapsedMs: number): number
+}
+
+interface Waiting {
+  readonly bytes: number
+  readonly arrival: number
+  readonly start: () => void
+}
+
+export class ReplyBudget {
+  /** The number of replies that did not fit. */
+  waits = 0
+  private readonly clock: Clock
+  private readonly bytesMax: number
+  private readers: Readers | null = null
+  /** Unsent responses, reservations, and accepted replies that their protocol may not have charged yet. */
+  private heldBytes = 0
+  /** One queue for each power of two of the size, the smallest first. */
+  private readonly queues: Fifo<Waiting>[] = []
+  private oldest: Waiting | null = null
+  /** The replies that have passed the oldest one. At `bytesMax` it has its turn, and the others wait for it. */
+  private passedBytes = 0
+  private isReviewDue = false
+
+  constructor(clock: Clock, bytesMax: number = replyLimits.bytesMax) {
+    this.clock = clock
+    this.bytesMax = bytesMax
+  }
+
+  get hasWaiting(): boolean {
+    return this.oldest !== null
+  }
+
+  setReaders(readers: Readers): void {
+    this.readers = readers
+  }
+
+  /** Counts responses that a connection holds or, if `bytes` is negative, no longer holds. */
+  charge(bytes: number): void {
+    this.heldBytes += bytes
+    if (bytes < 0) this.grant()
+    else this.reviewLater()
+  }
+
+  /** Returns 0 if the reply may be kept. Otherwise the caller must drop it, and `reserve` the size that is returned. */
+  excessOf(reply: Reply): number {
+    const bytes = bytesOfReply(reply)
+    if (bytes < replyLimits.largeBytes) return 0
+    if (this.isTurnOfOldest || !this.fits(bytes)) return bytes
+    if (this.hasWaiting) this.passedBytes += bytes
+    this.heldBytes += bytes
+    this.release(bytes)
+    return 0
+  }
+
+  /** Counts a reply that cannot be dropped, such as that of a write. */
+  keep(reply: Reply): void {
+    const bytes = bytesOfReply(reply)
+    if (bytes < replyLimits.largeBytes) return
+    this.heldBytes += bytes
+    this.release(bytes)
+  }
+
+  /** Reservations of one size resolve in order. The caller must `release` the bytes when its read has ended. */
+  reserve(bytes: number): Promise<void> {
+    return new Promise(start => {
+      const waiting = { bytes, arrival: this.waits++, start }
+      while (this.queues.length <= rankOf(bytes)) this.queues.push(new Fifo())
+      this.queues[rankOf(bytes)]!.push(waiting)
+      this.oldest ??= waiting
+      this.grant()
+      this.reviewLater()
+    })
+  }
+
+  /** Takes effect after this turn, by when the protocol has charged the response. */
+  release(bytes: number): void {
+    this.clock.after(0, () => this.charge(-bytes))
+  }
+
+  private get isTurnOfOldest(): boolean {
+    return this.passedBytes >= this.bytesMax
+  }
+
+  private fits(bytes: number, heldBytes = this.heldBytes): boolean {
+    return heldBytes + 2 * bytes <= this.bytesMax || heldBytes < this.bytesMax * replyLimits.idleShare
+  }
+
+  private grant(): void {
+    while (this.oldest !== null && this.fits(this.oldest.bytes)) this.start(this.oldest)
+    if (this.oldest === null) return
+    for (const queue of this.queues)
+      while (queue.length > 0 && !this.isTurnOfOldest && this.fits(queue.first!.bytes))
+        this.start(queue.first!)
+  }
+
+  /** `waiting` is the first of its queue. */
+  private start(waiting: Waiting): void {
+    this.queues[rankOf(waiting.bytes)]!.shift()
+    this.heldBytes += waiting.bytes
+    waiting.start()
+    if (waiting !== this.oldest) {
+      this.passedBytes += waiting.bytes
+      return
+    }
+    this.passedBytes = 0
+    this.oldest = null
+    for (const { first } of this.queues)
+      if (first !== undefined && (this.oldest === null || first.arrival < this.oldest.arrival))
+        this.oldest = first
+  }
+
+  private reviewLater(): void {
+    if (this.isReviewDue || (!this.hasWaiting && this.heldBytes <= this.bytesMax)) return
+    this.isReviewDue = true
+    const { oldest, heldBytes, isTurnOfOldest } = this
+    this.clock.after(replyLimits.reviewMs, () => {
+      this.isReviewDue = false
+      const unreadBytes = this.readers?.review(replyLimits.reviewMs) ?? 0
+      const isMoving = this.oldest !== oldest || this.heldBytes + replyLimits.largeBytes <= heldBytes
+      if (!isMoving) {
+        // Its turn has not helped the oldest one, so the others need not wait for it.
+        if (isTurnOfOldest) this.passedBytes = 0
+        this.breakCycle(unreadBytes)
+        this.grant()
+      }
+      this.reviewLater()
+    })
+  }
+
+  /**
+   * What no reader holds up may be waiting for this queue: a response behind an earlier one of its pipeline, or a reservation for
+   * a read at another node, whose own budget is reserved for reads at this one. The oldest reads then start beyond the limit.
+   */
+  private breakCycle(unreadBytes: number): void {
+    let bytes = 0
+    while (this.oldest !== null && bytes < this.bytesMax * replyLimits.idleShare) {
+      if (!this.fits(this.oldest.bytes, unreadBytes + bytes)) return
+      bytes += this.oldest.bytes
+      this.start(this.oldest)
+    }
+  }
+}
+
+const rankOf = (bytes: number) => 32 - Math.clz32(bytes / replyLimits.largeBytes)

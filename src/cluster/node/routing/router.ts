@@ -1,0 +1,436 @@
+import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '../../../base/api/slot.ts'
+import { type ErrorKind, hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { Durations } from '../../../base/lib/durations.ts'
+import { extended } from '../../../base/lib/extended.ts'
+import { appended } from '../../../base/lib/short-list.ts'
+import type { Command, GatherPart, Plan, Reply } from '../../../core/commands/command.ts'
+import { planAcross } from '../../../core/commands/shared/across.ts'
+import { checkDatabase, usesDatabase } from '../../../core/commands/shared/databases.ts'
+import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
+import { argsOfPart } from '../../../core/commands/shared/scatter.ts'
+import { checkSlots, parseCall, parseSpanningCall } from '../../../core/commands/table.ts'
+import { unwrapCommitted } from '../../../core/commands/transactions/messages.ts'
+import { keysByShard, Split } from '../../../core/commands/transactions/split.ts'
+import { Keyspace } from '../../../core/keyspace/keyspace.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
+import { MemoryRows } from '../../../core/keyspace/rows/memory-rows.ts'
+import { rejectEarlyDatabase, requireLevel } from '../../../core/metadata/feature-level.ts'
+import type { Evictor } from '../eviction/evictor.ts'
+import { type Call, type CallReceiver, type CallResult, changedCall, type Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { SlowLog } from '../slow-log/slow-log.ts'
+import { isScatteredWrite } from '../transactions/level-switch.ts'
+import type { TransactionOptions } from '../transactions/steps.ts'
+import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
+import { failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
+import type { Part } from './located-call.ts'
+import { hasManyArguments, needsPacking, runPacked } from './packed-writes.ts'
+import { ShardCalls } from './shard-calls.ts'
+
+/**
+ * Routes a call to its shards: key → slot → shard. A call with keys in several shards becomes a transaction, or else is
+ * scattered and its replies are gathered. shard-calls.ts delivers each part to its leader.
+ */
+export interface RouterOptions extends TransactionOptions {
+  /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
+  readonly catalog: (command: Command, args: readonly Bytes[], session: Session | null) => Promise<CallResult>
+  readonly slowLog: Pick<SlowLog, 'end'>
+  readonly evictor?: Pick<Evictor, 'isActive' | 'noteUse'>
+  /** Overrides `callBytesMax`. */
+  readonly callBytesMax?: number | undefined
+}
+
+/** The most calls in flight at this node. Further calls are rejected. */
+export const callsMax = 20_000
+/** From this number on, each connection waits for its calls in flight. That leaves space for one call of every connection. */
+const fullCalls = 8_000
+/** The most argument bytes of all calls in flight. */
+export const callBytesMax = 256 * 1024 * 1024
+
+const restoreSteps: ReadonlySet<string> = new Set(['IMAGE.OPEN', 'IMAGE.CLOSE', 'STREAM.LOADED'])
+
+const empty = new Keyspace(new MemoryRows())
+
+interface AdmittedCall {
+  readonly command: Command
+  readonly call: Call
+  readonly bytes: number
+  readonly startedMs: number
+  readonly receiver: CallReceiver
+  outcome: CallResult | Error | null
+}
+
+/**
+ * Whether this is a Redis command that `Node.execute` would pass to the shard of its first argument, whatever the other
+ * arguments are. Scripts and the commands that only a node may send need the checks in front of the router.
+ */
+function isOnOneKey({ redis, isRouted, keys, destination, plan, operations }: Command): boolean {
+  if (redis === undefined || redis.group === 'scripting' || isRouted === true) return false
+  return keys === 'first' && destination === undefined && plan === undefined && operations === undefined
+}
+
+export class Router {
+  private readonly options: RouterOptions
+  readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
+  /** The calls that only accompany a restore's images. If they counted as load, each image would yield to the next. */
+  restoreCalls = 0
+  /** Latencies of client calls, by command. */
+  readonly durations = new Durations()
+  /** Failed client calls, by kind of error. */
+  readonly failures = new Map<ErrorKind | 'internal', number>()
+  readonly failuresByCommand = new Map<string, number>()
+  /** Key accesses per slot since the counters were last reset. */
+  readonly slotCalls = new Uint32Array(slotCount)
+  private inFlight = 0
+  private inFlightBytes = 0
+  /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
+  private finished: AdmittedCall[] = []
+  readonly shards: ShardCalls
+  readonly transactions: Transactions
+
+  constructor(options: RouterOptions) {
+    this.options = options
+    this.shards = new ShardCalls(options, this.counters)
+    this.transactions = new Transactions(options, this.shards)
+  }
+
+  /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. With `run`, the caller validates and runs it. */
+  execute(call: Call, run?: () => Promise<CallResult>): Promise<CallResult> {
+    return new Promise((resolve, reject) =>
+      this.start(
+        call,
+        { receive: outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)) },
+        run,
+      ),
+    )
+  }
+
+  /** See `Service.submit`. */
+  submit(call: Call, receiver: CallReceiver): boolean {
+    const command = this.options.commands.get(call.command)
+    if (command === undefined || !this.isDirect(command, call)) return false
+    this.start(call, receiver)
+    return true
+  }
+
+  /** Throws if the call is invalid or is not admitted. Any other outcome goes to the receiver. */
+  private start(call: Call, receiver: CallReceiver, run?: () => Promise<CallResult>): void {
+    const parsed = run === undefined ? this.parse(call) : null
+    const command = parsed?.command ?? this.options.commands.get(call.command.toUpperCase())!
+    const admitted = this.admit(command, call, receiver)
+    const { evictor } = this.options
+    if (evictor?.isActive === true && parsed !== null && call.hops === 0)
+      for (const each of parsed.statements) evictor.noteUse(call.database ?? 0, each.command, each.keys)
+    try {
+      if (parsed !== null && this.isDirect(command, call)) this.startDirect(parsed, admitted)
+      else this.finishAfter(admitted, run?.() ?? this.run(parsed!, call))
+    } catch (error) {
+      this.finish(admitted, error as Error)
+    }
+  }
+
+  /** Whether the call goes to one shard as it is. Most do, and they need no promise on the way. */
+  private isDirect(command: Command, { shard, database, args }: Call): boolean {
+    if (!isOnOneKey(command) || (database ?? 0) !== 0 || hasManyArguments(args)) return false
+    return (shard ?? 0) < (this.options.shardCount() ?? 0)
+  }
+
+  private startDirect({ command, args, keys }: ResolvedCall, admitted: AdmittedCall): void {
+    const { call } = admitted
+    let { shard } = call
+    if (shard === null) {
+      const slot = slotOf(keys[0]!)
+      this.slotCalls[slot]!++
+      shard = shardOfSlot(slot, this.options.shardCount()!)
+    }
+    this.shards.start({ shard, command, args }, call, outcome =>
+      this.finish(admitted, outcome.status === 'applied' ? outcome.result : outcome.error),
+    )
+  }
+
+  private finishAfter(admitted: AdmittedCall, running: Promise<CallResult> | CallResult): void {
+    const finish = (outcome: CallResult | Error) => this.finish(admitted, outcome)
+    Promise.resolve(running).then(finish, finish)
+  }
+
+  /** The calls that finish in one turn of the loop are delivered together after it. */
+  private finish(admitted: AdmittedCall, outcome: CallResult | Error): void {
+    if (admitted.outcome !== null) return
+    admitted.outcome = outcome
+    // A receiver must not run inside the replica that settled its call.
+    this.finished = appended(this.finished, admitted)
+    if (this.finished.length === 1) void Promise.resolve().then(() => this.deliver())
+  }
+
+  private deliver(): void {
+    const { finished } = this
+    this.finished = []
+    const nowMs = this.options.clock.now()
+    for (const admitted of finished) {
+      const { command, call, outcome, receiver, startedMs } = admitted
+      if (outcome instanceof Error) this.countFailure(command, call, outcome)
+      this.release(admitted, nowMs)
+      receiver.receive(this.options.slowLog.end(call, outcome!, startedMs, nowMs))
+    }
+  }
+
+  private parse({ command, args, isChecked, database }: Call): ResolvedCall {
+    return parseSpanningCall(command, args, this.options.commands, isChecked, database)
+  }
+
+  /** Counts a call as in flight until `release`. */
+  private admit(command: Command, call: Call, receiver: CallReceiver): AdmittedCall {
+    checkSession(call)
+    // A node does not cancel the calls that it has given up. If it is still waiting, it sends this one again.
+    if (call.hops > 0 && call.session === null && command.access === 'write' && this.options.pauses?.isWaking)
+      throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })
+    let bytes = 0
+    for (const { length } of call.args) bytes += length
+    // A node of an earlier release would close the stream that forwards such a call.
+    if (call.args.length > limits.argumentsMax || bytes > limits.argumentBytesMax)
+      requireLevel(this.options.metadata(), `a ${command.name} of this size`, featureLevels.largestLimits)
+    if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
+    const bytesMax = this.options.callBytesMax ?? callBytesMax
+    if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
+    this.counters.calls++
+    this.inFlight++
+    this.inFlightBytes += bytes
+    return { command, call, bytes, startedMs: this.options.clock.now(), receiver, outcome: null }
+  }
+
+  private release({ command, call, bytes, startedMs }: AdmittedCall, nowMs: number): void {
+    this.inFlight--
+    this.inFlightBytes -= bytes
+    if (call.hops === 0) this.durations.observe(command.name, nowMs - startedMs)
+  }
+
+  /** The number of calls in flight. */
+  get callsInFlight(): number {
+    return this.inFlight
+  }
+
+  get isFull(): boolean {
+    return this.inFlight >= fullCalls
+  }
+
+  /** The size of the arguments of the calls in flight. */
+  get callBytes(): number {
+    return this.inFlightBytes
+  }
+
+  private countFailure(command: Command, call: Call, error: unknown): void {
+    // Only the node that the client called counts the failure.
+    if (call.hops > 0) return
+    // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
+    const isRepeatable = command.access === 'read' || call.session !== null
+    if (!call.forward && error instanceof Error && mayResend(failureOf(error), isRepeatable)) return
+    this.failuresByCommand.set(command.name, (this.failuresByCommand.get(command.name) ?? 0) + 1)
+    const kind = hasCode(error) ? error.kind : 'internal'
+    this.failures.set(kind, (this.failures.get(kind) ?? 0) + 1)
+  }
+
+  private overloaded(what: string, max: number): never {
+    this.counters.rejected++
+    throw new RoundhouseError('OVERLOADED', { what, max })
+  }
+
+  private run(parsed: ResolvedCall, call: Call): Promise<CallResult> | CallResult {
+    const { command, args } = parsed
+    if (call.database !== undefined && call.database !== 0)
+      return this.runInDatabase(parsed, call, call.database)
+    if (restoreSteps.has(command.name)) this.restoreCalls++
+    if (command.keys === 'catalogue') return this.options.catalog(command, args, retriedSessionOf(call))
+    if (command.keys === 'none') return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
+    const shardCount = requireJoined(this.options.shardCount())
+    if (call.shard !== null) {
+      if (call.shard >= shardCount)
+        throw new RoundhouseError('INVALID_ARGUMENT', {
+          what: `shard ${call.shard}`,
+          accepted: `0 to ${shardCount - 1}`,
+        })
+      return this.shards.run({ shard: call.shard, command, args }, call)
+    }
+    if (command.keys === 'every-shard') {
+      const shards = Array.from({ length: shardCount }, (_, shard) => shard)
+      return this.scatter(
+        command,
+        args,
+        call,
+        shards.map(shard => ({ shard, args, positions: [] })),
+      )
+    }
+    if (command.plan !== undefined)
+      return this.follow(command, command.plan(args, shardCount, this.options.random), call)
+    const { slots } = parsed
+    if (slots.length > 1 || command.operations !== undefined) {
+      if (this.isTransactional(command, call)) return this.runTransaction(parsed, call, shardCount)
+      checkSlots(parsed)
+    }
+    for (const slot of slots) this.slotCalls[slot]!++
+    const first = shardOfSlot(slots[0]!, shardCount)
+    if (slots.every(slot => shardOfSlot(slot, shardCount) === first))
+      return this.runInShard(first, parsed, call)
+    if (command.across !== undefined) return this.follow(command, planAcross(command, args, shardCount), call)
+    if (isScatteredWrite(command) && retriedSessionOf(call) !== null)
+      return this.transactions.execute(parsed, call)
+    const parts = [...keysByShard(parsed, shardCount)].map(([shard, positions]) => ({
+      shard,
+      positions,
+      args: argsOfPart(command, args, positions),
+    }))
+    return this.scatter(command, args, call, parts)
+  }
+
+  /** Geo objects and restores are written shard by shard, and a stale read promises no single instant. */
+  private isTransactional(command: Command, call: Call): boolean {
+    if ((this.options.metadata()?.level ?? 1) < featureLevels.transactions) return false
+    if (command.access === 'read' && (call.read === 'stale' || call.shards !== undefined)) return false
+    return command.redis !== undefined || command.operations !== undefined
+  }
+
+  private runTransaction(parsed: ResolvedCall, call: Call, shardCount: number): Promise<CallResult> {
+    const split = new Split(parsed.statements, shardCount)
+    for (const { slots } of split.statements) for (const slot of slots) this.slotCalls[slot]!++
+    if (split.pieces.size > 1) return this.transactions.execute(parsed, call, split)
+    const [shard = shardOfSlot(parsed.slots[0]!, shardCount)] = split.pieces.keys()
+    return this.runInShard(shard, parsed, call)
+  }
+
+  private runInShard(shard: number, parsed: ResolvedCall, call: Call): Promise<CallResult> {
+    const { command, args } = parsed
+    if (!needsPacking(parsed, call)) return this.shards.run({ shard, command, args }, call)
+    requireLevel(this.options.metadata(), `a ${command.name} of this size`, featureLevels.largestLimits)
+    return runPacked(this.shards, this.options.clock, shard, parsed, call)
+  }
+
+  /** A database other than 0 has one shard, which runs the whole call. */
+  private runInDatabase(
+    parsed: ResolvedCall,
+    call: Call,
+    database: number,
+  ): Promise<CallResult> | CallResult {
+    const { command, args } = parsed
+    checkDatabase(database)
+    const shardCount = requireJoined(this.options.shardCount())
+    // A node of an earlier release would ignore the database of a forwarded call and use database 0.
+    rejectEarlyDatabase(this.options.metadata(), database)
+    if (!usesDatabase(command))
+      return this.run(
+        parseCall(command.name, args, this.options.commands),
+        changedCall(call, { database: 0 }),
+      )
+    const shard = shardOfDatabase(database, shardCount)
+    this.slotCalls[slotsOfShard(shard, shardCount).from]!++
+    if (command.plan === undefined || call.shard !== null) return this.runInShard(shard, parsed, call)
+    return this.follow(command, inShard(command.plan(args, 1, this.options.random), shard), call)
+  }
+
+  private async scatter(
+    command: Command,
+    args: readonly Bytes[],
+    call: Call,
+    parts: readonly {
+      readonly shard: number
+      readonly args: readonly Bytes[]
+      readonly positions: readonly number[]
+    }[],
+  ): Promise<CallResult> {
+    const results = await Promise.allSettled(
+      this.runParts(
+        parts.map(part => extended(part, { command })),
+        call,
+      ),
+    )
+    const gathered: GatherPart[] = []
+    let lagMs = 0
+    let revision = 0
+    let stampMs = Number.POSITIVE_INFINITY
+    for (const [i, result] of results.entries()) {
+      // Some parts may have been applied, so the outcome of the whole call is unknown.
+      if (result.status === 'rejected') throw this.partly(command, result.reason as Error, results.length)
+      gathered.push({ positions: parts[i]!.positions, reply: result.value.reply })
+      lagMs = Math.max(lagMs, result.value.lagMs)
+      revision = Math.max(revision, result.value.revision)
+      if (command.destroys) stampMs = Math.min(stampMs, result.value.stampMs ?? 0)
+    }
+    const reply = command.gather!(gathered, args)
+    return command.destroys ? { reply, revision, lagMs, stampMs } : { reply, revision, lagMs }
+  }
+
+  /** Runs a multi-step plan across shards, within the timeout of a single call. */
+  private async follow(command: Command, plan: Plan, call: Call): Promise<CallResult> {
+    const { clock } = this.options
+    const deadline = clock.now() + Math.min(call.timeoutMs, this.options.timeoutMsMax)
+    let step: Plan | Reply = plan
+    let lagMs = 0
+    let revision = 0
+    let stampMs = Number.POSITIVE_INFINITY
+    while ('request' in step) {
+      // Repeated writes to one shard cannot share a sequence: the session would return the first reply each time.
+      const session = command.keys === 'shard-by-shard' ? null : call.session
+      const within = changedCall(call, { session, timeoutMs: Math.max(1, deadline - clock.now()) })
+      const parts = step.request.map(({ shard, command: name, args }) => ({
+        shard,
+        command: name === undefined ? command : parseCall(name, args, this.options.commands).command,
+        args,
+      }))
+      const results = await Promise.all(this.runParts(parts, within)).catch(error => {
+        throw command.keys === 'shard-by-shard' && command.frees === true
+          ? stoppedEarly(command.name, error)
+          : error
+      })
+      for (const result of results) {
+        lagMs = Math.max(lagMs, result.lagMs)
+        revision = Math.max(revision, result.revision)
+        if (command.destroys) stampMs = Math.min(stampMs, result.stampMs ?? 0)
+      }
+      // The session of a retried write may hold the reply of an attempt that ran as a transaction.
+      step = step.next(
+        results.map(({ reply }, i) =>
+          parts[i]!.command.access === 'write' ? unwrapCommitted(reply) : reply,
+        ),
+      )
+    }
+    return command.destroys ? { reply: step, revision, lagMs, stampMs } : { reply: step, revision, lagMs }
+  }
+
+  /** Runs the parts, except those outside of `call.shards`. All start now, so that an ordered call keeps its position. */
+  private runParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
+    return parts.map(async part => {
+      if (call.shards?.has(part.shard) !== false) return await this.shards.run(part, call)
+      assert(part.command.access === 'read', 'only a read can be limited to some shards')
+      return { reply: part.command.run(empty, part.args), revision: 0, lagMs: 0 }
+    })
+  }
+
+  private partly(command: Command, error: Error, parts: number): Error {
+    return command.access === 'read' || parts === 1 ? error : partlyFailed(command.name, parts, error)
+  }
+}
+
+/** Sends every step of a plan that was made for a single shard to `shard`. */
+function inShard({ request, next }: Plan, shard: number): Plan {
+  return {
+    request: request.map(part => ({ ...part, shard })),
+    next(replies) {
+      const step = next(replies)
+      return 'request' in step ? inShard(step, shard) : step
+    },
+  }
+}
+
+/** A session needs a 16-byte ID and a sequence of at least 1. */
+function checkSession({ session }: Call): void {
+  if (session === null) return
+  const { id, sequence, ackedBelow } = session
+  const isSequence = Number.isSafeInteger(sequence) && sequence >= 1
+  if (id.length !== 16 || !isSequence || !Number.isSafeInteger(ackedBelow) || ackedBelow < 0)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'session',
+      accepted: 'a 16-byte ID and a sequence of at least 1',
+    })
+}

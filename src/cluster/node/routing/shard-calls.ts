@@ -1,0 +1,610 @@
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels, supportedLevel } from '../../../base/feature-levels.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
+import { levelOf } from '../../../core/commands/machine/release.ts'
+import { internalNames } from '../../../core/commands/scripts/run.ts'
+import { parseSpanningCall } from '../../../core/commands/table.ts'
+import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
+import { spanOf } from '../../shard/loop/delays.ts'
+import { slowDiskError } from '../../shard/loop/prefetcher.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { Pauses } from '../pauses.ts'
+import type { Call, CallResult } from '../ports.ts'
+import { requireAddress } from '../require.ts'
+import { isOnStream, LockGate, needsGate } from '../transactions/lock-gate.ts'
+import { batchCommand, decodeBatch, decodeOutcomes, encodeBatch, encodeOutcomes } from './batch-codec.ts'
+import { BusyShards, isPatient } from './busy-shards.ts'
+import { batchOf, callBatchLimits, isBatch, isRead, mayBeBatched, returnsData } from './call-batch.ts'
+import type { Ticket } from './call-order.ts'
+import {
+  afterUnknown,
+  applied,
+  type CallOutcome,
+  type Failure,
+  failureOf,
+  isWithoutLeader,
+  mayResend,
+  notSent,
+  retryReserveMs,
+} from './call-outcome.ts'
+import type { ShardContext } from './context.ts'
+import { ForwardedCalls, forwardedGraceMs } from './forwarded-calls.ts'
+import { type LocatedCall, locate, noteUnknown, type Part } from './located-call.ts'
+import { readInOrder } from './ordered-reads.ts'
+import { endReadSession, ReadSessions, type ReadSessionsOptions } from './read-sessions.ts'
+import { neededBy, ReplicaCalls } from './replica-calls.ts'
+import { ReplyBudget, replyLimits } from './reply-budget.ts'
+
+/**
+ * Delivers a call to a shard's leader: the local replica, or another node in at most one hop. A linearizable
+ * read tries the local follower first. An attempt that was not sent is retried until the call's deadline. An unknown outcome
+ * is retried only for a read, or if a session makes the retry safe. The caller gets one outcome for all attempts.
+ */
+export interface ShardCallsOptions extends ShardContext, ReadSessionsOptions {
+  readonly pauses?: Pick<Pauses, 'isWaking'>
+  readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
+  /** The known leader's term, or 0 if there is none and the first candidate is only a guess. */
+  readonly leaderTerm: (shard: number) => number
+  /** Whether enough of the shard's voters can be reached from here. */
+  readonly hasQuorum: (shard: number) => boolean
+  /** Overrides `replyLimits.bytesMax`. */
+  readonly replyBytesMax?: number | undefined
+}
+
+/** Backoff between attempts. It grows to the maximum during an election. */
+const retryPauseMs = { min: 5, max: 100 }
+const dropped = notSent(new RoundhouseError('NOT_READY', { why: 'the reply was waiting for memory' }))
+/** The call has not run in its batch, and is sent again at once. */
+const postponed = notSent(new RoundhouseError('NOT_READY', { why: 'the call was left out of its batch' }))
+
+/**
+ * Picks the node for each attempt: the most likely leader, then each of the others. It restarts when a new leader is
+ * known.
+ */
+class LeaderSearch {
+  private likeliest: string | null = null
+  private term = 0
+  private tries = 0
+
+  next(candidates: readonly string[], term: number): string | null {
+    const [first = null] = candidates
+    if (first !== this.likeliest || term > this.term) this.tries = 0
+    this.likeliest = first
+    this.term = term
+    return candidates[this.tries++ % Math.max(1, candidates.length)] ?? null
+  }
+}
+
+export class ShardCalls {
+  private readonly options: ShardCallsOptions
+  private readonly counters: { forwarded: number; retried: number }
+  private readonly readSessions: ReadSessions
+  readonly local: ReplicaCalls
+  readonly forwarded: ForwardedCalls
+  readonly gate: LockGate
+  readonly busy: BusyShards
+  readonly replies: ReplyBudget
+  /** The stale reads that wait for the disk or for their predecessors. */
+  private staleReadsHeld = 0
+
+  constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
+    this.options = options
+    this.counters = counters
+    const { clock, candidates, leaderTerm, nodeId } = options
+    this.gate = new LockGate(clock, options.commands)
+    this.busy = new BusyShards(options)
+    this.replies = new ReplyBudget(clock, options.replyBytesMax)
+    this.readSessions = new ReadSessions(options)
+    this.local = new ReplicaCalls({
+      host: options.host,
+      commands: options.commands,
+      metadata: options.metadata,
+      gate: this.gate,
+      replies: this.replies,
+      fitted: (located, outcome) => this.fitted(located, outcome),
+    })
+    this.forwarded = new ForwardedCalls({
+      isLate: located => this.isLate(located),
+      onSlow: (shard, node) => this.busy.query(shard, node),
+      hasResponded: (shard, sinceMs) => this.busy.hasResponded(shard, sinceMs),
+      onBacklog: shard => this.busy.note(shard),
+      clock,
+      timeoutMsMax: options.timeoutMsMax,
+      delays: options.host.delays,
+      leaderTerm,
+      isPartitioned: shard => this.isPartitioned(shard),
+      leaderOf: shard => (this.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)),
+    })
+  }
+
+  /** Runs a command whose keys all live in one shard. */
+  call(part: Part, call: Call): Promise<CallOutcome> {
+    return new Promise(resolve => this.start(part, call, resolve))
+  }
+
+  /** Like `call`, for a caller that only passes the result or the error on. */
+  run(part: Part, call: Call): Promise<CallResult> {
+    return new Promise((resolve, reject) =>
+      this.start(part, call, outcome =>
+        outcome.status === 'applied' ? resolve(outcome.result) : reject(outcome.error),
+      ),
+    )
+  }
+
+  /** Like `call`. `done` may be called at once, or while a replica applies entries. */
+  start(part: Part, call: Call, done: (outcome: CallOutcome) => void): void {
+    const located = locate(part, call, this.options)
+    const replica = this.options.host.group(part.shard)
+    const isLeader = replica?.isLeader === true
+    const isReading = part.command.access === 'read'
+    const isAtFollower = !isLeader && this.readsAtFollower(part, call)
+    located.isAtFollower = isAtFollower
+    const { kept } = call
+    const term = isLeader && !isReading && mayBePipelined(part, call) ? replica.raft.term : null
+    const ticket = kept?.ticket ?? call.order?.enter(part.shard, term, isReading, isAtFollower) ?? null
+    if (kept !== undefined) kept.ticket = ticket
+    const isLocal = replica !== undefined && (isLeader || isAtFollower)
+    if (!isLocal || kept !== undefined || ticket?.previous != null || (isReading && call.read === 'stale')) {
+      void this.runInOrder(located, ticket).then(done)
+      return
+    }
+    // Fast path without a promise: the replica is local and there is nothing to wait for.
+    const settle = (outcome: CallOutcome) => {
+      if (
+        outcome.status !== 'applied' ||
+        (isReading && ticket?.isInOrder(outcome.result.revision) === false)
+      ) {
+        located.outcome = outcome
+        // This reaches `ticket.retry` without yielding, so the later writes are withdrawn before the replica looks at them.
+        void this.runInOrder(located, ticket).then(done)
+      } else {
+        if (isReading) ticket?.noteRead(outcome.result.revision)
+        ticket?.leave()
+        done(outcome)
+      }
+    }
+    const isBehindWrites = !isReading && ticket?.isFirst === false
+    this.local.start(
+      replica,
+      located,
+      settle,
+      isBehindWrites ? { isWithdrawn: ticket.withdrawal() } : undefined,
+    )
+  }
+
+  /** Whether the local follower can serve the call. A caller that routes by itself is sent to the leader instead. */
+  private readsAtFollower({ shard, command, args }: Part, call: Call): boolean {
+    if (command.access !== 'read' || call.read !== 'linearizable' || !call.forward || call.hops > 0)
+      return false
+    return (
+      this.options.host.readsAtFollower(shard) && !needsGate(command) && command.needsLeader?.(args) !== true
+    )
+  }
+
+  /** Waits for the call's predecessors, then runs it with retries. */
+  private async runInOrder(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
+    const { command, call } = located
+    try {
+      // A write yields once even without a predecessor, so that calls from the same socket read can join its batch.
+      if (
+        ticket !== null &&
+        located.outcome === null &&
+        (ticket.previous !== null || command.access === 'write')
+      ) {
+        ticket.waiting = located
+        await ticket.previous
+        // Reads in a row wake together, and the first may have taken this one along.
+        while (located.carried !== null) await located.carried
+        // After a lost response it runs only at its place in a batch, because the writes behind it may have been applied.
+        if (isRead(located) && located.outcome === null && located.unknown !== null) await ticket.retry()
+        ticket.waiting = null
+        if (located.outcome === null && this.isOver(located))
+          return (
+            located.unknown ??
+            notSent(new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' }))
+          )
+      }
+      const replica =
+        command.access === 'read' && call.read === 'stale'
+          ? this.options.host.group(located.shard)
+          : undefined
+      if (
+        replica !== undefined &&
+        (this.staleReadsHeld > 0 || this.options.host.prefetcher.isCold(replica, 'read'))
+      ) {
+        this.staleReadsHeld++
+        const { clock, host } = this.options
+        const sinceMs = clock.now()
+        const isLoaded = await this.loadRows(replica, located)
+        host.delays.end(located.trace, 'cold_read', located.shard, sinceMs)
+        // A stale read is otherwise served at once, and so in order. It must not overtake one that waits for the disk.
+        if (isLoaded) await ticket?.hold()
+        this.staleReadsHeld--
+        if (!isLoaded) return notSent(slowDiskError(located.shard))
+      }
+      const outcome =
+        ticket === null || command.access !== 'read' || call.read === 'stale'
+          ? await this.runWithRetries(located, ticket)
+          : await readInOrder([ticket], () => this.runWithRetries(located, ticket), revisionOf)
+      if (ticket?.previous != null && outcome.status === 'applied') {
+        if (isRead(located)) call.order!.noteReadBytes(bytesOfReply(outcome.result.reply))
+        else if (returnsData(located)) call.order!.returnedBytes = bytesOfReply(outcome.result.reply)
+      }
+      // The calls that have waited behind this one are moving, although the leader sees no backlog.
+      if (ticket?.next?.hasWaited === true && outcome.status === 'applied') this.busy.note(located.shard)
+      return outcome
+    } catch (error) {
+      // Only a bug gets here.
+      return failureOf(error as Error, false)
+    } finally {
+      endReadSession(located)
+      if (call.kept === undefined) ticket?.leave()
+    }
+  }
+
+  /** Resolves with false if the call's deadline comes first. */
+  private loadRows(replica: Replica, { command, args, call, deadline }: LocatedCall): Promise<boolean> {
+    const { clock, host } = this.options
+    return new Promise(resolve => {
+      let cancel = () => {}
+      const isLoading = host.prefetcher.read(replica, { command, args, database: call.database }, () => {
+        cancel()
+        resolve(true)
+      })
+      if (isLoading) cancel = clock.after(Math.max(0, deadline - clock.now()), () => resolve(false))
+      else resolve(true)
+    })
+  }
+
+  private async runWithRetries(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
+    const { shard, command, call } = located
+    const { clock, random } = this.options
+    const search = new LeaderSearch()
+    for (let attempt = 0; ; attempt++) {
+      const early = located.outcome
+      located.outcome = null
+      // A write cannot drop its reply, so it waits for memory before it runs if the last such reply was large.
+      const returnedBytes = call.order?.returnedBytes ?? 0
+      const mustReserve = early === null && returnedBytes >= replyLimits.largeBytes && returnsData(located)
+      if (mustReserve) located.replyBytes = returnedBytes
+      let last = early ?? (mustReserve ? dropped : await this.attempt(located, ticket, search))
+      if (last === dropped)
+        last = await this.attemptReserved(located, ticket, mustReserve ? search : new LeaderSearch())
+      if (last === postponed) continue
+      if (last.status === 'applied') {
+        // Without a session, nothing tells whether the earlier attempt was applied too.
+        const isUncertain =
+          last.result.stampMs !== undefined && located.unknown !== null && call.session === null
+        return isUncertain ? applied({ ...last.result, stampMs: 0 }) : last
+      }
+      if (located.isAtFollower) {
+        located.isAtFollower = false
+        await ticket?.retry()
+        if (this.isOver(located)) return outOfTime(located, last)
+        continue
+      }
+      const { unknown } = located
+      const failure = unknown === null ? last : afterUnknown(unknown, last, call.session !== null)
+      if (command.access === 'write' && last.status === 'unknown') noteUnknown(located, last)
+      if (!mayResend(last, isRepeatable(located)) && !this.isBehind(last.error, located)) return failure
+      if (!call.forward && !this.leadsLocally(shard)) return failure
+      if (this.isPartitioned(shard))
+        return isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure
+      const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
+      // A write that timed out in the leader's queue gets no new deadline, because its successors may still be there. A
+      // change of leader rejects them too.
+      const isExpired = !isWithoutLeader(last) && clock.now() + pauseMs >= located.deadline
+      const reserveMs =
+        command.access === 'write' && failure.status !== 'unknown' ? retryReserveMs(located.timeoutMs) : 0
+      if (isExpired || this.isOver(located, pauseMs + reserveMs)) return outOfTime(located, failure)
+      this.counters.retried++
+      const before = ticket?.retry() ?? null
+      if (!hasCode(last.error, 'NOT_READY', 'LEVEL_TOO_LOW')) this.noteNoLeader(located, pauseMs)
+      // A change of leader rejects a whole pipeline. Its first write takes the others into its batch.
+      if (ticket !== null) ticket.waiting = located
+      await sleep(clock, pauseMs)
+      if (before !== null) await before
+      if (ticket !== null) ticket.waiting = null
+      // Such a batch may have been applied, whatever happened to the call's own last attempt.
+      if (located.outcome === null && this.isOver(located, reserveMs))
+        return located.unknown ?? outOfTime(located, failure)
+    }
+  }
+
+  /** Makes an attempt once there is memory for its reply. That wait does not count toward the timeout. */
+  private async attemptReserved(
+    located: LocatedCall,
+    ticket: Ticket | null,
+    search: LeaderSearch,
+  ): Promise<CallOutcome> {
+    const { clock } = this.options
+    const { replyBytes, timeoutMs, call } = located
+    await this.replies.reserve(replyBytes)
+    try {
+      located.deadline = clock.now() + timeoutMs
+      return call.signal?.aborted === true ? dropped : await this.attempt(located, ticket, search)
+    } finally {
+      located.replyBytes = 0
+      this.replies.release(replyBytes)
+    }
+  }
+
+  /** Drops the reply of a client's read if there is no memory for it. Reads of records choose their size in advance. */
+  private fitted(located: LocatedCall, outcome: CallOutcome): CallOutcome {
+    const { command, call } = located
+    if (command.access !== 'read' || outcome.status !== 'applied' || located.replyBytes > 0) return outcome
+    // A read in a batch has a small reply.
+    if (located.readSession !== null) return outcome
+    const isOfClient =
+      call.trace !== undefined && (command.isInternal !== true || command.name === internalNames.read)
+    if (!isOfClient || isOnStream(command)) return outcome
+    located.replyBytes = this.replies.excessOf(outcome.result.reply)
+    return located.replyBytes === 0 ? outcome : dropped
+  }
+
+  private noteNoLeader({ shard, trace }: LocatedCall, pauseMs: number): void {
+    const { clock, host } = this.options
+    const replica = host.group(shard)
+    const span = {
+      ...spanOf('no_leader', shard, clock.now(), clock.now() + pauseMs),
+      lostLeader: (replica?.leaderNode === null && replica.lastLeader) || undefined,
+    }
+    trace?.add(span)
+    host.delays.share(span)
+  }
+
+  /** True if the caller has gone or the deadline has passed. Such a call must not be started or forwarded. */
+  private isOver(located: LocatedCall, afterMs = 0): boolean {
+    return (
+      located.call.signal?.aborted === true || located.startLeftMs?.() === 0 || this.isLate(located, afterMs)
+    )
+  }
+
+  /** Whether the deadline passes within `afterMs`. If the shard is busy, the call gets a new one instead. */
+  private isLate(located: LocatedCall, afterMs = 0): boolean {
+    const atMs = this.options.clock.now() + afterMs
+    return atMs >= located.deadline && !this.renew(located, atMs)
+  }
+
+  /** Restarts the call's timeout if its shard is busy, and returns whether it did. */
+  private renew(located: LocatedCall, atMs: number): boolean {
+    if (!isPatient(located.timeoutMs, this.options.timeoutMsMax) || !this.busy.has(located.shard))
+      return false
+    located.deadline = atMs + located.timeoutMs
+    return true
+  }
+
+  /**
+   * True if the leader's metadata lags behind the cluster's feature level. Nothing was proposed, and it will catch up
+   * soon.
+   */
+  private isBehind(error: Error, { command, args, call }: LocatedCall): boolean {
+    if (!hasCode(error, 'LEVEL_TOO_LOW')) return false
+    const operations = command.operations?.(args) ?? [{ command: command.name, args }]
+    const needed = levelOf(neededBy(command, operations), this.options.commands)
+    return this.level >= Math.max(needed, (call.database ?? 0) === 0 ? 1 : featureLevels.databases)
+  }
+
+  leadsLocally(shard: number): boolean {
+    return this.options.host.group(shard)?.isLeader ?? false
+  }
+
+  /** True if the shard's quorum is unreachable from here. The client should try another node instead of waiting. */
+  isPartitioned(shard: number): boolean {
+    return !this.leadsLocally(shard) && !this.options.hasQuorum(shard)
+  }
+
+  private get level(): number {
+    return this.options.metadata()?.level ?? 1
+  }
+
+  private attempt(
+    located: LocatedCall,
+    ticket: Ticket | null,
+    search: LeaderSearch,
+  ): Promise<CallOutcome> | CallOutcome {
+    ticket?.startAttempt()
+    try {
+      return this.dispatch(located, ticket, search)
+    } catch (error) {
+      // A stale read has failed, or there is no node to send the call to.
+      return failureOf(error as Error)
+    }
+  }
+
+  private dispatch(
+    located: LocatedCall,
+    ticket: Ticket | null,
+    search: LeaderSearch,
+  ): Promise<CallOutcome> | CallOutcome {
+    const { shard, command, args, call } = located
+    const { host } = this.options
+    const isStale = command.access === 'read' && call.read === 'stale'
+    const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
+    if (isStale && replica !== null) {
+      const { reply, index, lagMs } = replica.readStale(command, args, call.database)
+      return this.fitted(located, applied({ reply, revision: index, lagMs }))
+    }
+    const batch = this.takeBatch(located, ticket)
+    // A deadline cannot be renewed once it has been passed on, and a call that has waited in line may have only a moment left.
+    const nowMs = this.options.clock.now()
+    for (const each of batch) this.renew(each, nowMs)
+    const isAlone = !isBatch(batch)
+    const isLocal = replica !== null && (replica.isLeader || (isAlone && located.isAtFollower))
+    if (isAlone && !isLocal) {
+      located.isAtFollower = false
+      return this.forwardAlone(this.findLeader(located, search), located)
+    }
+    const sent = isLocal
+      ? this.local.startAll(replica, batch)
+      : this.forwardBatch(this.findLeader(located, search), batch)
+    const settled = sent.then(outcomes => shareOut(batch, outcomes))
+    for (let i = 1; i < batch.length; i++) batch[i]!.carried = settled
+    return settled
+  }
+
+  private takeBatch(located: LocatedCall, ticket: Ticket | null): LocatedCall[] {
+    located.readSession = null
+    if (ticket === null) return [located]
+    const batch = batchOf(located, ticket, {
+      level: this.level,
+      commands: this.options.commands,
+      readBytes: located.call.order!.readBytes,
+      isOver: each => this.isOver(each),
+    })
+    if (batch.length > 1 || located.unknown !== null) this.readSessions.assign(batch)
+    for (let i = 1, next = ticket.next; i < batch.length; i++, next = next!.next) next!.startAttempt(true)
+    return batch
+  }
+
+  private forwardAlone(leader: Leader, located: LocatedCall): Promise<CallOutcome> {
+    const sent = this.forward(leader, [located], located.command.name, located.args)
+    return isRead(located) ? sent.then(outcome => this.fitted(located, outcome)) : sent
+  }
+
+  private async forwardBatch(leader: Leader, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
+    this.counters.forwarded += batch.length - 1
+    const outcome = await this.forward(leader, batch, batchCommand, [encodeBatch(batch)])
+    if (outcome.status === 'applied')
+      return decodeOutcomes(outcome.result.reply, batch.length).map(each =>
+        each instanceof Error ? failureOf(each) : applied(each),
+      )
+    if (!hasCode(outcome.error, 'UNKNOWN_COMMAND') || isRead(batch[0]!)) return batch.map(() => outcome)
+    const first = await this.forwardAlone(leader, batch[0]!)
+    return batch.map((_, i) => (i === 0 ? first : postponed))
+  }
+
+  /** Returns the node to forward to. Throws if there is none or the call may not be forwarded. */
+  private findLeader({ shard, call }: LocatedCall, search: LeaderSearch): Leader {
+    if (call.hops > 0) throw new RoundhouseError('HOP_LIMIT', { shard })
+    const candidates = this.options.candidates(shard)
+    const likeliest = candidates[0] ?? null
+    const node = search.next(candidates, this.options.leaderTerm(shard))
+    if (!call.forward || node === null) {
+      const address = likeliest === null ? null : this.options.clientAddressOf(likeliest)
+      throw new RoundhouseError('NOT_LEADER', { shard, leader: likeliest, address })
+    }
+    if (this.isPartitioned(shard)) throw new RoundhouseError('NO_LEADER', { shard })
+    return { node, likeliest, address: requireAddress(node, this.options.addressOf(node)) }
+  }
+
+  private forward(
+    leader: Leader,
+    batch: readonly LocatedCall[],
+    command: string,
+    args: readonly Bytes[],
+  ): Promise<CallOutcome> {
+    const located = batch[0]!
+    const { shard, deadline } = located
+    const { session, read, database } = located.call
+    const timeoutMs = Math.max(1, deadline - this.options.clock.now())
+    this.counters.forwarded++
+    const call: Call = {
+      command,
+      args,
+      database,
+      session,
+      read,
+      forward: false,
+      hops: 1,
+      shard,
+      timeoutMs,
+      startWithinMs: located.startLeftMs?.(),
+    }
+    const sent = this.options.peers.execute(leader.address, call, forwardedGraceMs)
+    return this.forwarded.waitFor(sent, batch, batch.every(isRepeatable), leader)
+  }
+
+  /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
+  async serveBatch(call: Call): Promise<CallResult> {
+    const shard = call.shard ?? 0
+    const replica = this.options.host.group(shard)
+    if (shard >= (this.options.shardCount() ?? 0) || replica?.isLeader !== true)
+      throw new RoundhouseError('HOP_LIMIT', { shard })
+    const batch = decodeBatch(call).map(each => {
+      const { command, args } = parseSpanningCall(
+        each.command,
+        each.args,
+        this.options.commands,
+        false,
+        each.database,
+      )
+      return locate({ shard, command, args }, each, this.options)
+    })
+    // The writes get one response, so they wait for the same.
+    for (const each of batch) each.trace = call.trace
+    call.trace?.visit(shard)
+    this.checkBatch(batch)
+    for (const [i, each] of batch.entries()) {
+      if (isRead(each)) each.readSession = each.call.session
+      each.successor = batch[i + 1]?.call.session ?? null
+    }
+    const outcomes = await this.local.startAll(replica, batch)
+    return encodeOutcomes(outcomes.map(each => (each.status === 'applied' ? each.result : each.error)))
+  }
+
+  private checkBatch(batch: readonly LocatedCall[]): void {
+    const { commands, pauses } = this.options
+    const isValidAt = (level: number) => batch.every(each => mayBeBatched(each, { level, commands }))
+    const sessionless = batch.filter(({ call }) => call.session === null)
+    const isValid = isValidAt(this.level)
+    if (sessionless.some(isRead) || !(isValid || isValidAt(supportedLevel)))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: 'batch',
+        accepted: 'key writes, and key reads with sessions',
+      })
+    if (!isValid) throw new RoundhouseError('NOT_READY', { why: 'it has not yet learned the feature level' })
+    // As for a single call (router.ts), the sender may have given these up.
+    if (sessionless.length > 0 && pauses?.isWaking === true)
+      throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })
+  }
+}
+
+const revisionOf = ({ revision }: CallResult) => revision
+
+function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
+  if (!isWithoutLeader(last)) return last
+  return notSent(new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(timeoutMs) }))
+}
+
+/** Whether a write may be proposed behind earlier ones. Only a batch stops at a further attempt, or at too much data. */
+function mayBePipelined(part: Part, { kept, order }: Call): boolean {
+  if (kept !== undefined) return false
+  return (order?.writesInFlight(part.shard) ?? 0) < callBatchLimits.blindWritesMax || !returnsData(part)
+}
+
+function isRepeatable({ command, call }: LocatedCall): boolean {
+  return command.access === 'read' || call.session !== null || command.isIdempotent === true
+}
+
+interface Leader {
+  readonly node: string
+  readonly address: string
+  /** The presumed leader. It differs from `node` if it has already rejected the call. */
+  readonly likeliest: string | null
+}
+
+/** Returns the first call's outcome. The other calls pick up their outcomes when they are next, or are retried then. */
+function shareOut(batch: readonly LocatedCall[], outcomes: readonly CallOutcome[]): CallOutcome {
+  if (!isBatch(batch)) return outcomes[0]!
+  for (const [i, located] of batch.entries()) {
+    const outcome = outcomes[i]!
+    located.carried = null
+    if (outcome.status === 'unknown') noteUnknown(located, outcome)
+    if (isRead(located) && isDeclined(located, outcome)) {
+      located.isDeclined = true
+      located.unknown = null
+      endReadSession(located)
+    } else if (i > 0 && (outcome.status === 'applied' || !mayResend(outcome, isRepeatable(located))))
+      located.outcome = outcome
+  }
+  return batch[0]!.isDeclined ? postponed : outcomes[0]!
+}
+
+/** Whether no copy of the read's batch can get past it: its session has stored that, or there is no other copy. */
+function isDeclined({ unknown }: LocatedCall, outcome: CallOutcome): boolean {
+  if (outcome.status === 'applied') return false
+  return hasCode(outcome.error, 'REPLY_TOO_LARGE') || (unknown === null && !mayResend(outcome, true))
+}

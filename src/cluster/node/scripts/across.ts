@@ -1,0 +1,70 @@
+/** Builds the interactive transaction that runs a call whose scripts use keys of several shards. */
+
+import { isError, RoundhouseError } from '../../../base/errors.ts'
+import type { Reply } from '../../../core/commands/command.ts'
+import { type Budget, compile, type Program, scriptError } from '../../../core/commands/scripts/engine.ts'
+import { finishedReply } from '../../../core/commands/scripts/outcome.ts'
+import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
+import type { ScriptSource } from '../../../core/commands/scripts/source.ts'
+import { rejectedReply } from '../../../core/commands/server/exec.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { runStatements } from '../transactions/transactions.ts'
+import type { Procedure, Trial } from '../transactions/trial/ports.ts'
+import type { ScriptCall } from './script-call.ts'
+import { runInTrial, TrialBudget } from './trial-run.ts'
+
+/**
+ * The scripts of a trial share one budget, also those of a batch. That bounds how long the trial blocks this node and the
+ * work in each shard's entry. If a batch exceeds the budget, its members run again alone.
+ */
+const budgets = new WeakMap<Trial, TrialBudget>()
+
+export interface AcrossRun {
+  /** By SHA-1. Null marks a script that is not stored. */
+  readonly sources: ReadonlyMap<string, ScriptSource | null>
+  readonly caller: number
+}
+
+/** The body's reply has the same form as that of an attempt in one shard, because a retry can get either from its session. */
+export function procedureOf(
+  { call, scripts, statements, transaction }: ScriptCall,
+  { sources, caller }: AcrossRun,
+  { commands, random, subscribers }: Pick<NodeContext, 'commands' | 'random' | 'subscribers'>,
+): Procedure {
+  const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
+  // Every pass of a trial must draw the same numbers.
+  const seeds = new Map(scripts.map(script => [script, random.below(2 ** 32)]))
+  const evaluate = async (trial: Trial, script: Evaluation): Promise<Reply> => {
+    const budget = budgets.get(trial) ?? new TrialBudget(trial.level)
+    budgets.set(trial, budget)
+    const program = programOf(sources.get(script.sha) ?? null, budget)
+    if (program instanceof Error) return rejectedReply(program)
+    const seed = seeds.get(script)!
+    const context = {
+      trial,
+      table: commands,
+      budget,
+      seed,
+      access: call.access,
+      subscribers,
+    }
+    const outcome = await runInTrial(program, script, context)
+    if (outcome.value.kind === 'error' && isAllOrNothing) throw scriptError(outcome.value.text)
+    return finishedReply({ ...outcome, isNew: false, caller })
+  }
+  return trial =>
+    runStatements(transaction, statements, ({ command, args, script }) =>
+      script === null ? trial.call(command, args) : evaluate(trial, script),
+    )
+}
+
+/** A missing or invalid script fails only its own statement. */
+function programOf(source: ScriptSource | null, budget: Budget): Program | RoundhouseError {
+  if (source === null) return new RoundhouseError('NO_SCRIPT', {})
+  try {
+    return compile(source, budget)
+  } catch (error) {
+    if (!isError(error, 'SCRIPT_ERROR')) throw error
+    return error
+  }
+}

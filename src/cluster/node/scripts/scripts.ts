@@ -1,0 +1,555 @@
+/**
+ * Runs clients' scripts. It translates EVAL and EVALSHA to SCRIPT.RUN in the shard of the first key, supplies what the
+ * shard reports missing (commands/scripts/outcome.ts), and publishes the script's messages after the commit. A script that
+ * uses keys of several shards runs on this node instead, as an interactive transaction (across.ts).
+ *
+ * All attempts of a call use its session. An attempt that ends in a retry request leaves no trace there, and any other
+ * attempt is recognized by the same shard, which is also the primary shard of the transaction. The script is therefore
+ * applied at most once.
+ */
+
+import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import type { Command, Reply } from '../../../core/commands/command.ts'
+import type { RedisValue } from '../../../core/commands/redis/value.ts'
+import { scriptError } from '../../../core/commands/scripts/engine.ts'
+import type { Grants } from '../../../core/commands/scripts/grants.ts'
+import { type Finished, finishedIn, retryRequestIn } from '../../../core/commands/scripts/outcome.ts'
+import { requestArgs } from '../../../core/commands/scripts/request.ts'
+import { internalNames } from '../../../core/commands/scripts/run.ts'
+import {
+  type Evaluation,
+  evaluationOf,
+  isEvaluation,
+  isScriptFlush,
+  isScriptKill,
+} from '../../../core/commands/scripts/scripts.ts'
+import type { ScriptSource } from '../../../core/commands/scripts/source.ts'
+import { atomicArgs } from '../../../core/commands/server/atomic.ts'
+import { rejectedReply, rejectionIn } from '../../../core/commands/server/exec.ts'
+import { count, nested, nil, valueOrNil } from '../../../core/commands/shared/replies.ts'
+import { rejectAbove } from '../../../core/metadata/feature-level.ts'
+import type { Evictor } from '../eviction/evictor.ts'
+import { type Call, type CallResult, changedCall } from '../ports.ts'
+import type { ChannelService } from '../pubsub/ports.ts'
+import { requireJoined } from '../require.ts'
+import { type CallOrder, KeptTicket, type Ticket } from '../routing/call-order.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { countdown } from '../routing/located-call.ts'
+import type { PublishTicket } from '../routing/publish-ticket.ts'
+import type { SlowLog } from '../slow-log/slow-log.ts'
+import { SharedTrace } from '../slow-log/trace.ts'
+import { type Interaction, retriedSessionOf } from '../transactions/transactions.ts'
+import { procedureOf } from './across.ts'
+import { confirmationMs, ScriptBodies } from './bodies.ts'
+import { findEarlierResult, missingSha } from './earlier-result.ts'
+import type { ScriptMode } from './ports.ts'
+import { ScriptCall } from './script-call.ts'
+import { ScriptModes } from './script-modes.ts'
+
+export interface ScriptsOptions
+  extends Pick<NodeContext, 'commands' | 'shardCount' | 'metadata' | 'random' | 'clock' | 'subscribers'> {
+  /** See `Router.execute`. */
+  readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
+  readonly interact: (interaction: Interaction) => Promise<CallResult>
+  /** Tells the calls that have waited in a shard that their line is moving (routing/busy-shards.ts). */
+  readonly noteBusy: (shard: number) => void
+  /** Runs SCRIPT KILL. */
+  readonly kill: () => Promise<CallResult>
+  readonly channels: Pick<ChannelService, 'publish'>
+  readonly slowLog: Pick<SlowLog, 'follow'>
+  readonly evictor?: Pick<Evictor, 'noteUse'>
+  readonly cacheBytes?: number | undefined
+}
+
+/** The attempts of one call. Only a custom access model needs more than three. */
+const attemptsMax = 64
+
+/** The scripts across shards of one connection. */
+interface ScriptQueue {
+  /** Its transactions claim this name in the node's queue as if it were a key, which keeps them in order. */
+  readonly name: Bytes
+  /** Settles once its transactions so far have entered that queue. */
+  queued: Promise<unknown>
+}
+
+/** A call's place among those of its client: in its shard, and for its messages. */
+interface Position {
+  readonly kept: KeptTicket
+  readonly publishing: PublishTicket | undefined
+  /** The call gives up its place in any queue when this returns 0. Null if its caller has no deadline. */
+  readonly startLeftMs: (() => number) | null
+}
+
+/** What the attempts of a call have found out so far. */
+interface ScriptState {
+  readonly position: Position
+  readonly shardCount: number
+  readonly caller: number
+  /** See `ScriptBodies.fetch`. */
+  readonly arrivals: number
+  deadline: number
+  routingKey: Bytes
+  shard: number
+  grants: Grants | null
+  /** The bodies that the next attempt carries, by SHA-1. Null marks a script that is not stored. */
+  readonly bodies: Map<string, Bytes | null>
+}
+
+export class Scripts {
+  private readonly options: ScriptsOptions
+  readonly bodies: ScriptBodies
+  private readonly queues = new WeakMap<CallOrder, ScriptQueue>()
+  private lineCount = 0
+  private readonly modes: ScriptModes
+
+  constructor(options: ScriptsOptions) {
+    this.options = options
+    this.bodies = new ScriptBodies(options.execute, options.clock, options.cacheBytes)
+    this.modes = new ScriptModes(options)
+  }
+
+  /** Runs a client's call if it contains a script, and returns null otherwise. */
+  execute(call: Call): Promise<CallResult> | null {
+    if (call.hops > 0) return null
+    const { commands } = this.options
+    const command = commands.get(call.command) ?? commands.get(call.command.toUpperCase())
+    if (command === undefined || !mayInvolveScripts(command)) return null
+    try {
+      const operations = call.args.length === 0 ? null : (command.operations?.(call.args) ?? null)
+      const called = operations?.map(each => commands.get(each.command)) ?? [command]
+      const internal = called.find(each => each?.isRouted === true)
+      if (internal !== undefined) throw new RoundhouseError('UNKNOWN_COMMAND', { command: internal.name })
+      const scripting = called.find(each => each?.redis?.group === 'scripting')
+      if (scripting === undefined) return null
+      // A node of an earlier release would not know the command that this one forwards.
+      rejectAbove(this.options.metadata(), [{ command: scripting.name }], commands)
+      if (isScriptFlush(command, call.args)) return this.flush(call)
+      if (isScriptKill(command, call.args)) return this.options.kill()
+      if (!called.some(isEvaluation)) return null
+      // The slow log gets the client's call instead of each attempt.
+      const isLogged = call.trace?.protocol != null
+      const attempted = isLogged ? changedCall(call, { trace: new SharedTrace([call.trace]) }) : call
+      const scriptCall = new ScriptCall(attempted, command, operations, commands)
+      this.options.evictor?.noteUse(call.database ?? 0, command, scriptCall.keys)
+      // No leader checks the level of the other commands if the call runs across shards.
+      if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.statements, commands)
+      if (!isLogged) return this.start(scriptCall)
+      return this.options.slowLog.follow(call, () => this.start(scriptCall))
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  private async flush(call: Call): Promise<CallResult> {
+    this.bodies.forgetAll()
+    const result = await this.options.execute(call)
+    // The margin covers clocks that run at different rates.
+    await sleep(this.options.clock, 1.25 * confirmationMs)
+    return result
+  }
+
+  /** The mode of EVAL or one of its variants in database 0. */
+  modeOf(command: Command, args: readonly Bytes[]): ScriptMode {
+    try {
+      const script = evaluationOf(command, args)
+      return this.modes.of({ scripts: [script], keys: script.keys.filter(key => key.length > 0) }, 0)
+    } catch {
+      // The call is malformed, which it reports when it runs.
+      return 'alone'
+    }
+  }
+
+  /** Takes the call's position among those of its client at once. */
+  private async start(scriptCall: ScriptCall): Promise<CallResult> {
+    const { call, keys } = scriptCall
+    const { order, callerTimeoutMs } = call
+    const startLeftMs = callerTimeoutMs === undefined ? null : countdown(this.options.clock, callerTimeoutMs)
+    const shardCount = requireJoined(this.options.shardCount())
+    const position = { kept: new KeptTicket(), publishing: order?.enterPublish(), startLeftMs }
+    let tickets: Ticket[] = []
+    try {
+      if (order !== undefined && this.needsAllShards(scriptCall))
+        return await this.runInAllQueues(scriptCall, position, order)
+      if (order === undefined || !this.mustRunAlone(scriptCall))
+        return await this.run(scriptCall, position, call)
+      const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
+      tickets = [...shards].map(shard => order.enter(shard, null))
+      for (const { previous } of tickets) if (previous !== null) await previous
+      return await this.run(scriptCall, position, changedCall(unordered(call), { forward: call.forward }))
+    } finally {
+      for (const ticket of tickets) ticket.leave()
+      position.kept.leave()
+      position.publishing?.leave()
+    }
+  }
+
+  /**
+   * Whether the call is expected to use shards that its keys do not name. A Redis connection runs such a call alone anyway
+   * (wire/resp/concurrency.ts), and a caller that routes by itself keeps no order across shards.
+   */
+  private needsAllShards(scriptCall: ScriptCall): boolean {
+    const { call, keys } = scriptCall
+    if (call.isSessionOwn === true || !call.forward) return false
+    const mode = this.modes.of(scriptCall, call.database ?? 0)
+    return mode === 'alone' || (mode === 'one-shard-so-far' && keys.length === 0)
+  }
+
+  private async runInAllQueues(
+    scriptCall: ScriptCall,
+    position: Position,
+    order: CallOrder,
+  ): Promise<CallResult> {
+    const { call } = scriptCall
+    const reservation = order.enterAll()
+    try {
+      await position.publishing?.previous
+      // The earlier writes of a caller that has gone may have been dropped.
+      if (call.signal?.aborted === true)
+        throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+      return await this.run(scriptCall, position, unordered(call))
+    } finally {
+      for (const shard of reservation.keys()) this.options.noteBusy(shard)
+      order.leaveAll(reservation)
+    }
+  }
+
+  /** Whether the call holds up the later ones in each shard that it names, instead of joining a batch. */
+  private mustRunAlone(scriptCall: ScriptCall): boolean {
+    const { call, keys } = scriptCall
+    const mode = this.modes.of(scriptCall, call.database ?? 0)
+    if (mode === 'across') return this.queueOf(call) === null
+    // The leader of an earlier release would run the next script while this one asks for a right.
+    const stopsBatches = (this.options.metadata()?.level ?? 1) >= featureLevels.mixedBatches
+    return mode === 'alone' || (!stopsBatches && call.access?.grants(keys).isComplete === false)
+  }
+
+  /** Returns null unless the call is from a Redis connection, which runs nothing else while scripts across shards are in flight. */
+  private queueOf({ order, isSessionOwn }: Call): ScriptQueue | null {
+    if (order === undefined || isSessionOwn !== true) return null
+    let queue = this.queues.get(order)
+    if (queue === undefined) {
+      const name = fromLatin1(`\0connection ${this.lineCount++}`)
+      queue = { name, queued: Promise.resolve() }
+      this.queues.set(order, queue)
+    }
+    return queue
+  }
+
+  /** The first attempt starts synchronously, or holds the call's place, so that a connection's calls keep their order. */
+  private async run(scriptCall: ScriptCall, position: Position, call: Call): Promise<CallResult> {
+    const { scripts, keys } = scriptCall
+    const { clock, random } = this.options
+    const shardCount = requireJoined(this.options.shardCount())
+    const routingKey = keys[0] ?? fromLatin1(scripts[0]!.sha)
+    const shard = shardOf(routingKey, call, shardCount)
+    const state: ScriptState = {
+      position,
+      shardCount,
+      caller: random.below(2 ** 48),
+      arrivals: this.bodies.arrivals,
+      deadline: clock.now() + call.timeoutMs,
+      routingKey,
+      shard,
+      grants: call.access?.grants(keys) ?? null,
+      bodies: new Map(),
+    }
+    for (const { sha, body } of scripts) if (body !== null) this.modes.learn(sha, body)
+    if (this.modes.spansShards(keys, call.database ?? 0)) return this.across(scriptCall, state)
+    const absent = scripts.filter(
+      ({ sha, body }) => body !== null || !this.bodies.isAt(shard, sha, call.order),
+    )
+    if (absent.length === 0) return this.attemptAll(scriptCall, state, call)
+    for (const { sha, body } of absent) if (body !== null) state.bodies.set(sha, body)
+    const ends = absent.map(({ sha, body }) => this.bodies.bring(shard, sha, body, call.order))
+    const mustFetch = absent.some(({ sha }) => !state.bodies.has(sha))
+    try {
+      if (mustFetch) {
+        position.kept.ticket = call.order?.enter(shard, null) ?? null
+        await position.kept.ticket?.previous
+        await this.fetchBodies(absent, state)
+      }
+      return await this.attemptAll(scriptCall, state, call)
+    } finally {
+      for (const end of ends) end()
+    }
+  }
+
+  private async fetchBodies(scripts: readonly Evaluation[], state: ScriptState): Promise<void> {
+    const wanted = new Set(scripts.map(({ sha }) => sha).filter(sha => !state.bodies.has(sha)))
+    for (const sha of wanted) {
+      const body = await this.bodies.fetch(sha, this.timeLeft(state), state.arrivals)
+      state.bodies.set(sha, body)
+      if (body !== null) this.modes.learn(sha, body)
+    }
+  }
+
+  private timeLeft({ deadline }: ScriptState): number {
+    return Math.max(1, deadline - this.options.clock.now())
+  }
+
+  private async attemptAll(scriptCall: ScriptCall, state: ScriptState, first: Call): Promise<CallResult> {
+    const { call, scripts, keys, statements } = scriptCall
+    let mayMove = keys.length === 0 && statements.length === 1
+    let next = first.order === undefined ? first : changedCall(first, { kept: state.position.kept })
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      // A later attempt may follow one that is still on its way, and a client with its own session may retry at any time.
+      const isOnlyCopy = attempt === 0 && call.isSessionOwn === true && scriptCall.transaction === null
+      const running = this.attempt(scriptCall, state, next, isOnlyCopy)
+      const result = await (mayMove ? this.orEarlierResult(scriptCall, state, running) : running)
+      // The attempt may have waited for a busy shard beyond the deadline.
+      state.deadline = this.options.clock.now() + call.timeoutMs
+      const replies = scriptCall.split(result.reply)
+      const retryRequest = retryRequestIn(replies[0]!)
+      if (retryRequest === null) {
+        this.modes.observe(scriptCall, false)
+        const reply = await this.finish(scriptCall, state, replies, true)
+        return { ...result, reply }
+      }
+      next = changedCall(next, { forward: true })
+      if (retryRequest.kind === 'script') {
+        // The scripts were probably flushed at another node.
+        this.bodies.forgetAll()
+        await this.fetchBodies(scripts, state)
+      } else if (retryRequest.kind === 'right') {
+        const list = [...state.grants!.list, call.access!.decide(retryRequest.need)]
+        state.grants = { list, isComplete: false }
+      } else if (retryRequest.kind === 'moved' && mayMove) {
+        mayMove = false
+        next = unordered(call)
+        state.routingKey = retryRequest.key
+        state.shard = shardOf(retryRequest.key, call, state.shardCount)
+      } else {
+        this.modes.observe(scriptCall, true)
+        return this.across(scriptCall, state)
+      }
+    }
+    throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'rights' })
+  }
+
+  /** Replaces NO_SCRIPT with the result of an earlier attempt of the caller that moved to another shard. */
+  private async orEarlierResult(
+    scriptCall: ScriptCall,
+    state: ScriptState,
+    running: Promise<CallResult>,
+  ): Promise<CallResult> {
+    const { call, statements, scripts, transaction } = scriptCall
+    const isRead = transaction === null && scripts[0]!.isReadOnly
+    if (retriedSessionOf(call) === null || (call.database ?? 0) !== 0 || isRead) return running
+    const rejectionOf = ({ reply }: CallResult) => rejectionIn(scriptCall.split(reply)[0]!)
+    if (!hasCode(await running.then(rejectionOf, error => error), 'NO_SCRIPT')) return running
+    const query = {
+      transaction,
+      statements: [{ ...statements[0]!, script: { ...scripts[0]!, sha: missingSha } }],
+    }
+    const missing = { ...state, bodies: new Map([[missingSha, null]]) }
+    const earlier = await findEarlierResult(state.shardCount, async shard => {
+      const result = await this.attempt(query, missing, { ...unordered(call), shard })
+      return rejectionOf(result) === undefined ? result : null
+    })
+    return earlier ?? running
+  }
+
+  private attempt(
+    { statements, transaction }: Pick<ScriptCall, 'statements' | 'transaction'>,
+    state: ScriptState,
+    call: Call,
+    isOnlyCopy = false,
+  ): Promise<CallResult> {
+    const { routingKey, shardCount, caller, grants, bodies } = state
+    const level = this.options.metadata()?.level ?? 1
+    const carried = new Set<string>()
+    const operations = statements.map(statement => {
+      if (statement.script === null) return statement
+      const { sha, keys, args, isReadOnly } = statement.script
+      // The first script of a transaction stores the body for the others, unless it is rolled back.
+      const body = carried.has(sha) && statement.script.body === null ? undefined : bodies.get(sha)
+      if (body != null) carried.add(sha)
+      const form = body != null ? 'body' : bodies.has(sha) ? 'unknown-sha' : 'sha'
+      const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
+      const script = body ?? fromLatin1(sha)
+      return {
+        command: isReadOnly && transaction === null ? internalNames.read : internalNames.run,
+        args: requestArgs({
+          routingKey,
+          script,
+          form,
+          keys,
+          args,
+          isReadOnly,
+          isAllOrNothing,
+          isOnlyCopy: isOnlyCopy && level >= featureLevels.effects,
+          hasShortCursors: level >= featureLevels.scriptCursors,
+          shardCount,
+          caller,
+          grants,
+        }),
+      }
+    })
+    const { command, args } =
+      transaction === null
+        ? operations[0]!
+        : { command: transaction.name, args: atomicArgs(routingKey, operations) }
+    // A client that routes by itself cannot know the shard of a script without keys.
+    const forward =
+      call.forward ||
+      !statements.some(({ script }) => script === null || script.keys.some(key => key.length > 0))
+    return this.options.execute(
+      changedCall(call, {
+        command,
+        args,
+        forward,
+        timeoutMs: this.timeLeft(state),
+        startWithinMs: level >= featureLevels.scriptDeadlines ? state.position.startLeftMs?.() : undefined,
+      }),
+    )
+  }
+
+  /** Delivers the effects of the scripts, and returns the client's reply. Throws the error of a script that ran alone. */
+  private async finish(
+    scriptCall: ScriptCall,
+    state: ScriptState,
+    replies: readonly Reply[],
+    isInShard: boolean,
+  ): Promise<Reply> {
+    const { call, statements, transaction } = scriptCall
+    const { kept, publishing } = state.position
+    kept.leave()
+    const pending: Promise<unknown>[] = []
+    const outcomes: Finished[] = []
+    const results = statements.map(({ script }, i): Reply | RoundhouseError => {
+      const reply = replies[i]!
+      if (script === null || rejectionIn(reply) !== undefined) return reply
+      const outcome = finishedIn(reply)
+      if (outcome.flush !== null) call.onFlush?.(call, outcome.flush)
+      if (outcome.caller === state.caller) outcomes.push(outcome)
+      if (outcome.isNew) pending.push(this.spread(script, state, script.isReadOnly && transaction === null))
+      else if (isInShard) this.bodies.noteAt(state.shard, script.sha)
+      return replyOf(outcome.value)
+    })
+    if (outcomes.some(({ messages }) => messages.length > 0)) await publishing?.previous
+    for (const outcome of outcomes) pending.push(...this.deliver(outcome, call))
+    publishing?.leave()
+    if (pending.length > 0) await Promise.all(pending)
+    if (transaction === null && results[0] instanceof Error) throw results[0]
+    return scriptCall.join(results.map(result => (result instanceof Error ? rejectedReply(result) : result)))
+  }
+
+  /** The script has been applied, so a message that cannot be delivered does not fail the call. */
+  deliver({ messages, denied }: Pick<Finished, 'messages' | 'denied'>, call: Call): Promise<unknown>[] {
+    if (denied !== null) call.access?.onDenied(denied)
+    return messages.map(async ({ channel, message, isSharded }) => {
+      try {
+        await this.options.channels.publish(channel, message, isSharded)
+      } catch (error) {
+        if (!hasCode(error)) throw error
+      }
+    })
+  }
+
+  /**
+   * Stores a script that was new to its shard in its owner shard, so that EVALSHA finds it for any key. A read stored nothing.
+   */
+  private async spread(
+    { sha, body: given }: Evaluation,
+    state: ScriptState,
+    wasRead: boolean,
+  ): Promise<void> {
+    const { shard, shardCount } = state
+    const body = state.bodies.get(sha) ?? null
+    if (body === null) return
+    const isOwner = shard === shardOfSlot(slotOf(fromLatin1(sha)), shardCount)
+    const [isLocal] = await Promise.all([
+      !wasRead || this.bodies.store(sha, body, this.timeLeft(state), shard),
+      given !== null && !isOwner && this.bodies.store(sha, body, this.timeLeft(state)),
+    ])
+    if (isLocal) this.bodies.noteAt(shard, sha)
+  }
+
+  /** Runs a call that does not stay in `state.shard`. No attempt so far has changed anything. */
+  private across(scriptCall: ScriptCall, state: ScriptState): Promise<CallResult> {
+    // The router counts the call toward its limits while it waits in the queue of transactions.
+    return this.options.execute(scriptCall.call, async () => {
+      const result = await this.interact(scriptCall, state)
+      state.deadline = this.options.clock.now() + scriptCall.call.timeoutMs
+      return {
+        ...result,
+        reply: await this.finish(scriptCall, state, scriptCall.split(result.reply), false),
+      }
+    })
+  }
+
+  private async interact(scriptCall: ScriptCall, state: ScriptState): Promise<CallResult> {
+    const { call, scripts, transaction, isGuarded } = scriptCall
+    const queue = this.queueOf(call)
+    const keys = scriptCall.keys.length > 0 ? [...scriptCall.keys] : [state.routingKey]
+    if (queue !== null) keys.push(queue.name)
+    const session = transaction === null && scripts[0]!.isReadOnly ? null : call.session
+    // A delayed copy of an attempt in one shard may still arrive there. Only the session can tell it that the script has run.
+    const isSessionOwn = this.modes.spansShards(scriptCall.keys, call.database ?? 0)
+      ? call.isSessionOwn
+      : undefined
+    const fetching = this.sourcesOf(scripts, state)
+    const queued = Promise.allSettled([fetching, queue?.queued]).then(async () => {
+      const procedure = procedureOf(scriptCall, { ...state, sources: await fetching }, this.options)
+      const within = changedCall(call, {
+        session,
+        isSessionOwn,
+        timeoutMs: this.timeLeft(state),
+        startWithinMs: state.position.startLeftMs?.(),
+      })
+      return {
+        result: this.options.interact({
+          call: within,
+          keys,
+          primaryShard: state.shard,
+          procedure,
+          isGuarded,
+        }),
+      }
+    })
+    if (queue !== null) queue.queued = queued.then(ignore, ignore)
+    return (await queued).result
+  }
+
+  /** An EVALSHA also finds the script of an EVAL in the same transaction. */
+  private async sourcesOf(
+    scripts: readonly Evaluation[],
+    state: ScriptState,
+  ): Promise<Map<string, ScriptSource | null>> {
+    const distinct = new Map<string, Evaluation>()
+    for (const script of scripts) if (distinct.get(script.sha)?.body == null) distinct.set(script.sha, script)
+    const timeoutMs = this.timeLeft(state)
+    const found = [...distinct].map(
+      async ([sha, script]) => [sha, await this.bodies.source(script, timeoutMs)] as const,
+    )
+    return new Map(await Promise.all(found))
+  }
+}
+
+function mayInvolveScripts({ redis, isRouted, operations }: Command): boolean {
+  return redis?.group === 'scripting' || isRouted === true || operations !== undefined
+}
+
+function ignore(): void {}
+
+function shardOf(key: Bytes, { database = 0 }: Call, shardCount: number): number {
+  return database === 0 ? shardOfSlot(slotOf(key), shardCount) : shardOfDatabase(database, shardCount)
+}
+
+function unordered(call: Call): Call {
+  const { order: _, ...rest } = changedCall(call, { forward: true })
+  return rest
+}
+
+/** Converts a script's value to the reply, or the error, that its caller receives. */
+export function replyOf(value: RedisValue): Reply | RoundhouseError {
+  if (value.kind === 'error') return scriptError(value.text)
+  if (value.kind === 'integer') return count(value.value)
+  if (value.kind === 'bulk') return valueOrNil(value.value)
+  return value.kind === 'null' ? nil : nested(value)
+}

@@ -1,0 +1,182 @@
+/** Runs a script in one pass of a trial, on the main thread. A long script pauses between its commands. */
+
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Command, CommandTable, Reply } from '../../../core/commands/command.ts'
+import { type Backend, type Evaluated, ScriptCalls } from '../../../core/commands/scripts/calls.ts'
+import { computationOf, rowMeterOf } from '../../../core/commands/scripts/computation.ts'
+import type { CursorSearch } from '../../../core/commands/scripts/cursors.ts'
+import {
+  Budget,
+  type Program,
+  runPausingScript,
+  scriptStepsMax,
+} from '../../../core/commands/scripts/engine.ts'
+import { receiversOf, type SubscriberCounts } from '../../../core/commands/scripts/receivers.ts'
+import type { Meter } from '../../../core/commands/scripts/redis-library.ts'
+import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
+import { rejectionIn } from '../../../core/commands/server/exec.ts'
+import { elementsOf } from '../../../core/commands/shared/replies.ts'
+import { isRejection } from '../../../core/commands/transactions/piece.ts'
+import type { Cost, Trial } from '../transactions/trial/ports.ts'
+import type { ScriptAccess } from './ports.ts'
+
+export const trialScriptLimits = {
+  /** A script pauses after this many steps, which take a few tens of milliseconds. */
+  sliceSteps: 2_000_000,
+}
+
+const totalStepsMax = 20 * scriptStepsMax
+/** Replicas pause in a piece by its number of arguments, so this much work for each does not block them. */
+const pacedStepsPerItem = 2_000
+
+/** `steps` limits the work between two pauses. */
+export class TrialBudget extends Budget {
+  private earlierSteps = 0
+  /** The work of commands that every replica would do without a pause, and the rows that they hold in memory. */
+  private unpacedSteps = 0
+
+  constructor(level: number) {
+    super(null, level >= featureLevels.effects ? 'supervised' : 'replayed')
+  }
+
+  /** Throws SCRIPT_LIMIT. */
+  refill(): void {
+    this.earlierSteps += scriptStepsMax - this.steps
+    this.steps = scriptStepsMax
+    if (this.earlierSteps > totalStepsMax) throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'steps' })
+  }
+
+  /** Throws SCRIPT_LIMIT. */
+  noteCommand(steps: number, writtenBytes: number, items: number): void {
+    this.unpacedSteps += Math.max(2 * writtenBytes, steps - pacedStepsPerItem * items)
+    if (this.unpacedSteps > scriptStepsMax) throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'steps' })
+  }
+}
+
+export interface TrialContext {
+  readonly trial: Trial
+  readonly table: CommandTable
+  readonly budget: TrialBudget
+  readonly seed: number
+  readonly access: ScriptAccess | undefined
+  readonly subscribers: SubscriberCounts
+}
+
+/** Throws the error of a limit, and whatever ends the trial. */
+export async function runInTrial(
+  program: Program,
+  script: Evaluation,
+  context: TrialContext,
+): Promise<Evaluated> {
+  const { budget, trial } = context
+  const calls = new ScriptCalls(new TrialBackend(context), script.isReadOnly || program.isReadOnly)
+  // A pause copies the script's memory, so a larger one pauses less often.
+  let heldBytes = 0
+  const wantsPause = (stepsLeft: number) =>
+    scriptStepsMax - stepsLeft > trialScriptLimits.sliceSteps + heldBytes / 4 && trial.mayPause
+  const run = runPausingScript(program, script, calls, budget, wantsPause)
+  for (let next = run.next(); ; next = run.next()) {
+    if (next.done === true) return calls.finish(next.value)
+    heldBytes = next.value
+    budget.refill()
+    await trial.pause(heldBytes)
+  }
+}
+
+class TrialBackend implements Backend {
+  readonly table: CommandTable
+  readonly level: number
+  /** Every other database is in one shard. */
+  readonly database = 0
+  readonly shardCount: number
+  readonly hasShortCursors: boolean
+  readonly may: Backend['may']
+  private readonly context: TrialContext
+
+  constructor(context: TrialContext) {
+    const { table, access } = context
+    this.context = context
+    this.table = table
+    this.level = context.trial.level
+    this.shardCount = context.trial.shardCount
+    this.hasShortCursors = this.level >= featureLevels.scriptCursors
+    // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
+    this.may = access === undefined ? null : need => access.decide(need).verdict !== 'denied'
+  }
+
+  nowMs(): number {
+    return this.context.trial.nowMs
+  }
+
+  seed(): number {
+    return this.context.seed
+  }
+
+  receivers(channel: string, isSharded: boolean): number {
+    if (this.level < featureLevels.scriptReceivers) return 0
+    return receiversOf(this.context.subscribers, channel, isSharded)
+  }
+
+  findPosition(search: CursorSearch): Bytes {
+    return this.context.trial.findPosition(search)
+  }
+
+  run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {
+    const rejection = rejectionOf(command, args)
+    if (rejection !== null) return rejection
+    const lengthOf = (key: Bytes) => {
+      const reply = this.call('STRLEN', [key], meter, 0)
+      return reply.kind === 'count' ? Number(reply.count) : 0
+    }
+    const { steps, stepsPerByte } = computationOf(command.name, args, lengthOf)
+    meter.spend(steps)
+    this.context.budget.noteCommand(steps, 0, 0)
+    const reply = this.call(command.name, args, meter, stepsPerByte)
+    return rejectionIn(reply) ?? reply
+  }
+
+  /** The rows are charged after the command, because an exception inside it would count as a failure of the shard. */
+  private call(name: string, args: readonly Bytes[], meter: Meter, stepsPerByte: number): Reply {
+    const { trial, budget } = this.context
+    // The leaders match the pattern of a listing, page by page.
+    const cost = costOf(listsKeys(name) ? 0 : stepsPerByte)
+    const reply = listsKeys(name) ? trial.listKeys(name, args, cost) : trial.call(name, args, cost)
+    meter.spend(cost.steps)
+    budget.noteCommand(cost.steps, cost.writtenBytes, args.length + (listsKeys(name) ? elementsOf(reply) : 0))
+    return reply
+  }
+}
+
+const listsKeys = (name: string) => name === 'KEYS' || name === 'SCAN'
+
+function costOf(stepsPerByte: number): Cost {
+  const spend = (steps: number) => {
+    cost.steps += steps
+  }
+  const { read, write, scan } = rowMeterOf({ spend }, stepsPerByte)
+  const countWrite = (bytes: number) => {
+    cost.writtenBytes += bytes
+    write(bytes)
+  }
+  const cost: Cost = { steps: 0, writtenBytes: 0, rows: { read, write: countWrite, scan, skip: read } }
+  return cost
+}
+
+/** The trial checks everything else. */
+function rejectionOf(command: Command, args: readonly Bytes[]): RoundhouseError | null {
+  // Locks cover keys, so they cannot keep a count or a flush of all keys valid until the commit.
+  if (command.keys === 'every-shard' || (command.plan !== undefined && !listsKeys(command.name)))
+    return invalid(
+      `${command.name} in a script in database 0`,
+      'KEYS, SCAN or commands that name their keys; call it outside the script, or select a database from 1 to 15',
+    )
+  try {
+    command.redis?.check?.(args)
+    return null
+  } catch (error) {
+    if (!isRejection(error)) throw error
+    return error
+  }
+}

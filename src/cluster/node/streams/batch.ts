@@ -1,0 +1,154 @@
+import { partitionOfKey } from '../../../base/api/streams/partitioner.ts'
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Packed, PackedWalk, unpack } from '../../../base/lib/packed.ts'
+import { producedRecordsMax } from '../../../core/commands/streams/stream-produce.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
+import { encodeRecords, sumAt } from '../../../core/keyspace/streams/record.ts'
+import {
+  hasExtensionsAt,
+  producerTimestampMsMax,
+  RecordPositions,
+} from '../../../core/keyspace/streams/record-positions.ts'
+import type { StreamRecord } from '../../../core/metadata/metadata.ts'
+import type { Hash64 } from '../../../core/ring/ring.ts'
+import type { ProducedRecord } from './ports.ts'
+
+/** The limits for producers. Exceeding one fails with TOO_LARGE or INVALID_ARGUMENT. */
+export const produceLimits = {
+  /** Per batch. */
+  recordsMax: 10_000,
+  keyBytesMax: limits.keyBytesMax,
+  /** Includes the length prefixes of the records, because the batch is one argument of a call. */
+  batchBytesMax: limits.callBytesMax - 4096,
+  /** A record with its key and headers, as it is stored. */
+  recordBytesMax: limits.valueBytesMax,
+  headersMax: 64,
+  headerNameBytesMax: 255,
+} as const
+
+export type BatchLimits = Readonly<Record<keyof typeof produceLimits, number>>
+
+/** Kafka limits only the size of a whole record, so its producers may have larger keys and more headers. */
+export const kafkaLimits: BatchLimits = {
+  ...produceLimits,
+  recordsMax: producedRecordsMax,
+  keyBytesMax: produceLimits.batchBytesMax,
+  headersMax: 10_000,
+  headerNameBytesMax: produceLimits.batchBytesMax,
+}
+
+/** A copy accepts every record that a stream can have. Each of its records also takes a timestamp argument. */
+export const copyLimits: BatchLimits = {
+  ...kafkaLimits,
+  recordsMax: 5_000,
+  recordBytesMax: produceLimits.batchBytesMax,
+}
+
+/** Encodes each record in its stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
+export function encodeBatch(
+  records: readonly ProducedRecord[],
+  allowed: BatchLimits = produceLimits,
+): Bytes[] {
+  return unpack(packBatch(records, allowed).bytes)
+}
+
+/** Validates the records and packs them in their stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
+export function packBatch(records: readonly ProducedRecord[], allowed: BatchLimits = produceLimits): Packed {
+  const { batchBytesMax, recordsMax } = allowed
+  if (records.length < 1 || records.length > recordsMax)
+    throw invalid(`batch of ${records.length} records`, `1 to ${recordsMax}`)
+  for (const record of records) checkRecord(record, allowed)
+  const packed = encodeRecords(records)
+  const walk = new PackedWalk(packed.bytes)
+  for (const record of records) {
+    walk.next()
+    checkEncoded(record, packed.bytes, walk.from, walk.to, allowed)
+  }
+  const { length } = packed.bytes
+  if (length > batchBytesMax) tooLarge('batch', length, batchBytesMax)
+  return packed
+}
+
+function checkRecord(
+  record: ProducedRecord,
+  { keyBytesMax, headersMax, headerNameBytesMax }: BatchLimits,
+): void {
+  const { key, headers, producerTimestampMs = 0 } = record
+  if (key !== null && key.length > keyBytesMax) tooLarge('key', key.length, keyBytesMax)
+  if (producerTimestampMs > producerTimestampMsMax)
+    throw invalid(
+      `producer timestamp ${producerTimestampMs}`,
+      `milliseconds since 1970, at most ${producerTimestampMsMax}`,
+    )
+  checkNull(record, 'value')
+  if (headers.length > headersMax)
+    throw invalid(`${headers.length} headers of a record`, `at most ${headersMax}`)
+  for (const header of headers) {
+    checkNull(header, 'header value')
+    const bytes = fromUtf8(header.name).length
+    if (bytes > headerNameBytesMax) tooLarge('header name', bytes, headerNameBytesMax)
+  }
+}
+
+function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, description: string): void {
+  if (isNull === true && value.length > 0)
+    throw invalid(`null ${description} of ${value.length} bytes`, 'no bytes')
+}
+
+const positions = new RecordPositions()
+
+function checkEncoded(
+  { crc }: ProducedRecord,
+  bytes: Bytes,
+  from: number,
+  to: number,
+  { recordBytesMax }: BatchLimits,
+): void {
+  if (to - from > recordBytesMax) tooLarge('record', to - from, recordBytesMax)
+  if (crc === undefined) return
+  const record = bytes.subarray(from, to)
+  const seen = hasExtensionsAt(record, 0) ? positions.ofRecord(record).baseChecksum(record) : sumAt(record, 0)
+  if (crc !== seen) throw invalid(`record crc ${crc}`, `${seen}, the checksum of the received record`)
+}
+
+function tooLarge(what: string, bytes: number, max: number): never {
+  throw new RoundhouseError('TOO_LARGE', { what, bytes, max })
+}
+
+/**
+ * Returns null if no record has a key. Throws INVALID_ARGUMENT if the keys belong to several partitions, because a batch is
+ * one entry.
+ */
+export function partitionOfKeys(
+  hash64: Hash64,
+  records: readonly ProducedRecord[],
+  stream: StreamRecord,
+): number | null {
+  let found: number | null = null
+  for (const { key } of records) {
+    if (key === null) continue
+    const partition = partitionOfKey(hash64, key, stream)
+    if (found !== null && found !== partition)
+      throw invalid(
+        `batch with keys in partitions ${found} and ${partition} of ${stream.name}`,
+        'records of one partition, or an explicit partition number',
+      )
+    found = partition
+  }
+  return found
+}
+
+export const hasKeys = (records: readonly ProducedRecord[]): boolean =>
+  records.every(({ key }) => key !== null)
+
+/** Throws INVALID_ARGUMENT for a record without a key in a compacted stream, which would retain it forever. */
+export function checkKeys({ name, compactAfterMs }: StreamRecord, hasKeys: boolean): void {
+  if (compactAfterMs === undefined || hasKeys) return
+  throw invalid(`record for ${name}`, 'a record with a key, because the stream is compacted')
+}
+
+export function repeatsKey(records: readonly ProducedRecord[]): boolean {
+  const keys = records.flatMap(({ key }) => (key === null ? [] : [toLatin1(key)]))
+  return new Set(keys).size < keys.length
+}

@@ -1,0 +1,232 @@
+/** Creates and changes streams through the meta shard. */
+
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { partitionerField } from '../../../base/api/streams/partitioner.ts'
+import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { fromUtf8 } from '../../../base/lib/bytes.ts'
+import { awaitsRestore, restoreHold } from '../../../core/metadata/backups.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import type { StreamRecord } from '../../../core/metadata/metadata.ts'
+import {
+  chooseSlots,
+  partitionIn,
+  partitionKey,
+  slotsByName,
+  slotsInAllShards,
+} from '../../../core/metadata/partition-slots.ts'
+import {
+  type ChangeStreamRequest,
+  type CreateStreamRequest,
+  checkCompactAfter,
+  checkPartitions,
+  checkRetention,
+  checkStreamName,
+  type ExtendStreamRequest,
+  type PlaceStreamRequest,
+  revisionOf,
+} from '../../../core/metadata/streams.ts'
+import { checkConfigs, configsField, withCompression } from '../../../core/metadata/topic-configs.ts'
+import { type Call, plainCall, type Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
+import { named, type StreamNames } from './names.ts'
+import type { StreamChanges, StreamOptions } from './ports.ts'
+
+interface Options
+  extends Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'leaderOf' | 'random' | 'timeoutMsMax'> {
+  readonly router: Pick<Router, 'execute'>
+}
+
+export class CatalogChanges {
+  private readonly options: Options
+  private readonly names: StreamNames
+
+  constructor(options: Options, names: StreamNames) {
+    this.options = options
+    this.names = names
+  }
+
+  async create(options: StreamOptions, session: Session | null): Promise<StreamRecord> {
+    checkStreamName(options.name)
+    checkPartitions(options.partitions)
+    checkRetention(options)
+    checkCompactAfter(options.compactAfterMs)
+    checkConfigs(options.configs)
+    // This also covers the streams that a node creates by itself.
+    if (awaitsRestore(this.options.metadata())) throw restoreHold(this.options.metadata())
+    const { name, partitions, retentionMs, retentionBytes, compactAfterMs, leastId, ifMissing } = options
+    const nonce = Math.floor(this.options.random.next() * 2 ** 48)
+    const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
+    const create = () => this.send(session, 'META.STREAM.CREATE', request)
+    const slots = options.slots ?? this.slotsFor(name, partitions)
+    const hashing = partitionerField(options.partitioner)
+    // A metadata leader of an earlier release would ignore the setting instead of rejecting it.
+    if ('partitioner' in hashing)
+      requireLevel(this.options.metadata(), 'a partitioner', featureLevels.partitioners)
+    const configured = configsField(options.configs)
+    if ('configs' in configured) this.requireAlteration('a stream with compression or Kafka configs')
+    const hasMore =
+      compactAfterMs !== undefined ||
+      leastId !== undefined ||
+      'partitioner' in hashing ||
+      'configs' in configured
+    if (slots === null && !hasMore) return create()
+    const placement: PlaceStreamRequest = {
+      ...request,
+      slots: slots ?? slotsByName(name, partitions),
+      ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
+      ...(leastId === undefined ? {} : { leastId }),
+      ...hashing,
+      ...configured,
+    }
+    try {
+      return await this.send(session, 'META.STREAM.PLACE', placement)
+    } catch (error) {
+      // The metadata leader has not reached the feature level yet.
+      if (hasMore || !hasCode(error, 'LEVEL_TOO_LOW')) throw error
+      return create()
+    }
+  }
+
+  /**
+   * Returns a stream with a partition in every shard, for records that the shards write themselves. If an existing stream
+   * lacks some, it adds them with `maySpread` and throws INVALID_ARGUMENT otherwise.
+   */
+  async inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
+    checkStreamName(name)
+    const { metadata, random, meta } = this.options
+    const { shardCount } = requireJoined(metadata()).settings
+    checkPartitions(shardCount)
+    const stream = await this.send(null, 'META.STREAM.PLACE', {
+      name,
+      partitions: shardCount,
+      retentionMs: null,
+      retentionBytes: null,
+      ifMissing: true,
+      nonce: Math.floor(random.next() * 2 ** 48),
+      slots: slotsInAllShards(shardCount, random),
+    } satisfies PlaceStreamRequest)
+    const missing = [...Array(shardCount).keys()].filter(
+      shard => partitionIn(stream, shard, shardCount) === null,
+    )
+    if (missing.length === 0) return stream
+    if (maySpread) {
+      const all = slotsInAllShards(shardCount, random)
+      const { id, partitions } = stream
+      const slots = missing.map(shard => all[shard]!)
+      await meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
+      // The request adds nothing if another one has added partitions first.
+      return this.inAllShards(name, maySpread)
+    }
+    throw invalid(
+      `stream ${name}, which lacks a partition in some shards`,
+      'the stream of another fence, an unused name for a new stream, or SPREAD to add partitions to this one',
+    )
+  }
+
+  private async send(session: Session | null, command: string, request: object): Promise<StreamRecord> {
+    const { response } = await this.options.decide<StreamRecord>(session, () => ({ command, request }))
+    return this.names.note(response)
+  }
+
+  /** Returns null below the feature level that stores placements; the stream's name then determines its slots. */
+  private slotsFor(name: string, partitions: number, existing?: readonly number[]): readonly number[] | null {
+    const { metadata, leaderOf, random } = this.options
+    const known = metadata()
+    if (known === null || known.level < featureLevels.recordedSlots) return null
+    const { streams, settings } = known
+    const around = { streams: streams.values(), shardCount: settings.shardCount, leaderOf, random }
+    return chooseSlots(name, partitions, around, existing)
+  }
+
+  async change(
+    given: string,
+    { partitions, ifId, compression, ...settings }: StreamChanges,
+    session: Session | null,
+  ): Promise<StreamRecord> {
+    checkRetention(settings)
+    checkCompactAfter(settings.compactAfterMs)
+    checkConfigs(settings.configs)
+    if (partitions !== undefined) checkPartitions(partitions)
+    const { compactAfterMs, configs, ifRevision } = settings
+    if ([compactAfterMs, configs, ifRevision].some(each => each !== undefined))
+      this.requireAlteration('changing the compaction or the Kafka configs of a stream')
+    if (compression !== undefined) this.requireAlteration('changing the compression of a stream')
+    const name = named(given)
+    const { response } = await this.options.decide<StreamRecord>(session, async () => {
+      // This creates `default`. The local record may be that of an earlier stream of the same name.
+      await this.names.find(name)
+      const stream = await this.names.lookUp(name)
+      if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
+      if (partitions !== undefined) this.checkExtension(stream, partitions)
+      // The revision turns a concurrent change of the other configs into STREAM_CHANGED, instead of overwriting it.
+      const compressed =
+        compression === undefined
+          ? {}
+          : { configs: withCompression(stream, compression), ifRevision: revisionOf(stream) }
+      const request: ChangeStreamRequest = { name, id: stream.id, ...compressed, ...settings }
+      return { command: 'META.STREAM.CHANGE', request }
+    })
+    // Any copy of the call may finish it: these steps name the stream by its ID, and only ever raise a number.
+    const changed = this.names.note(response)
+    const { retentionMs, retentionBytes } = settings
+    if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
+      await this.revise(changed)
+    return partitions === undefined ? changed : this.extend(changed, partitions)
+  }
+
+  /**
+   * Resolves when no shard accepts a deletion under earlier settings (commands/streams/stream-settings.ts). A partition that
+   * is added later needs no such entry, because no earlier revision has it.
+   */
+  private async revise(stream: StreamRecord): Promise<void> {
+    const { metadata, router, timeoutMsMax } = this.options
+    const { level, settings } = requireJoined(metadata())
+    if (level < featureLevels.settingsRevisions) return
+    const calls = new Map<number, Call>()
+    for (let partition = 0; partition < stream.partitions; partition++) {
+      const key = partitionKey(stream, partition)
+      const args = [key, ...[stream.id, partition, revisionOf(stream)].map(each => fromUtf8(String(each)))]
+      calls.set(shardOfSlot(slotOf(key), settings.shardCount), plainCall('STREAM.REVISE', args, timeoutMsMax))
+    }
+    try {
+      await Promise.all([...calls.values()].map(call => router.execute(call)))
+    } catch (error) {
+      if (!hasCode(error)) throw error
+      throw new RoundhouseError('OUTCOME_UNKNOWN', {
+        why: `the settings of ${stream.name} are stored, but a shard has not confirmed them (${error.message})`,
+        advice: 'repeat the change',
+      })
+    }
+  }
+
+  private checkExtension({ name, partitions }: StreamRecord, wanted: number): void {
+    if (partitions > wanted)
+      throw invalid(
+        `partitions ${wanted}`,
+        `at least the ${partitions} that ${name} has, because partitions cannot be removed`,
+      )
+    if (partitions < wanted) this.requireAlteration('adding partitions')
+  }
+
+  private async extend(stream: StreamRecord, wanted: number): Promise<StreamRecord> {
+    let seen = stream
+    // A round ends with more partitions than it saw, whether this request or a concurrent one added them.
+    while (seen.partitions !== wanted) {
+      this.checkExtension(seen, wanted)
+      const { name, id, partitions } = seen
+      const existing = seen.slots ?? slotsByName(name, partitions)
+      const slots = this.slotsFor(name, wanted, existing) ?? slotsByName(name, wanted).slice(partitions)
+      const request: ExtendStreamRequest = { name, id, partitions, slots }
+      seen = this.names.note(await this.options.meta('META.STREAM.EXTEND', request))
+    }
+    return seen
+  }
+
+  /** A metadata leader of an earlier release would ignore the new fields of a request instead of rejecting them. */
+  private requireAlteration(description: string): void {
+    requireLevel(this.options.metadata(), description, featureLevels.streamAlteration)
+  }
+}

@@ -1,0 +1,157 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import type { ClusterMetadata, StreamRecord } from '../../../core/metadata/metadata.ts'
+import {
+  checkStreamName,
+  defaultStream,
+  type FindStreamRequest,
+  revisionOf,
+  streamLimits,
+} from '../../../core/metadata/streams.ts'
+import type { NodeContext } from '../routing/context.ts'
+
+/** The limit of concurrent name lookups in the metadata shard. */
+const lookupsMax = 256
+
+interface Lookup {
+  /** Callers that need only earlier partitions do not wait for it. */
+  readonly partitionMin: number
+  readonly result: Promise<StreamRecord>
+}
+
+interface Listing {
+  readonly source: ClusterMetadata['streams'] | undefined
+  readonly byId: ReadonlyMap<number, StreamRecord>
+  sorted?: readonly StreamRecord[]
+}
+
+/**
+ * Resolves stream names with this node's copy of the cluster metadata, or with the metadata shard if that copy may be stale.
+ */
+export class StreamNames {
+  private readonly context: Pick<NodeContext, 'metadata' | 'meta'>
+  private readonly createDefault: (name: string) => Promise<StreamRecord>
+  /** Lookups in flight, by name. Concurrent callers share one result and receive it in the order of their calls. */
+  private readonly lookups = new Map<string, Lookup>()
+  /** Streams and changes that this node's copy of the metadata does not have yet. */
+  private readonly early = new Map<string, StreamRecord>()
+  /** Built on demand, and dropped when `early` changes. */
+  private listing: Listing | null = null
+
+  constructor(
+    context: Pick<NodeContext, 'metadata' | 'meta'>,
+    createDefault: (name: string) => Promise<StreamRecord>,
+  ) {
+    this.context = context
+    this.createDefault = createDefault
+  }
+
+  /** Called when the local metadata has changed. */
+  registered(): void {
+    for (const stream of this.early.values()) if (!this.isEarly(stream)) this.forget(stream.name)
+  }
+
+  /** Remembers a record from the metadata shard, unless a newer one is known. */
+  note(stream: StreamRecord): StreamRecord {
+    const noted = this.early.get(stream.name)
+    const isNewest =
+      noted === undefined || (stream.id - noted.id || revisionOf(stream) - revisionOf(noted)) > 0
+    if (isNewest && this.isEarly(stream)) {
+      this.early.set(stream.name, stream)
+      this.listing = null
+    }
+    return stream
+  }
+
+  private isEarly(stream: StreamRecord): boolean {
+    const metadata = this.context.metadata()
+    if (metadata === null || isUnseen(metadata, stream.name, stream.id)) return true
+    const local = metadata.streams.get(stream.name)
+    return local?.id === stream.id && revisionOf(local) < revisionOf(stream)
+  }
+
+  forget(name: string): void {
+    if (this.early.delete(name)) this.listing = null
+  }
+
+  /** Sorted by name. */
+  all(): readonly StreamRecord[] {
+    const listing = this.listed()
+    listing.sorted ??= [...listing.byId.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
+    return listing.sorted
+  }
+
+  withId(id: number): StreamRecord | undefined {
+    return this.listed().byId.get(id)
+  }
+
+  private listed(): Listing {
+    const source = this.context.metadata()?.streams
+    if (this.listing !== null && this.listing.source === source) return this.listing
+    const byId = new Map<number, StreamRecord>()
+    for (const stream of source?.values() ?? []) if (!this.early.has(stream.name)) byId.set(stream.id, stream)
+    for (const stream of this.early.values()) byId.set(stream.id, stream)
+    this.listing = { source, byId }
+    return this.listing
+  }
+
+  /** Returns undefined if this node knows no such stream, possibly because its metadata is stale. */
+  known(name: string): StreamRecord | undefined {
+    return this.early.get(name) ?? this.context.metadata()?.streams.get(name)
+  }
+
+  /**
+   * Returns synchronously if the stream is known to have the partition. Otherwise the metadata shard decides, because the
+   * stream may have just been created or extended. Callers that wait for a lookup resume before any later caller of their
+   * partition.
+   */
+  find(given: string, partition = 0): StreamRecord | Promise<StreamRecord> {
+    const name = named(given)
+    const pending = this.lookups.get(name)
+    if (pending !== undefined && partition >= pending.partitionMin) return pending.result
+    const known = this.known(name)
+    if (known === undefined) {
+      checkStreamName(name)
+      return this.once(name, 0, () => (name === defaultStream ? this.createDefault(name) : this.lookUp(name)))
+    }
+    const mayExist = partition >= known.partitions && partition < streamLimits.partitionsMax
+    return mayExist ? this.once(name, known.partitions, () => this.lookUp(name)) : known
+  }
+
+  /** Reads the stream's current record from the metadata shard. */
+  refresh(name: string): Promise<StreamRecord> {
+    return this.once(name, 0, () => this.lookUp(name))
+  }
+
+  /**
+   * Uses a linearizable read. A name that is missing from a local copy proves nothing, even on a metadata leader, which may
+   * not have applied every committed entry yet.
+   */
+  async lookUp(name: string): Promise<StreamRecord> {
+    const request: FindStreamRequest = { name }
+    return this.note(await this.context.meta<StreamRecord>('META.STREAM.FIND', request))
+  }
+
+  /** Runs at most one lookup per name at a time. */
+  private once(
+    name: string,
+    partitionMin: number,
+    lookUp: () => Promise<StreamRecord>,
+  ): Promise<StreamRecord> {
+    const pending = this.lookups.get(name)
+    if (pending !== undefined) return pending.result
+    if (this.lookups.size >= lookupsMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'concurrent stream lookups', max: lookupsMax })
+    const result = lookUp().finally(() => this.lookups.delete(name))
+    this.lookups.set(name, { partitionMin, result })
+    return result
+  }
+}
+
+/** Whether this copy of the metadata is from before the stream was created or published. */
+export function isUnseen({ nextStream, stagedStreams }: ClusterMetadata, name: string, id: number): boolean {
+  return id >= nextStream || stagedStreams?.get(name)?.id === id
+}
+
+export function named(name: string): string {
+  return name === '' ? defaultStream : name
+}

@@ -1,0 +1,180 @@
+/**
+ * Follows the ranges of the many partitions that one consumer reads. Its cost depends on the number of shards and of
+ * changes, not on the number of partitions.
+ *
+ * Invariant: a partition that is not *unconfirmed* has the range that the local replica had at its last report of
+ * changes (tails.ts). One linearizable read per shard, followed by such a report, therefore confirms all of them.
+ */
+import { RoundhouseError } from '../../../base/errors.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { Settled } from '../../shard/writes/proposal.ts'
+import type { PartitionWatch, WatchedPartition } from './ports.ts'
+import { emptyRead, type PartitionRange, rangeAt, type StreamTails, type TailListener } from './tails.ts'
+
+export interface WatchOptions {
+  readonly clock: Clock
+  readonly host: Pick<Host, 'readable' | 'readsAtFollower' | 'touch'>
+  readonly tails: Pick<StreamTails, 'listen' | 'progressed'>
+  /** A linearizable read, wherever the leader is. */
+  readonly rangeOf: (location: PartitionLocation, timeoutMs: number) => Promise<PartitionRange>
+  /** Throws NO_SUCH_STREAM. */
+  readonly checkExists: (location: PartitionLocation) => void
+  /** Its identity changes whenever the catalog of streams does. */
+  readonly catalog: () => unknown
+}
+
+/** The most calls in flight for a shard that its local replica cannot confirm. */
+const callsPerShardMax = 16
+
+interface WatchedShard {
+  readonly all: Set<Watched>
+  readonly unconfirmed: Set<Watched>
+}
+
+class Watched implements WatchedPartition, TailListener {
+  readonly location: PartitionLocation
+  readonly shard: WatchedShard
+  start = -1
+  end = -1
+  error: unknown = null
+  unlisten = () => {}
+  private readonly onChange: () => void
+
+  constructor(location: PartitionLocation, shard: WatchedShard, onChange: () => void) {
+    this.location = location
+    this.shard = shard
+    this.onChange = onChange
+  }
+
+  /** The replica may be behind what a leader has reported. Only a confirmation can move the range back. */
+  reached({ start, end }: PartitionRange): void {
+    this.shard.unconfirmed.add(this)
+    this.set({ start: Math.max(start, this.start), end: Math.max(end, this.end) })
+  }
+
+  set({ start, end }: PartitionRange): void {
+    if (start === this.start && end === this.end) return
+    this.start = start
+    this.end = end
+    this.onChange()
+  }
+
+  failed(error: unknown): void {
+    this.error ??= error
+    this.onChange()
+  }
+}
+
+export class ShardedWatch implements PartitionWatch {
+  private readonly options: WatchOptions
+  private readonly shards = new Map<number, WatchedShard>()
+  private catalog: unknown
+  private isClosed = false
+
+  constructor(options: WatchOptions) {
+    this.options = options
+    this.catalog = options.catalog()
+  }
+
+  add(location: PartitionLocation, onChange: () => void): WatchedPartition {
+    if (this.isClosed) throw new RoundhouseError('NOT_READY', { why: 'the consumer has disconnected' })
+    this.options.checkExists(location)
+    const shard = this.shards.get(location.shard) ?? { all: new Set(), unconfirmed: new Set() }
+    const watched = new Watched(location, shard, onChange)
+    watched.unlisten = this.options.tails.listen(location, watched)
+    this.shards.set(location.shard, shard)
+    shard.all.add(watched)
+    shard.unconfirmed.add(watched)
+    return watched
+  }
+
+  delete(partition: WatchedPartition): void {
+    const watched = partition as Watched
+    const { all, unconfirmed } = watched.shard
+    watched.unlisten()
+    unconfirmed.delete(watched)
+    if (all.delete(watched) && all.size === 0) this.shards.delete(watched.location.shard)
+  }
+
+  review(check: (location: PartitionLocation) => void): void {
+    for (const { all } of this.shards.values())
+      for (const watched of all)
+        try {
+          check(watched.location)
+        } catch (error) {
+          watched.failed(error)
+        }
+  }
+
+  close(): void {
+    this.isClosed = true
+    for (const { all } of this.shards.values()) for (const watched of all) this.delete(watched)
+  }
+
+  confirm(timeoutMs: number): Promise<void> {
+    const { clock, host, catalog, checkExists } = this.options
+    // A stream can be created and deleted between two copies of the catalog. Nothing reports that.
+    if (this.catalog !== catalog()) this.review(checkExists)
+    this.catalog = catalog()
+    const deadline = clock.now() + timeoutMs
+    return new Promise(resolve => {
+      let left = this.shards.size + 1
+      const done = () => {
+        if (--left === 0) resolve()
+      }
+      for (const [group, shard] of this.shards) {
+        const replica = host.readable(group, false)
+        const settle = (result: Settled | null) => {
+          if (result?.ok === true && this.confirmLocally(replica!, shard)) done()
+          else void this.confirmEach(shard, deadline).then(done)
+        }
+        if (replica === null) settle(null)
+        else {
+          // The reads of one turn share one round of messages (shard/reads/read-rounds.ts).
+          replica.enqueueRead({
+            command: emptyRead,
+            args: [],
+            mayFollow: host.readsAtFollower(group),
+            deadline,
+            settle,
+          })
+          host.touch(replica)
+        }
+      }
+      done()
+    })
+  }
+
+  /** Runs while the replica serves the linearizable read, so its rows have every acknowledged record. */
+  private confirmLocally(replica: Replica, { unconfirmed }: WatchedShard): boolean {
+    if (!this.options.tails.progressed(replica)) return false
+    for (const watched of unconfirmed) watched.set(rangeAt(replica, watched.location)!)
+    if (unconfirmed.size > 0) unconfirmed.clear()
+    return true
+  }
+
+  /** Without a local replica that can serve the read, each partition takes a call. */
+  private async confirmEach({ all, unconfirmed }: WatchedShard, deadline: number): Promise<void> {
+    const { clock, rangeOf } = this.options
+    // The replica that has failed the read may be inside its turn.
+    await Promise.resolve()
+    const left = [...all].values()
+    const run = async () => {
+      for (const watched of left) {
+        unconfirmed.add(watched)
+        try {
+          const before = watched.end
+          const { start, end } = await rangeOf(watched.location, Math.max(1, deadline - clock.now()))
+          // A change that was reported meanwhile may be newer than the response, and is not reported again.
+          watched.set({ start, end: watched.end > before ? Math.max(end, watched.end) : end })
+        } catch (error) {
+          watched.failed(error)
+        }
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(all.size, callsPerShardMax) }, run))
+  }
+}

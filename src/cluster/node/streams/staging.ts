@@ -1,0 +1,94 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import type { ClusterMetadata, StreamRecord } from '../../../core/metadata/metadata.ts'
+import { chooseSlots, slotsByName } from '../../../core/metadata/partition-slots.ts'
+import type {
+  PublishEntry,
+  PublishRequest,
+  StagedStream,
+  StageRequest,
+} from '../../../core/metadata/staged-streams.ts'
+import { checkPartitions } from '../../../core/metadata/streams.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { positionRead } from '../routing/position-read.ts'
+import type { Router } from '../routing/router.ts'
+import { named } from './names.ts'
+
+type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random' | 'timeoutMsMax'> & {
+  readonly router: Pick<Router, 'execute'>
+}
+
+const positionReadsMax = 32
+
+/** The calls of a restore to the stream catalog (metadata/staged-streams.ts). */
+export class StreamStaging {
+  private readonly options: Options
+  private readonly catchUp: () => Promise<unknown>
+  /** The staged streams as of the last change of the metadata. */
+  private source: ClusterMetadata['stagedStreams']
+  private byId: ReadonlyMap<number, StreamRecord> = new Map()
+
+  /** `catchUp` brings this node's copy of the metadata up to date. */
+  constructor(options: Options, catchUp: () => Promise<unknown>) {
+    this.options = options
+    this.catchUp = catchUp
+  }
+
+  /** Called when the local metadata has changed. Returns true if a staged stream was discarded. */
+  registered({ streams, stagedStreams }: ClusterMetadata): boolean {
+    if (stagedStreams === this.source) return false
+    const earlier = [...this.byId.values()]
+    this.source = stagedStreams
+    this.byId = new Map([...(stagedStreams?.values() ?? [])].map(stream => [stream.id, stream]))
+    return earlier.some(({ id, name }) => !this.byId.has(id) && streams.get(name)?.id !== id)
+  }
+
+  withId(id: number): StreamRecord | undefined {
+    return this.byId.get(id)
+  }
+
+  /** A record for a stream that is about to be replaced would be lost. Throws STREAM_RESTORING. */
+  rejectWrite(name: string): void {
+    if (this.options.metadata()?.stagedStreams?.has(named(name)) === true)
+      throw new RoundhouseError('STREAM_RESTORING', { stream: named(name) })
+  }
+
+  stage(request: StageRequest): Promise<StagedStream[]> {
+    const { metadata, leaderOf, random } = this.options
+    const { shardCount } = requireJoined(metadata()).settings
+    // Counting the partitions of all other streams for each of thousands would take too long.
+    const around = { streams: [], shardCount, leaderOf, random }
+    const streams = request.streams.map(stream => {
+      const { name, partitions, slots } = stream
+      checkPartitions(partitions)
+      if (slots.length > 0) return stream
+      return { ...stream, slots: chooseSlots(name, partitions, around) ?? slotsByName(name, partitions) }
+    })
+    return this.change('META.STREAM.STAGE', { ...request, streams })
+  }
+
+  async publish(request: PublishRequest): Promise<void> {
+    const { metadata, router, timeoutMsMax } = this.options
+    const { shardCount } = requireJoined(metadata()).settings
+    // The offsets of the streams' groups can be in any shard.
+    const reads = Array.from({ length: shardCount }, (_, shard) =>
+      positionRead(shard, shardCount, timeoutMsMax),
+    )
+    const revisions = await inParallel(
+      reads,
+      positionReadsMax,
+      async read => (await router.execute(read)).revision,
+    )
+    await this.change('META.STREAM.PUBLISH', { ...request, revisions } satisfies PublishEntry)
+  }
+
+  private async change<Result>(command: string, request: object): Promise<Result> {
+    requireLevel(this.options.metadata(), 'staging a stream', featureLevels.stagedStreams)
+    const result = await this.options.meta<Result>(command, request)
+    await this.catchUp()
+    return result
+  }
+}

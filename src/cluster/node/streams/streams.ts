@@ -1,0 +1,650 @@
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { hasCode, isError, isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { type Packed, unpack } from '../../../base/lib/packed.ts'
+import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import { recordsIn } from '../../../core/commands/streams/records-reply.ts'
+import { streamBatch, streamCompressed } from '../../../core/commands/streams/stream-batch.ts'
+import {
+  streamProduce,
+  streamProduceOnce,
+  streamProduceResume,
+} from '../../../core/commands/streams/stream-produce.ts'
+import { hasBatch } from '../../../core/keyspace/streams/compressed-batch.ts'
+import { hasExtensions } from '../../../core/keyspace/streams/record.ts'
+import { rejectWhileRestoring } from '../../../core/metadata/backups.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
+import { partitionsFor } from '../../../core/metadata/partition-growth.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
+import { argsOf, partitionKey } from '../../../core/metadata/partition-slots.ts'
+import { newProducerId } from '../../../core/metadata/producer-ids.ts'
+import { checkStreamName, type DeleteStreamRequest } from '../../../core/metadata/streams.ts'
+import { compressionOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
+import type { NewEvent } from '../event-log/ports.ts'
+import { type Call, type CallResult, changedCall, plainCall, type Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
+import type { SlowLog } from '../slow-log/slow-log.ts'
+import type { Trace } from '../slow-log/trace.ts'
+import { AppendQueue } from './append-queue.ts'
+import {
+  checkKeys,
+  copyLimits,
+  encodeBatch,
+  hasKeys,
+  packBatch,
+  partitionOfKeys,
+  repeatsKey,
+} from './batch.ts'
+import { CatalogChanges } from './catalog-changes.ts'
+import { CatalogSync } from './catalog-sync.ts'
+import { compressCopied, compressRecords } from './compress.ts'
+import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
+import { isUnseen, named, StreamNames } from './names.ts'
+import { ShardedWatch } from './partition-watch.ts'
+import type {
+  Batch,
+  CopiedRecord,
+  EncodedBatch,
+  FoundTime,
+  LogServer,
+  OnApplied,
+  PartitionStatus,
+  PartitionWatch,
+  Produced,
+  ProducedEncoded,
+  ProducedRecord,
+  ReadOptions,
+  ReadRecords,
+  StreamChanges,
+  StreamDescription,
+  StreamOptions,
+  StreamService,
+} from './ports.ts'
+import { StreamStaging } from './staging.ts'
+import { StreamTails } from './tails.ts'
+
+/**
+ * The stream service for all protocols. It resolves a name to an ID through the cluster metadata, maps a partition to a key,
+ * and runs each operation as an ordinary command on that key's shard.
+ *
+ * A batch goes to one partition and is one entry. A retry must choose the same partition, because a session deduplicates only
+ * on the shard that received the first attempt.
+ */
+export interface StreamsOptions extends NodeContext {
+  readonly router: Pick<Router, 'execute'>
+  readonly slowLog: Pick<SlowLog, 'onStream'>
+  readonly onEvent: (event: NewEvent) => void
+}
+
+/** The number of partitions of one stream that are queried concurrently. */
+const describedAtOnceMax = 32
+/** How long to wait for the local copy of the metadata to show a change. */
+const shownMsMax = 1_000
+
+export class Streams implements StreamService {
+  private readonly options: StreamsOptions
+  readonly tails: StreamTails
+  readonly maintenance: StreamMaintenance
+  private readonly appends: AppendQueue
+  private readonly names: StreamNames
+  readonly changes: CatalogChanges
+  private readonly sync: CatalogSync
+  readonly staging: StreamStaging
+  private streams: ClusterMetadata['streams'] = new Map()
+  /** The round-robin counter for batches without a key or a session. */
+  private turn: number
+  readonly counters = { batches: 0, records: 0, reads: 0 }
+
+  constructor(options: StreamsOptions) {
+    this.options = options
+    this.names = new StreamNames(options, name =>
+      this.create({ name, partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: true }),
+    )
+    this.changes = new CatalogChanges(options, this.names)
+    this.sync = new CatalogSync(options)
+    this.staging = new StreamStaging(options, () => this.sync.run())
+    this.tails = new StreamTails(options)
+    this.maintenance = new StreamMaintenance({
+      ...options,
+      names: this.names,
+      led: () =>
+        [...options.host.all()]
+          .filter(each => each.isLeader && each.group !== metaGroup)
+          .map(each => each.group),
+      shardOf: key => this.shardOf(key),
+      execute: call => options.host.background.run(() => options.router.execute(call)),
+    })
+    this.appends = new AppendQueue({
+      timeoutMsMax: options.timeoutMsMax,
+      clock: options.clock,
+      append: async (location, batches, timeoutMs, trace) =>
+        countOf(await options.router.execute({ ...this.appendCall(location, batches, timeoutMs), trace })),
+    })
+    this.turn = Math.floor(options.random.next() * 2 ** 20)
+  }
+
+  /** The intervals of the maintenance's rounds and sweeps. */
+  static readonly retainMs = maintenanceLimits.retainMs
+  static readonly sweepMs = maintenanceLimits.sweepMs
+
+  registered(metadata: ClusterMetadata): void {
+    const { streams } = metadata
+    this.names.registered()
+    if (this.staging.registered(metadata)) this.maintenance.sweep()
+    if (streams === this.streams) return
+    const gone = [...this.streams.values()].filter(({ name, id }) => streams.get(name)?.id !== id)
+    this.streams = streams
+    if (gone.length === 0) return
+    this.tails.dropped(new Map(gone.map(({ id, name }) => [id, name])))
+    this.maintenance.sweep()
+  }
+
+  // --- Metadata -----------------------------------------------------------------------------------------------------
+
+  create(options: StreamOptions, session: Session | null = null): Promise<StreamRecord> {
+    return this.changes.create(options, session)
+  }
+
+  change(name: string, changes: StreamChanges, session: Session | null = null): Promise<StreamRecord> {
+    return this.changes.change(name, changes, session)
+  }
+
+  async delete(
+    name: string,
+    ifId?: number,
+    onApplied?: OnApplied,
+    session: Session | null = null,
+  ): Promise<void> {
+    let stream!: StreamRecord
+    const { response, isRepeated } = await this.options.decide<{ stampMs?: number }>(session, async () => {
+      // The local record may be that of an earlier stream of the same name, and the current one would survive.
+      stream = await this.current(name)
+      if (stream.id !== (ifId ?? stream.id))
+        throw new RoundhouseError('NO_SUCH_STREAM', { stream: stream.name })
+      const request: DeleteStreamRequest = { name: named(name), id: stream.id }
+      return { command: 'META.STREAM.DELETE', request }
+    })
+    onApplied?.(response.stampMs)
+    // `stream` may then be a new one of the same name, which must keep its records. The sweeps remove those of the old one.
+    if (isRepeated) return void (await this.catchUp())
+    const { id, partitions } = stream
+    this.names.forget(named(name))
+    const untilMs = this.options.clock.now() + shownMsMax
+    while (this.options.metadata()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
+      await sleep(this.options.clock, 5)
+    const metadata = this.options.metadata()
+    // The local metadata does not show yet which earlier IDs are deleted. A node with newer metadata will sweep soon.
+    if (metadata === null || id >= metadata.nextStream) return
+    const streams = new Map([...metadata.streams].filter(([, each]) => each.id !== id))
+    const gone = goneOf({ ...metadata, streams })
+    const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
+    // A shard that is unreachable now is updated later by its leader's sweep.
+    await Promise.allSettled([...new Set(shards)].map(shard => this.maintenance.drop(shard, gone)))
+  }
+
+  list(): readonly StreamRecord[] {
+    return this.names.all()
+  }
+
+  known(stream: string | number): StreamRecord | undefined {
+    return typeof stream === 'string' ? this.names.known(stream) : this.names.withId(stream)
+  }
+
+  staged(id: number): StreamRecord | undefined {
+    return this.staging.withId(id)
+  }
+
+  async current(name: string): Promise<StreamRecord> {
+    checkStreamName(named(name))
+    return this.names.lookUp(named(name))
+  }
+
+  catchUp(): Promise<boolean> {
+    return this.sync.run()
+  }
+
+  async describe(name: string): Promise<StreamDescription> {
+    const stream = await this.names.find(name)
+    const partitions: PartitionStatus[] = []
+    for (let from = 0; from < stream.partitions; from += describedAtOnceMax) {
+      const several = range(from, Math.min(stream.partitions, from + describedAtOnceMax))
+      partitions.push(...(await Promise.all(several.map(each => this.statusOf(stream, each)))))
+    }
+    return { stream, partitions }
+  }
+
+  private async statusOf(stream: StreamRecord, partition: number): Promise<PartitionStatus> {
+    const { metadata, leaderOf } = this.options
+    const location = this.locationOf(stream, partition)
+    const { shard } = location
+    const record = metadata()?.shards.get(shard)
+    const replicas = [...(record?.voters ?? []), ...(record?.learners ?? [])].map(member => member.node)
+    const where = { partition, shard, leader: leaderOf(shard), replicas }
+    try {
+      return { ...where, ...(await this.info(location)), error: null }
+    } catch (error) {
+      if (!isTransient(error)) throw error
+      return { ...where, ...nothing, error: (error as Error).message }
+    }
+  }
+
+  async truncate(
+    name: string,
+    partition: number,
+    before: number,
+    onApplied?: OnApplied,
+    session: Session | null = null,
+  ): Promise<number> {
+    // A new stream of the same name can be in a shard that does not know the session, so the meta shard stores which one is meant.
+    const plan = async () => ({ response: (await this.find(name, partition)).id })
+    const { response: id } = await this.options.decide(session, plan)
+    const location = await this.find(name, partition, id)
+    try {
+      const result = await this.run('STREAM.TRIM', location, [String(before)], session)
+      onApplied?.(result.stampMs)
+      this.maintenance.truncated(location)
+      return countOf(result)
+    } catch (error) {
+      throw await this.withRange(error, location, before)
+    }
+  }
+
+  servers(name: string, partition: number): readonly LogServer[] {
+    const stream = this.names.known(named(name)) ?? { name: named(name) }
+    const leader = this.options.leaderOf(this.shardOf(partitionKey(stream, partition)))
+    const nodes = this.options.metadata()?.nodes.filter(node => node.state !== 'left') ?? []
+    return nodes.map(({ nodeId, peerAddress, clientAddress }) => ({
+      nodeId,
+      address: this.options.addressOf(nodeId) ?? peerAddress,
+      clientAddress: this.options.clientAddressOf(nodeId) ?? clientAddress,
+      isLeader: nodeId === leader,
+    }))
+  }
+
+  // --- Partition lookup ---------------------------------------------------------------------------------------------
+
+  async find(name: string, partition: number, id = 0): Promise<PartitionLocation> {
+    let stream = await this.names.find(name, partition)
+    // IDs only increase, so this node's metadata is stale.
+    if (stream.id < id) stream = await this.names.refresh(stream.name)
+    checkStreamId(stream, id)
+    return this.locationOf(stream, partition)
+  }
+
+  private locationOf(stream: StreamRecord, partition: number): PartitionLocation {
+    const { name, id, partitions } = stream
+    if (!Number.isInteger(partition) || partition < 0 || partition >= partitions)
+      throw new RoundhouseError('NO_SUCH_PARTITION', { stream: name, partition, partitions })
+    const key = partitionKey(stream, partition)
+    const compression = compressionOf(stream)
+    return {
+      stream: name,
+      id,
+      partition,
+      shard: this.shardOf(key),
+      key,
+      ...(stream.compactAfterMs === undefined ? {} : { isCompacted: true }),
+      ...(usesAppendTime(stream) ? { usesAppendTime: true } : {}),
+      ...(compression === 'producer' ? {} : { compression }),
+    }
+  }
+
+  private shardOf(key: Bytes): number {
+    return shardOfSlot(slotOf(key), requireJoined(this.options.metadata()).settings.shardCount)
+  }
+
+  // --- Records ------------------------------------------------------------------------------------------------------
+
+  produce(batch: Batch): Promise<Produced> {
+    return this.options.slowLog.onStream('PRODUCE', named(batch.stream), batch.trace, trace =>
+      this.append(batch, trace),
+    )
+  }
+
+  private async append(batch: Batch, trace: Trace | undefined): Promise<Produced> {
+    const { session, timeoutMs, signal, order } = batch
+    rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
+    this.staging.rejectWrite(batch.stream)
+    const packed = packBatch(this.storable(batch.records))
+    const found = this.names.find(batch.stream, batch.partition ?? 0)
+    const stream = found instanceof Promise ? await found : found
+    checkKeys(stream, hasKeys(batch.records))
+    const location = this.locationOf(stream, batch.partition ?? this.partitionOf(batch, stream))
+    let offset: number
+    try {
+      if (session === null) {
+        const isCanceled = batch.isCanceled ?? (() => signal?.aborted === true)
+        offset = await this.appends.append(location, packed, timeoutMs, isCanceled, trace)
+      } else {
+        const result = await this.options.router.execute({
+          ...this.appendCall(location, [packed], timeoutMs),
+          session,
+          trace,
+          ...(signal === undefined ? {} : { signal }),
+          ...(order === undefined ? {} : { order }),
+        })
+        offset = countOf(result)
+      }
+    } catch (error) {
+      // The shard knows the partition's key but not the stream's name.
+      throw hasCode(error, 'NO_SUCH_STREAM')
+        ? new RoundhouseError('NO_SUCH_STREAM', { stream: stream.name })
+        : error
+    }
+    this.counters.batches++
+    this.counters.records += packed.count
+    return { partition: location.partition, offset, count: packed.count }
+  }
+
+  produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded> {
+    return this.options.slowLog.onStream('PRODUCE', named(batch.stream), batch.trace, trace =>
+      this.appendEncoded(batch, trace),
+    )
+  }
+
+  private async appendEncoded(batch: EncodedBatch, trace: Trace | undefined): Promise<ProducedEncoded> {
+    const { records, sequence, timeoutMs, signal, order } = batch
+    rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
+    this.staging.rejectWrite(batch.stream)
+    const found = this.names.find(batch.stream, batch.partition)
+    const stream = found instanceof Promise ? await found : found
+    checkKeys(stream, batch.hasKeys)
+    checkStreamId(stream, batch.streamId)
+    const location = this.locationOf(stream, batch.partition)
+    const codec = this.codecOf(location)
+    const { bytes } = codec === null || hasBatch(records.bytes) ? records : compressRecords(codec, [records])
+    const args = [...argsOf(location), bytes]
+    if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
+    const { name } =
+      sequence === null ? streamProduce : sequence.resumes ? streamProduceResume : streamProduceOnce
+    const result = await this.options.router.execute({
+      isChecked: true,
+      ...plainCall(name, args, timeoutMs, null, trace),
+      ...(signal === undefined ? {} : { signal }),
+      ...(order === undefined ? {} : { order }),
+    })
+    this.counters.batches++
+    this.counters.records += records.count
+    const [offset = 0, start = 0, timestampMs] = numbersOf(result)
+    return { offset, start, timestampMs }
+  }
+
+  keepsCompression(stream: string): boolean {
+    return this.storesBatches && compressionOf(this.names.known(stream) ?? {}) !== 'uncompressed'
+  }
+
+  private get storesBatches(): boolean {
+    return (this.options.metadata()?.level ?? 1) >= featureLevels.compressedBatches
+  }
+
+  /** The codec with which this node compresses the records that arrive uncompressed. */
+  private codecOf({ compression = 'uncompressed' }: PartitionLocation) {
+    return compression === 'uncompressed' || !this.storesBatches ? null : compression
+  }
+
+  newProducerId(): Promise<number> {
+    return this.options.meta(newProducerId.name, {})
+  }
+
+  /**
+   * Earlier releases stored a null value as an empty one. That continues until the cluster can tell them apart, because
+   * programs that send null must keep working during an upgrade.
+   */
+  private storable(records: readonly ProducedRecord[]): readonly ProducedRecord[] {
+    const metadata = this.options.metadata()
+    if ((metadata?.level ?? 1) >= featureLevels.recordExtensions) return records
+    const plain = records.map(each => (each.isNull === true ? { ...each, isNull: undefined } : each))
+    if (plain.some(hasExtensions))
+      requireLevel(
+        metadata,
+        "a record with a producer's timestamp, an empty value or a null header",
+        featureLevels.recordExtensions,
+      )
+    return plain
+  }
+
+  /** Sends the records one by one until every node can read packed records. */
+  private appendCall(location: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
+    const codec = this.codecOf(location)
+    if (codec !== null) {
+      const args = [...argsOf(location), compressRecords(codec, batches).bytes]
+      return { isChecked: true, ...plainCall(streamCompressed.name, args, timeoutMs) }
+    }
+    const bytes = batches.map(batch => batch.bytes)
+    const isKnown = (this.options.metadata()?.level ?? 1) >= streamBatch.since!
+    if (isKnown)
+      return { isChecked: true, ...plainCall(streamBatch.name, [...argsOf(location), ...bytes], timeoutMs) }
+    return plainCall('STREAM.APPEND', [...argsOf(location), ...bytes.flatMap(unpack)], timeoutMs)
+  }
+
+  async copy(
+    name: string,
+    partition: number,
+    offset: number,
+    records: readonly CopiedRecord[],
+    offsets: readonly number[] | null,
+  ): Promise<number> {
+    this.staging.rejectWrite(name)
+    const encoded = encodeBatch(this.storable(records), copyLimits)
+    const location = await this.find(name, partition)
+    if (offsets !== null && (this.options.metadata()?.level ?? 1) < featureLevels.exactCopies) {
+      // At this level, a copy with gaps keeps only the latest record of each key, so it must end with the last gap.
+      const count = offsets.findLastIndex((each, i) => each !== (offsets[i - 1] ?? offset - 1) + 1) + 1
+      const head = records.slice(0, count)
+      if (location.isCompacted !== true && repeatsKey(head))
+        requireLevel(
+          this.options.metadata(),
+          'a copy with gaps that repeats a key',
+          featureLevels.exactCopies,
+        )
+      if (count < records.length) {
+        const end =
+          count === 0 ? offset : await this.copy(name, partition, offset, head, offsets.slice(0, count))
+        return this.copy(name, partition, end, records.slice(count), null)
+      }
+    }
+    const timesMs = records.map(({ timestampMs }) => timestampMs)
+    const copyCall = (command: string, parts: readonly Bytes[]) =>
+      plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
+    const codec = this.codecOf(location)
+    let call: Call
+    if (offsets !== null)
+      call = copyCall(
+        'STREAM.PLACE',
+        encoded.flatMap((record, i) => [text(offsets[i]!), text(timesMs[i]!), record]),
+      )
+    else if (codec === null)
+      call = copyCall(
+        'STREAM.COPY',
+        encoded.flatMap((record, i) => [text(timesMs[i]!), record]),
+      )
+    else
+      call = copyCall(
+        'STREAM.COPY.COMPRESSED',
+        compressCopied(codec, encoded, timesMs).flatMap(([timeMs, run]) => [text(timeMs), run]),
+      )
+    for (;;) {
+      try {
+        return countOf(await this.options.router.execute(call))
+      } catch (error) {
+        if (!hasCode(error, 'NOT_COMPACTED')) throw await this.withRange(error, location, offset)
+        await this.maintenance.spill(location)
+      }
+    }
+  }
+
+  async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
+    this.staging.rejectWrite(name)
+    const encoded = encodeBatch(this.storable(records))
+    checkKeys(await this.names.find(name), hasKeys(records))
+    return { command: 'STREAM.APPEND', args: [...argsOf(await this.find(name, partition)), ...encoded] }
+  }
+
+  private partitionOf({ records, session }: Batch, stream: StreamRecord): number {
+    const partitions = partitionsFor(stream, session)
+    if (partitions === 1) return 0
+    const found = partitionOfKeys(
+      this.options.hash64,
+      records,
+      partitions === stream.partitions ? stream : { ...stream, partitions },
+    )
+    if (found !== null) return found
+    if (session === null) return this.turn++ % partitions
+    const id = Buffer.from(session.id.buffer, session.id.byteOffset, session.id.length).toString('hex')
+    return Number(this.options.hash64(`${id} ${session.sequence}`) % BigInt(partitions))
+  }
+
+  async read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
+    this.counters.reads++
+    rejectWhileRestoring(this.options.metadata(), 'CONSUME')
+    this.checkStreamExists(location)
+    const { isLinearizable } = options
+    try {
+      return await this.options.slowLog.onStream('CONSUME', location.stream, options.trace, trace =>
+        this.readOnce(location, from, options, trace),
+      )
+    } catch (error) {
+      if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
+      // A lagging replica may not have the records that its leader has already served.
+      if (!isLinearizable) return this.read(location, from, { ...options, isLinearizable: true })
+      throw await this.withRange(error, location, from)
+    }
+  }
+
+  private async readOnce(
+    location: PartitionLocation,
+    from: number,
+    options: ReadOptions,
+    trace: Trace | undefined,
+  ): Promise<ReadRecords> {
+    const { bytesMax, isLinearizable, keepsBatches = false, timeoutMs, signal } = options
+    const args = [...argsOf(location), text(from), text(bytesMax)]
+    const command = keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ'
+    const read = isLinearizable ? 'linearizable' : 'stale'
+    const { reply, lagMs } = await this.options.router.execute(
+      changedCall(
+        plainCall(command, args, timeoutMs, null, trace),
+        signal === undefined ? { read } : { read, signal },
+      ),
+    )
+    const { records, offsets, start, end } = recordsIn(reply)
+    return { stored: records, offsets, start, end, lagMs }
+  }
+
+  async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
+    this.checkStreamExists(location)
+    return this.run('STREAM.SEEK', location, [String(timestampMs)]).then(countOf)
+  }
+
+  async search(location: PartitionLocation, timestampMs: number): Promise<FoundTime | null> {
+    for (let from = 0; ; ) {
+      this.checkStreamExists(location)
+      const args = [...argsOf(location), text(timestampMs), text(from)]
+      const call = plainCall('STREAM.SEARCH', args, this.options.timeoutMsMax)
+      const [offset, foundMs] = numbersOf(await this.options.router.execute({ ...call, isChecked: true }))
+      if (offset === undefined) return null
+      if (foundMs !== undefined) return { offset, timestampMs: foundMs }
+      from = offset
+    }
+  }
+
+  async rangeOf(
+    location: PartitionLocation,
+    timeoutMs?: number,
+  ): Promise<{ readonly start: number; readonly end: number }> {
+    this.checkStreamExists(location)
+    const { start, end } = await this.info(location, timeoutMs)
+    return { start, end }
+  }
+
+  wait(
+    location: PartitionLocation,
+    offset: number,
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    this.checkStreamExists(location)
+    return this.tails.wait(location, offset, timeoutMs, signal)
+  }
+
+  watch(): PartitionWatch {
+    const { clock, host, metadata } = this.options
+    return new ShardedWatch({
+      clock,
+      host,
+      tails: this.tails,
+      rangeOf: (location, timeoutMs) => this.rangeOf(location, timeoutMs),
+      checkExists: location => this.checkStreamExists(location),
+      catalog: () => metadata()?.streams,
+    })
+  }
+
+  /** Throws NO_SUCH_STREAM if the stream was deleted, even if a new stream has its name. */
+  private checkStreamExists({ stream, id }: PartitionLocation): void {
+    const metadata = this.options.metadata()
+    if (metadata === null || metadata.streams.get(stream)?.id === id || isUnseen(metadata, stream, id)) return
+    throw new RoundhouseError('NO_SUCH_STREAM', { stream })
+  }
+
+  private async info(
+    location: PartitionLocation,
+    timeoutMs = this.options.timeoutMsMax,
+  ): Promise<typeof nothing> {
+    const values = numbersOf(
+      await this.options.router.execute(plainCall('STREAM.INFO', argsOf(location), timeoutMs)),
+    )
+    // A node of an earlier release does not count records.
+    const [start = 0, end = 0, timestampMs = 0, bytes = 0, records = end - start] = values
+    return { start, end, timestampMs, bytes, records }
+  }
+
+  private run(
+    command: string,
+    location: PartitionLocation,
+    more: readonly string[],
+    session: Session | null = null,
+  ): Promise<CallResult> {
+    const call = plainCall(
+      command,
+      [...argsOf(location), ...more.map(text)],
+      this.options.timeoutMsMax,
+      session,
+    )
+    return this.options.router.execute(call)
+  }
+
+  /** Adds the stream's name and its valid range to the error, because an error from another node has lost its facts. */
+  private async withRange(error: unknown, location: PartitionLocation, offset: number): Promise<unknown> {
+    if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) return error
+    const what = `${location.stream}/${location.partition}`
+    if (isError(error, 'OFFSET_OUT_OF_RANGE'))
+      return new RoundhouseError('OFFSET_OUT_OF_RANGE', { ...error.facts, what })
+    const { start, end } = await this.info(location)
+    return new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset, start, end })
+  }
+}
+
+function checkStreamId({ name, id }: StreamRecord, asked: number): void {
+  if (asked !== 0 && id !== asked) throw new RoundhouseError('STREAM_REMADE', { stream: name, asked, id })
+}
+
+const nothing = { start: 0, end: 0, timestampMs: 0, bytes: 0, records: 0 }
+
+const text = (value: number | string) => fromUtf8(String(value))
+
+function range(from: number, to: number): number[] {
+  return Array.from({ length: to - from }, (_, i) => from + i)
+}
+
+function numbersOf({ reply }: CallResult): number[] {
+  return reply.kind === 'list' ? reply.items.map(item => Number(toUtf8(item.value!))) : []
+}
+
+function countOf({ reply }: CallResult): number {
+  return reply.kind === 'count' ? Number(reply.count) : 0
+}

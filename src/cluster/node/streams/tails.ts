@@ -1,0 +1,327 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { type Command, read } from '../../../core/commands/command.ts'
+import { type Partitions, partitionRow } from '../../../core/keyspace/streams/partitions.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { WaitRequest } from '../peer-methods.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
+
+/**
+ * Readers that wait at the end of a partition. The local replica wakes them when it applies the next record, and reports
+ * which partitions it has changed, so an idle reader costs one map entry and no time. Without a local replica, all readers of the partition share one long poll to a node that has
+ * one. That node responds when its replica applies a record or the poll times out.
+ */
+export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptions {
+  readonly host: Pick<Host, 'readable'>
+}
+
+export type TailLocation = Pick<WaitRequest, 'shard' | 'id' | 'partition'>
+
+export const tailLimits = {
+  /** Per node, including the long polls of other nodes. */
+  waitersMax: 10_000,
+  /** Per node: the partitions of all watches (partition-watch.ts), which take about 1 KB each. */
+  listenersMax: 500_000,
+  /** The duration of a long poll. */
+  longPollMs: 20_000,
+  /** The allowance for network delay. */
+  pollSlackMs: 5_000,
+  /** The polling interval while readers wait, because a replica can be added or removed without applying an entry. */
+  pollMs: 1_000,
+  retryMs: { min: 20, max: 1_000 },
+} as const
+
+interface Waiter {
+  readonly offset: number
+  readonly settle: (isMore: boolean) => void
+  readonly fail: (error: RoundhouseError) => void
+}
+
+export interface PartitionRange {
+  readonly start: number
+  readonly end: number
+}
+
+export interface TailListener {
+  /** The partition has changed, and has reached at least this range. */
+  reached(range: PartitionRange): void
+  /** The stream is deleted, or the node is stopping. */
+  failed(error: RoundhouseError): void
+}
+
+interface Tail extends TailLocation {
+  readonly listeners: Set<TailListener>
+  readonly waiters: Set<Waiter>
+  /** The end that other nodes reported. It is used only without a local replica. */
+  knownEnd: number
+  isPolling: boolean
+}
+
+/** Reads from the replica's rows, without opening any file. Returns undefined if the replica cannot be read now. */
+function peek<Result>(replica: Replica, look: (partitions: Partitions) => Result): Result | undefined {
+  let result: Result | undefined
+  const run: Command['run'] = ({ partitions }) => {
+    result = look(partitions)
+    return noReply
+  }
+  replica.peek(
+    {
+      name: 'STREAM.PEEK',
+      summary: '',
+      usage: '',
+      arity: emptyRead.arity,
+      keys: 'none',
+      access: 'read',
+      run,
+    },
+    [],
+  )
+  return result
+}
+
+export function rangeAt(replica: Replica, { id, partition }: TailLocation): PartitionRange | undefined {
+  return peek(replica, partitions => partitions.find({ stream: id, partition }) ?? { start: 0, end: 0 })
+}
+
+const noReply = { kind: 'count', count: 0 } as const
+
+export const emptyRead = read({
+  name: 'STREAM.POSITION',
+  summary: 'Reads nothing',
+  usage: '',
+  keys: 'none',
+  isInternal: true,
+  run: () => noReply,
+})
+
+export class StreamTails {
+  private readonly options: TailsOptions
+  private readonly longPolls: LongPolls
+  private readonly tails = new Map<number, Map<string, Tail>>()
+  private waiters = 0
+  private listeners = 0
+  private cancelCheck: (() => void) | null = null
+  private isStopped = false
+
+  constructor(options: TailsOptions) {
+    this.options = options
+    this.longPolls = new LongPolls(options)
+  }
+
+  /** The number of waiting readers. */
+  get size(): number {
+    return this.waiters
+  }
+
+  /**
+   * Resolves with true when the partition may extend past `offset`, and with false after `timeoutMs` or an abort. Rejects
+   * with OVERLOADED, or with SHUTTING_DOWN, because false would make the reader retry in a tight loop.
+   */
+  async wait(
+    location: TailLocation,
+    offset: number,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<boolean> {
+    if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+    if (signal?.aborted === true) return false
+    const replica = this.options.host.readable(location.shard)
+    const found = this.tails.get(location.shard)?.get(nameOf(location))
+    const end = replica === null ? (found?.knownEnd ?? 0) : this.endAt(replica, location)
+    if (end > offset) return true
+    if (this.waiters >= tailLimits.waitersMax)
+      throw new RoundhouseError('OVERLOADED', {
+        what: 'consumers waiting on this node',
+        max: tailLimits.waitersMax,
+      })
+    const tail = found ?? this.add(location)
+    return new Promise((resolve, reject) => {
+      const leave = () => {
+        if (!tail.waiters.delete(waiter)) return false
+        this.waiters--
+        cancelTimer()
+        signal?.removeEventListener('abort', onAbort)
+        this.removeIfUnused(tail)
+        return true
+      }
+      const waiter: Waiter = {
+        offset,
+        settle: isMore => {
+          if (leave()) resolve(isMore)
+        },
+        fail: error => {
+          if (leave()) reject(error)
+        },
+      }
+      const onAbort = () => waiter.settle(false)
+      const cancelTimer = this.options.clock.after(timeoutMs, () => waiter.settle(false))
+      signal?.addEventListener('abort', onAbort, { once: true })
+      tail.waiters.add(waiter)
+      this.waiters++
+      this.scheduleCheck()
+      if (replica === null) {
+        // A reader that waits at an offset has already seen that the partition reaches it.
+        this.learn(tail, offset)
+        void this.poll(tail)
+      }
+    })
+  }
+
+  /** Reports each later change until `unlisten`, which it returns. Throws OVERLOADED, SHUTTING_DOWN. */
+  listen(location: TailLocation, listener: TailListener): () => void {
+    if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+    if (this.listeners >= tailLimits.listenersMax)
+      throw new RoundhouseError('OVERLOADED', {
+        what: 'partitions that Kafka consumers read on this node',
+        max: tailLimits.listenersMax,
+      })
+    const tail = this.tails.get(location.shard)?.get(nameOf(location)) ?? this.add(location)
+    tail.listeners.add(listener)
+    this.listeners++
+    this.scheduleCheck()
+    if (this.options.host.readable(location.shard) === null) void this.poll(tail)
+    return () => {
+      if (tail.listeners.delete(listener)) this.listeners--
+      this.removeIfUnused(tail)
+    }
+  }
+
+  /** Serves another node's long poll. Returns the end of the local replica, at the latest after the requested timeout. */
+  async handle(request: WaitRequest): Promise<{ readonly end: number }> {
+    const { shard, offset } = request
+    if (this.options.host.readable(shard) === null)
+      throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
+    await this.wait(request, offset, Math.min(request.timeoutMs, tailLimits.longPollMs))
+    const replica = this.options.host.readable(shard)
+    return { end: replica === null ? 0 : this.endAt(replica, request) }
+  }
+
+  /** Called when a local replica has applied entries. Returns false if it cannot be read, and reports them later then. */
+  progressed(replica: Replica): boolean {
+    const tails = this.tails.get(replica.group)
+    if (tails === undefined) return true
+    const rows = peek(replica, ({ changed }) => changed.take())
+    if (rows === undefined) return false
+    for (const row of rows ?? [...tails.keys()]) {
+      const tail = tails.get(row)
+      if (tail !== undefined) this.wake(tail, rangeAt(replica, tail)!)
+    }
+    return true
+  }
+
+  /** Wakes the readers of deleted streams, whose next read then fails. `names` maps their IDs to their names. */
+  dropped(names: ReadonlyMap<number, string>): void {
+    for (const tail of this.all().filter(({ id }) => names.has(id))) {
+      for (const waiter of [...tail.waiters]) waiter.settle(true)
+      for (const listener of [...tail.listeners])
+        listener.failed(new RoundhouseError('NO_SUCH_STREAM', { stream: names.get(tail.id)! }))
+    }
+  }
+
+  stop(): void {
+    this.isStopped = true
+    this.cancelCheck?.()
+    const error = new RoundhouseError('SHUTTING_DOWN', {})
+    for (const tail of this.all()) {
+      for (const waiter of [...tail.waiters]) waiter.fail(error)
+      for (const listener of [...tail.listeners]) listener.failed(error)
+    }
+  }
+
+  private all(): Tail[] {
+    return [...this.tails.values()].flatMap(tails => [...tails.values()])
+  }
+
+  private endAt(replica: Replica, location: TailLocation): number {
+    return rangeAt(replica, location)?.end ?? 0
+  }
+
+  private wake(tail: Tail, range: PartitionRange): void {
+    for (const waiter of tail.waiters) if (waiter.offset < range.end) waiter.settle(true)
+    for (const listener of tail.listeners) listener.reached(range)
+  }
+
+  private learn(tail: Tail, end: number): void {
+    if (end <= tail.knownEnd) return
+    tail.knownEnd = end
+    this.wake(tail, { start: 0, end })
+  }
+
+  private add({ shard, id, partition }: TailLocation): Tail {
+    const tail: Tail = {
+      shard,
+      id,
+      partition,
+      listeners: new Set(),
+      waiters: new Set(),
+      knownEnd: 0,
+      isPolling: false,
+    }
+    const tails = this.tails.get(shard)
+    if (tails === undefined) this.tails.set(shard, new Map([[nameOf(tail), tail]]))
+    else tails.set(nameOf(tail), tail)
+    return tail
+  }
+
+  private removeIfUnused(tail: Tail): void {
+    const tails = this.tails.get(tail.shard)
+    if (isUsed(tail) || tails?.get(nameOf(tail)) !== tail) return
+    tails.delete(nameOf(tail))
+    if (tails.size === 0) this.tails.delete(tail.shard)
+  }
+
+  private scheduleCheck(): void {
+    if (this.cancelCheck !== null) return
+    this.cancelCheck = this.options.clock.after(tailLimits.pollMs, () => {
+      this.cancelCheck = null
+      this.longPolls.review()
+      for (const [shard, tails] of [...this.tails]) {
+        const replica = this.options.host.readable(shard)
+        if (replica !== null) this.progressed(replica)
+        else for (const tail of tails.values()) void this.poll(tail)
+      }
+      if (this.tails.size > 0 && !this.isStopped) this.scheduleCheck()
+    })
+  }
+
+  /** Polls other nodes while there are waiting readers and no local replica. */
+  private async poll(tail: Tail): Promise<void> {
+    if (tail.isPolling) return
+    tail.isPolling = true
+    for (let attempt = 0; isUsed(tail) && !this.isStopped; ) {
+      if (this.options.host.readable(tail.shard) !== null) break
+      const end = await this.pollOnce(tail, attempt)
+      if (end !== null) {
+        attempt = 0
+        this.learn(tail, end)
+        continue
+      }
+      const pauseMs = Math.min(tailLimits.retryMs.max, tailLimits.retryMs.min * 2 ** attempt++)
+      await sleep(this.options.clock, pauseMs)
+    }
+    tail.isPolling = false
+  }
+
+  /** Returns null if no node responded. */
+  private async pollOnce(
+    { shard, id, partition, knownEnd, waiters, listeners }: Tail,
+    attempt: number,
+  ): Promise<number | null> {
+    const offset = listeners.size > 0 ? knownEnd : Math.min(...[...waiters].map(waiter => waiter.offset))
+    const { longPollMs, pollSlackMs } = tailLimits
+    const request: WaitRequest = { shard, id, partition, offset, timeoutMs: longPollMs }
+    const response = await this.longPolls.poll(
+      shard,
+      attempt,
+      'STREAM.WAIT',
+      request,
+      longPollMs + pollSlackMs,
+    )
+    return response !== null && Number.isSafeInteger(response.end) ? response.end : null
+  }
+}
+
+const isUsed = ({ waiters, listeners }: Tail) => waiters.size + listeners.size > 0
+const nameOf = ({ id, partition }: TailLocation) => partitionRow({ stream: id, partition })

@@ -1,0 +1,478 @@
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import type { Reply } from '../../../core/commands/command.ts'
+import { rejectedReply } from '../../../core/commands/server/exec.ts'
+import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
+import { nil } from '../../../core/commands/shared/replies.ts'
+import { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
+import { committedIn, unwrapCommitted } from '../../../core/commands/transactions/messages.ts'
+import { conflict } from '../../../core/commands/transactions/participant.ts'
+import {
+  addLocksOf,
+  decodeReplies,
+  emptyPiece,
+  encodeReplies,
+  isWriting,
+  type Piece,
+} from '../../../core/commands/transactions/piece.ts'
+import { Split } from '../../../core/commands/transactions/split.ts'
+import { limits, readLimits } from '../../../core/keyspace/limits.ts'
+import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
+import { spanOf } from '../../shard/loop/delays.ts'
+import type { CallResult, Session } from '../ports.ts'
+import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
+import { Admission } from './admission.ts'
+import { AppliedInPart, Attempt, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
+import { Contention, queueKeysOf } from './contention.ts'
+import { withDraws } from './draws.ts'
+import { RecentWrites } from './recent-writes.ts'
+import { readRevisions, readSnapshot } from './snapshot.ts'
+import { Rejected, type StepScope, type Steps } from './steps.ts'
+import { usableReplica } from './trial/local-shard.ts'
+import type { Procedure } from './trial/ports.ts'
+import { TrialScope } from './trial/scope.ts'
+import { TrialRun } from './trial/trial.ts'
+
+export interface SplitRun extends StepScope {
+  readonly split: Split
+  readonly isIndependent: boolean
+  readonly session: Session | null
+  /** The caller may send the transaction again, so its session must store the result, even a rejection. */
+  readonly isRetried: boolean
+  /** The session stores the replies in full. */
+  readonly takes: boolean
+  /** An earlier attempt may have been sent shard by shard. The run then fails with AppliedInPart. */
+  readonly mayBeScattered?: boolean
+}
+
+export interface SplitResult {
+  /** Null if the transaction was applied but its replies were too long for the session to store. */
+  readonly replies: readonly Reply[] | null
+  readonly revision: number
+  /** For each shard, the revision at which its piece ran. Absent from a result that a session has stored. */
+  readonly revisions?: ReadonlyMap<number, number>
+}
+
+export interface ProcedureRun extends StepScope {
+  readonly procedure: Procedure
+  /** The keys that the caller has declared (contention.ts). */
+  readonly keys?: readonly Bytes[]
+  /** The session of a caller that may send the transaction again, and the shard that checks it. */
+  readonly retried: { readonly session: Session; readonly primary: number } | null
+  /** The call may have been applied outside of a transaction, in an entry whose stored reply is not the call's. */
+  readonly mayBePlanned?: boolean
+}
+
+/** The locks that an interactive transaction takes before its trial, by shard. */
+type Footprint = Map<number, Map<string, boolean>>
+
+/** How long a trial waits for a local replica to reach a known revision before it reads at the leader. */
+const catchUpMsMax = 20
+const pauseMsMax = 100
+/** The attempts of an interactive transaction before it locks its keys first. */
+const optimisticAttemptsMax = 2
+/** A larger one locks all its keys after its first attempt, because the next would probably fail too. */
+const optimisticArgumentsMax = 16_384
+/** Its attempts that lock only its first key. */
+const firstKeyAttemptsMax = 2
+
+/** Drives transactions across shards until they commit, are rejected, or run out of time. */
+export class Coordinator {
+  /** Awaited between the steps of the protocol. Tests stop the coordinator here. */
+  onStage: (stage: Stage) => void | Promise<void> = () => {}
+  readonly recent: RecentWrites
+  readonly contention = new Contention()
+  readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
+  readonly admission: Admission
+  private readonly steps: Steps
+
+  constructor(steps: Steps) {
+    this.steps = steps
+    this.recent = new RecentWrites(steps.options.recentWritesBytesMax)
+    this.admission = new Admission(steps.options.clock)
+  }
+
+  // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
+
+  /** Reads without locks. Returns null if the keys keep changing. */
+  async readSplit(run: SplitRun): Promise<CallOutcome<SplitResult> | null> {
+    const { split, isIndependent } = run
+    const state = this.progressOf(run)
+    try {
+      const pieces = this.piecesOf(split, isIndependent)
+      const drawing = withDraws(this.steps, pieces, state)
+      const replies = await readSnapshot(this.steps, state, drawing === null ? pieces : await drawing)
+      if (replies === null) {
+        this.counters.lockingReads++
+        return null
+      }
+      checkTotal(replies, readLimits.replyBytesMax)
+      const { revisions } = state
+      return applied({
+        replies: combine(split, replies),
+        revision: Math.max(...revisions.values()),
+        revisions,
+      })
+    } catch (error) {
+      return failureOf(error instanceof Rejected ? error.error : (error as Error), true)
+    }
+  }
+
+  runSplit(run: SplitRun): Promise<CallOutcome<SplitResult>> {
+    const state = this.progressOf(run)
+    return this.repeat(state, async () => {
+      const attempt = new Attempt(this.steps, state, run.split.primaryShard)
+      try {
+        return await this.attemptSplit(run, attempt)
+      } catch (error) {
+        if (!(error instanceof Rejected)) throw error
+        attempt.abandon()
+        const retried = run.isRetried &&
+          run.session !== null && { session: run.session, primary: attempt.primary }
+        const stored = await this.reject(error.error, retried || null, state)
+        if (stored !== null && run.mayBeScattered === true && committedIn(stored.reply) === undefined)
+          throw new AppliedInPart()
+        return stored && storedResultOf(run.split, stored)
+      } finally {
+        attempt.abandon()
+      }
+    })
+  }
+
+  private async attemptSplit(run: SplitRun, attempt: Attempt): Promise<SplitResult | null> {
+    const { split, session, takes } = run
+    const planned = this.piecesOf(split, run.isIndependent)
+    const drawing = withDraws(this.steps, planned, attempt.transactionState)
+    const pieces = drawing === null ? planned : await drawing
+    const others = pieces.slice(0, -1)
+    const frees = this.frees(pieces)
+    const unless = run.mayBeScattered === true ? session! : undefined
+    // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
+    const isChecked =
+      split.mayOverflow && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
+    const replies = await attempt.prepare(isChecked ? pieces : others, {
+      step: 1,
+      mayWait: true,
+      isDry: false,
+      frees,
+      unless,
+    })
+    try {
+      checkTotal(replies)
+      if (isChecked) combine(split, replies).forEach(checkNoLimitError)
+    } catch (error) {
+      throw new Rejected(error as RoundhouseError)
+    }
+    const shards = others.map(({ shard }) => shard)
+    const value = run.isRetried ? Buffer.concat(shards.map(shard => replies.get(shard)!)) : null
+    const isStored = value !== null && (takes || value.length <= limits.sessionReplyBytesMax)
+    const note = isStored ? encodeReplies([{ kind: 'value', value }]) : emptyBytes
+    const { piece } = pieces.at(-1)!
+    // The primary is the highest shard, so it may wait without breaking the order of locking.
+    const request = { piece, mayWait: true, isDry: false, frees, takes, expected: emptyBytes, note }
+    const result = await attempt.commit(request, shards, session)
+    if (result === null) return null
+    const committed = committedIn(result.reply)
+    if (committed === undefined && unless !== undefined) throw new AppliedInPart()
+    if (committed?.id !== attempt.id) return storedResultOf(split, result)
+    // A read whose reply was lost can simply be repeated.
+    if (committed.replies.length === 0 && pieces.every(each => this.writesOf(each.piece).length === 0))
+      return null
+    this.noteCommitted(attempt, pieces, result.revision)
+    if (committed.replies.length === 0)
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+    return {
+      replies: combine(split, replies.set(attempt.primary, committed.replies)),
+      revision: result.revision,
+      revisions: attempt.transactionState.revisions.set(attempt.primary, result.revision),
+    }
+  }
+
+  private piecesOf(split: Split, isIndependent: boolean): ShardPiece[] {
+    const seed = this.steps.options.random.below(2 ** 32)
+    return [...split.pieces].map(([shard, operations]) => ({
+      shard,
+      piece: { timeMs: 0, seed, level: this.steps.level, isIndependent, isTried: false, operations },
+    }))
+  }
+
+  // --- Interactive transactions -----------------------------------------------------------------------------------------
+
+  /**
+   * Runs the procedure as a trial and commits its commands if every leader repeats their replies. After a conflict it queues
+   * behind other nodes (contention.ts). If that does not help, it locks all keys that the trials so far have used before
+   * it runs the procedure again, so that it cannot starve.
+   */
+  runProcedure(run: ProcedureRun): Promise<CallOutcome> {
+    const state = this.progressOf(run)
+    const scope = new TrialScope(this.steps, this.recent, state)
+    const footprint: Footprint = new Map()
+    const keys = queueKeysOf(run.keys ?? [])
+    const [first] = keys
+    let firstKeyAttempts = 0
+    let isLocking = false
+    let trial: TrialRun | null = null
+    return this.repeat(state, async count => {
+      for (const [shard, { operations }] of trial?.pieces ?? [])
+        if (operations.length > 0)
+          footprint.set(shard, addLocksOf(operations, this.steps.options.commands, footprint.get(shard)))
+      trial = null
+      const isLarge = scope.argumentCount > optimisticArgumentsMax
+      let attempt: Attempt | null = null
+      const start = (shards: Iterable<number>) => {
+        attempt ??= new Attempt(this.steps, state, run.retried?.primary ?? Math.max(...shards))
+        return attempt
+      }
+      try {
+        const isContended = isLocking || isLarge || count >= optimisticAttemptsMax
+        if (first !== undefined && isContended) this.contention.note(first)
+        const locksFirstKey =
+          first !== undefined &&
+          !isLarge &&
+          (isContended || this.contention.has(first)) &&
+          firstKeyAttempts++ < firstKeyAttemptsMax
+        const holder = locksFirstKey || (isContended && footprint.size > 0)
+        if (locksFirstKey) await this.lockFirstKey(keys, start)
+        else if (holder) await this.lock(start(footprint.keys()), footprint)
+        if (count > 0 || locksFirstKey) await this.catchUp(state)
+        trial = new TrialRun(scope, holder ? start([]).id : null)
+        const result = await trial.run(run.procedure, run.keys ?? [])
+        return await this.commitTrial(run, trial, result, state, start, holder)
+      } catch (error) {
+        // A locked key means that other nodes compete for these keys. Stale replies only mean that a replica lags.
+        isLocking ||= hasCode(error, 'CONFLICT')
+        if (!(error instanceof Rejected)) throw error
+        ;(attempt as Attempt | null)?.abandon()
+        const stored = await this.reject(error.error, run.retried, state)
+        return stored && { ...stored, reply: unwrapCommitted(stored.reply) }
+      } finally {
+        ;(attempt as Attempt | null)?.abandon()
+      }
+    })
+  }
+
+  private async lock(attempt: Attempt, footprint: Footprint): Promise<void> {
+    const pieces = [...footprint].map(([shard, locks]) => ({ shard, piece: emptyPiece, locks }))
+    const options = { step: 0, mayWait: true, isDry: false, frees: true } as const
+    await attempt.prepare(pieces.sort(byShard), options)
+  }
+
+  /** Locks the first key, and then learns which revisions the trial must wait for to see what its predecessor wrote. */
+  private async lockFirstKey(
+    keys: readonly Bytes[],
+    start: (shards: Iterable<number>) => Attempt,
+  ): Promise<void> {
+    const shardCount = this.steps.options.shardCount()!
+    const shard = shardOfSlot(slotOf(keys[0]!), shardCount)
+    const attempt = start([shard])
+    await this.lock(attempt, new Map([[shard, new Map([[toLatin1(keys[0]!), true]])]]))
+    const command = this.steps.options.commands.get('EXISTS')!
+    const others = this.piecesOf(new Split([new ResolvedCall(command, keys, keys)], shardCount), true).filter(
+      each => each.shard !== shard,
+    )
+    await readRevisions(this.steps, attempt.transactionState, others)
+  }
+
+  private async catchUp({ revisions }: TransactionState): Promise<void> {
+    const { clock } = this.steps.options
+    const isBehind = ([shard, revision]: readonly [number, number]) =>
+      (usableReplica(this.steps, shard)?.revision ?? revision) < revision
+    const untilMs = clock.now() + catchUpMsMax
+    while ([...revisions].some(isBehind) && clock.now() < untilMs) await sleep(clock, 1)
+  }
+
+  /** An error is validated like a reply, because the trial may have read a state that never existed. */
+  private async commitTrial(
+    { retried, mayBePlanned }: ProcedureRun,
+    trial: TrialRun,
+    result: Reply | RoundhouseError,
+    state: TransactionState,
+    start: (shards: Iterable<number>) => Attempt,
+    isLocked: boolean,
+  ): Promise<CallResult | null> {
+    const note = retried === null ? emptyBytes : noteOf(result)
+    // The note must fit in the entry of COMMIT.
+    if (note.length > transactionLimits.pieceBytesMax) {
+      const hint = 'read less in a transaction across shards'
+      throw new Rejected(new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint }))
+    }
+    const isDry = result instanceof Error
+    const tried = [...trial.pieces].map(([shard, each]) => ({ shard, piece: each.pieceOf(each.operations) }))
+    const pieces = tried.sort(byShard)
+    const isRepeated = (replies: ReadonlyMap<number, Bytes>) =>
+      [...replies].every(([shard, bytes]) => equalBytes(bytes, trial.pieces.get(shard)!.expected))
+    const isSnapshotRepeated = async (read: readonly ShardPiece[], mayWait: boolean) => {
+      const replies = await readSnapshot(this.steps, state, read, mayWait)
+      if (replies === null) throw conflict('what it read keeps changing')
+      return isRepeated(replies)
+    }
+    const isReadOnly = isDry || [...trial.pieces.values()].every(({ writtenKeys }) => writtenKeys.size === 0)
+    if (isReadOnly && retried === null && !isLocked) {
+      if (!(await isSnapshotRepeated(pieces, true))) return null
+      if (isDry) throw result
+      return { reply: result, revision: Math.max(0, ...state.revisions.values()), lagMs: 0 }
+    }
+    const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writtenKeys.size > 0)
+    const attempt = start((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
+    const reading = pieces.filter(each => each.shard !== attempt.primary && !writing.includes(each))
+    const checked = isLocked || isDry || reading.length < transactionLimits.checkedPiecesMin ? [] : reading
+    const others = pieces.filter(each => each.shard !== attempt.primary && !checked.includes(each))
+    const prepared = checked.length === 0 ? others : pieces.filter(each => !checked.includes(each))
+    const frees = isDry || this.frees(pieces)
+    const replies = await attempt.prepare(prepared, { step: 1, mayWait: false, isDry, frees })
+    if (!isRepeated(replies)) return null
+    // All other keys, also those at the primary shard, are locked from before this snapshot until the transaction ends. It can
+    // therefore take effect at the instant of the snapshot, whatever happens to these keys afterward (as in Silo).
+    if (checked.length > 0 && !(await isSnapshotRepeated(checked, false))) return null
+    const own = trial.pieces.get(attempt.primary)
+    const request = {
+      piece: own?.pieceOf(own.operations) ?? emptyPiece,
+      mayWait: !isLocked && checked.length === 0 && others.every(({ shard }) => shard < attempt.primary),
+      isDry,
+      frees,
+      takes: true,
+      expected: own?.expected ?? emptyBytes,
+      note,
+    }
+    const shards = others.map(({ shard }) => shard)
+    const stored = await attempt.commit(request, shards, retried?.session ?? null)
+    if (stored === null) return null
+    const committed = committedIn(stored.reply)
+    // A retry below the level of transactions also computes its reply again.
+    if (committed === undefined && mayBePlanned === true && !isDry) return { ...stored, reply: result }
+    if (committed === undefined && mayBePlanned === true)
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the first attempt was lost' })
+    if (committed?.id !== attempt.id) return { ...stored, reply: unwrapCommitted(stored.reply) }
+    if (isDry) throw result
+    this.noteCommitted(attempt, pieces, stored.revision)
+    return { ...stored, reply: result }
+  }
+
+  // --- Both ---------------------------------------------------------------------------------------------------------------
+
+  /**
+   * Reports a rejection. If the caller may have sent the transaction before, the session decides: an earlier attempt may
+   * have committed, which can be the very reason for the rejection, and one that is still running must not commit later.
+   */
+  private reject(
+    error: RoundhouseError,
+    retried: ProcedureRun['retried'],
+    state: TransactionState,
+  ): Promise<CallResult | null> {
+    if (retried === null) throw error
+    const flags = { mayWait: false, isDry: true, frees: true, takes: true }
+    const request = { ...flags, piece: emptyPiece, expected: emptyBytes, note: noteOf(error) }
+    return new Attempt(this.steps, state, retried.primary).commit(request, [], retried.session)
+  }
+
+  /** Repeats an attempt that returns null or throws CONFLICT. */
+  private async repeat<Result>(
+    state: TransactionState,
+    attempt: (count: number) => Promise<Result | null>,
+  ): Promise<CallOutcome<Result>> {
+    const { clock, random } = this.steps.options
+    const reserveMs = retryReserveMs(state.deadline - clock.now())
+    for (let count = 0; ; count++) {
+      state.mayBeApplied = false
+      const startedMs = clock.now()
+      try {
+        const result = await this.admission.admit(() => attempt(count), state.trace)
+        if (result !== null) return applied(result)
+      } catch (error) {
+        if (state.mayBeApplied || !hasCode(error, 'CONFLICT'))
+          return failureOf(error as Error, !state.mayBeApplied)
+      }
+      this.counters.conflicts++
+      const pauseMs = count < optimisticAttemptsMax ? 0 : Math.min(pauseMsMax, 2 ** count) * random.next()
+      // The whole attempt was lost to another transaction.
+      state.trace?.add(spanOf('lock', null, startedMs, clock.now() + pauseMs))
+      if (clock.now() + pauseMs + reserveMs >= state.deadline)
+        return notSent(
+          new RoundhouseError('NOT_READY', {
+            why: 'the transaction timed out waiting for other transactions',
+          }),
+        )
+      if (pauseMs > 0) await sleep(clock, pauseMs)
+    }
+  }
+
+  private progressOf({ deadline, trace }: StepScope): TransactionState {
+    return {
+      deadline,
+      trace,
+      primaryClockMs: 0,
+      mayBeApplied: false,
+      revisions: new Map(),
+      onStage: this.onStage,
+    }
+  }
+
+  private frees(pieces: readonly ShardPiece[]): boolean {
+    return pieces.every(({ piece }) =>
+      this.writesOf(piece).every(
+        ({ command }) => this.steps.options.commands.get(command)!.frees !== undefined,
+      ),
+    )
+  }
+
+  private writesOf({ operations }: Piece): Piece['operations'] {
+    return operations.filter(({ command }) => isWriting(this.steps.options.commands.get(command)!))
+  }
+
+  private noteCommitted(
+    { id, primary, prepared }: Attempt,
+    pieces: readonly ShardPiece[],
+    committed: number,
+  ): void {
+    this.counters.committed++
+    for (const { shard, piece } of pieces) {
+      const operations = this.writesOf(piece)
+      if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
+      const revision = shard === primary ? committed : prepared.get(shard)!
+      const timeMs = piece.timeMs || this.steps.timeMs
+      const { seed, level, isTried = false } = piece
+      this.recent.add(shard, {
+        id,
+        revision,
+        piece: { timeMs, seed, level, isIndependent: true, isTried, operations },
+      })
+    }
+  }
+}
+
+const byShard = (a: ShardPiece, b: ShardPiece) => a.shard - b.shard
+
+/** Encodes a result for `unwrapCommitted`. */
+function noteOf(result: Reply | RoundhouseError): Bytes {
+  return encodeReplies(result instanceof Error ? [nil, rejectedReply(result)] : [result])
+}
+
+/** Throws REPLY_TOO_LARGE. The margin covers the framing of a reply that is within the limit. */
+function checkTotal(replies: ReadonlyMap<number, Bytes>, max: number = limits.replyBytesMax): void {
+  const bytes = [...replies.values()].reduce((sum, { length }) => sum + length, 0)
+  if (bytes > max + 512 * 1024)
+    throw new RoundhouseError('REPLY_TOO_LARGE', {
+      max,
+      hint: 'ask for fewer keys at once',
+    })
+}
+
+function combine(split: Split, replies: ReadonlyMap<number, Bytes>): Reply[] {
+  return split.combine(new Map([...replies].map(([shard, bytes]) => [shard, decodeReplies(bytes)])))
+}
+
+/** Rebuilds the result of an earlier attempt from its session. Throws its rejection. */
+export function storedResultOf(split: Split, { reply, revision }: CallResult): SplitResult {
+  const own = committedIn(reply)?.replies ?? emptyBytes
+  const others = unwrapCommitted(reply)
+  if (others.kind !== 'value' || own.length === 0) return { replies: null, revision }
+  const all = [...decodeReplies(others.value), ...decodeReplies(own)]
+  const replies = new Map([...split.pieces].map(([shard, { length }]) => [shard, all.splice(0, length)]))
+  // A caller that reuses a sequence number for another transaction gets no replies of that one.
+  const isSame =
+    all.length === 0 &&
+    replies.get(split.primaryShard)!.length === split.pieces.get(split.primaryShard)!.length
+  return { replies: isSame ? split.combine(replies) : null, revision }
+}

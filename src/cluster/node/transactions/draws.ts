@@ -1,0 +1,69 @@
+/**
+ * A piece must do the same on every replica, but a sample cannot be repeated. One replica therefore draws first, without locks,
+ * and the piece carries the names. They are only proposals (keyspace/types/choice.ts), so no reply is wrong if they are stale.
+ */
+
+import { RoundhouseError } from '../../../base/errors.ts'
+import { toLatin1 } from '../../../base/lib/bytes.ts'
+import type { CommandTable } from '../../../core/commands/command.ts'
+import { keysOf } from '../../../core/commands/shared/scatter.ts'
+import { draw } from '../../../core/commands/transactions/commands.ts'
+import { decodeDrawn, encodeDraw } from '../../../core/commands/transactions/messages.ts'
+import {
+  bytesOfOperation,
+  isDraw,
+  isWriting,
+  type Piece,
+  type PieceOperation,
+} from '../../../core/commands/transactions/piece.ts'
+import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
+import type { ShardPiece } from './attempt.ts'
+import { Rejected, type StepScope, type Steps } from './steps.ts'
+
+export const hasDraw = ({ level, operations }: Piece, table: CommandTable) =>
+  operations.some(({ command }) => isDraw(table.get(command)!, level))
+
+/** Returns the pieces with their names, or null if none draws. Rejects with Rejected, or the error of a shard that is unavailable. */
+export function withDraws(
+  steps: Steps,
+  pieces: readonly ShardPiece[],
+  scope: StepScope,
+): Promise<ShardPiece[]> | null {
+  const { commands } = steps.options
+  if (!pieces.some(({ piece }) => hasDraw(piece, commands))) return null
+  const drawn = pieces.map(async each => {
+    if (!hasDraw(each.piece, commands)) return each
+    const operations = await drawInShard(steps, each, scope)
+    const bytes = operations.reduce((sum, operation) => sum + bytesOfOperation(operation), 0)
+    const max = transactionLimits.pieceBytesMax
+    if (bytes > max)
+      throw new Rejected(new RoundhouseError('TOO_LARGE', { what: 'transaction in one shard', bytes, max }))
+    return { ...each, piece: { ...each.piece, operations } }
+  })
+  return Promise.all(drawn)
+}
+
+/** Returns the piece's operations, with names for the draws that had none. */
+export async function drawInShard(
+  steps: Steps,
+  { shard, piece }: ShardPiece,
+  scope: StepScope,
+): Promise<PieceOperation[]> {
+  const operations = leadingToDraws(piece, steps.options.commands)
+  const { reply } = await steps.send(shard, draw, encodeDraw({ ...piece, operations }), scope)
+  const drawn = new Map(decodeDrawn(reply).map((names, i) => [operations[i]!, names]))
+  return piece.operations.map(each => (drawn.get(each)?.length ? { ...each, drawn: drawn.get(each)! } : each))
+}
+
+/** The draws, and the earlier writes that their collections depend on. */
+function leadingToDraws({ operations }: Piece, table: CommandTable): PieceOperation[] {
+  const needed = new Set<string>()
+  const isNeeded = (operation: PieceOperation) => {
+    const command = table.get(operation.command)!
+    const keys = keysOf(command, operation.args).map(key => toLatin1(key))
+    if (command.draws !== true && !(isWriting(command) && keys.some(key => needed.has(key)))) return false
+    for (const key of keys) needed.add(key)
+    return true
+  }
+  return operations.toReversed().filter(isNeeded).reverse()
+}

@@ -1,0 +1,61 @@
+/**
+ * Tells the nodes that hold the pieces of slow attempts that their coordinator is still at work, so that they do not abort
+ * them (resolver.ts). An attempt that ends within `renewalMs` costs no message. Only progress depends on a lease.
+ *
+ * A fixed age for abandoned locks would abort live transactions on an overloaded cluster, and the caller's timeout would
+ * keep the locks of a crashed coordinator for too long.
+ */
+import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
+import { callPeer } from '../peer-methods.ts'
+import type { ShardContext } from '../routing/context.ts'
+
+export interface Lease {
+  /** The attempt's transaction ID. */
+  readonly id: string
+  /** The shards that may hold its locks. */
+  readonly shards: ReadonlySet<number>
+  /** Both are on the node's monotonic clock. */
+  readonly startedMs: number
+  readonly deadline: number
+}
+
+/** The IDs in one message. The oldest attempts come first. */
+const renewedIdsMax = 5_000
+
+/** A lease survives two renewals that are lost or late. */
+export const renewalMs = () => transactionLimits.abandonedMs / 4
+
+export class Leases {
+  readonly held = new Set<Lease>()
+  private readonly options: Pick<ShardContext, 'clock' | 'peers' | 'candidates' | 'addressOf'>
+  private renewedMs = 0
+
+  constructor(options: Leases['options']) {
+    this.options = options
+  }
+
+  /** Must be called every few ticks. Sends the renewals that are due, and returns their IDs for this node's own resolver. */
+  renew(): string[] {
+    const { clock, peers, candidates, addressOf } = this.options
+    const nowMs = clock.now()
+    if (nowMs - this.renewedMs < renewalMs()) return []
+    this.renewedMs = nowMs
+    const due = [...this.held]
+      .filter(({ startedMs, deadline }) => nowMs - startedMs >= renewalMs() && nowMs < deadline)
+      .slice(0, renewedIdsMax)
+    // Followers are told too, so that a new leader does not abort the attempt at once.
+    const idsByNode = new Map<string, string[]>()
+    for (const { id, shards } of due)
+      for (const node of new Set([...shards].flatMap(shard => candidates(shard)))) {
+        if (!idsByNode.has(node)) idsByNode.set(node, [])
+        idsByNode.get(node)!.push(id)
+      }
+    for (const [node, ids] of idsByNode) {
+      const address = addressOf(node)
+      // A node of an earlier release rejects the method, and aborts the attempt as if the message were lost.
+      if (address !== null)
+        callPeer(peers, address, 'renew-leases', { ids }, transactionLimits.abandonedMs).catch(() => {})
+    }
+    return due.map(({ id }) => id)
+  }
+}

@@ -1,0 +1,404 @@
+import { isError, RoundhouseError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { ChurnMap } from '../../../base/lib/churn-map.ts'
+import type { Clock } from '../../../base/lib/clock.ts'
+import type { Command, CommandTable } from '../../../core/commands/command.ts'
+import { packedWrite } from '../../../core/commands/machine/large-writes.ts'
+import {
+  commit,
+  finish,
+  prepare,
+  readPiece,
+  stepsByName,
+} from '../../../core/commands/transactions/commands.ts'
+import {
+  decodeCommit,
+  decodeFinish,
+  decodePrepare,
+  decodeRead,
+} from '../../../core/commands/transactions/messages.ts'
+import { conflict } from '../../../core/commands/transactions/participant.ts'
+import { addLock, addLocksOf } from '../../../core/commands/transactions/piece.ts'
+import { KeyClaims } from '../../../core/keyspace/transactions/locks.ts'
+import { holdsLocks, stalledError } from '../../shard/jobs/stalls.ts'
+import { spanOf } from '../../shard/loop/delays.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
+import type { LocatedCall } from '../routing/located-call.ts'
+import { awaitedBy, isOnAllKeys } from './all-keys.ts'
+
+/** A request at the leader, from its arrival until it is settled. */
+export interface GatedCall {
+  readonly located: LocatedCall
+  /** Writes that share this object must be applied in their order of arrival. */
+  readonly orderKey: object | undefined
+  /** Hands the request to the replica. It may be called again after a LOCKED outcome. */
+  readonly submit: (settle: (outcome: CallOutcome) => void) => void
+  readonly done: (outcome: CallOutcome) => void
+}
+
+interface Needs {
+  readonly locks: Map<string, boolean>
+  /** The transaction that the request belongs to, or ''. */
+  readonly id: string
+  readonly mayWait: boolean
+  readonly touchesAnyKey: boolean
+}
+
+interface Waiter extends GatedCall, Needs {
+  readonly arrival: number
+  readonly term: number
+  readonly isRead: boolean
+  /** For a command on all keys: the transactions that it still waits for, once they are known. */
+  awaited: readonly string[] | null
+  /** A packed write has met a lock. Its keys are unknown here, and finding each locked one would take a whole run. */
+  wantsAllKeys: boolean
+  /** Since when it has been in the queue, or null while it is not. */
+  sinceMs: number | null
+}
+
+/**
+ * Makes requests wait at the leader for locked keys, in order of arrival.
+ *
+ * Safety does not depend on the gate, because the state machine rejects every access to a locked key. The gate provides
+ * fairness, by holding new requests behind those that wait for the same key. It also keeps the order of pipelines: a
+ * write that may be rejected as LOCKED is the only one of its order key in the log.
+ */
+export class LockGate {
+  private readonly clock: Clock
+  private readonly table: CommandTable
+  /** Only shards with requests in the gate have a queue. */
+  private readonly queues = new Map<Replica, ShardQueue>()
+  readonly counters = { waits: 0 }
+
+  constructor(clock: Clock, table: CommandTable) {
+    this.clock = clock
+    this.table = table
+  }
+
+  /** True if the request can go straight to the replica. If it meets a lock all the same, pass it to `enter`. */
+  isOpen(replica: Replica, command: Command): boolean {
+    // A follower serves only reads that meet no lock.
+    if (!replica.isLeader) return true
+    if (stepsByName.has(command.name) || replica.locks.size > 0 || !isCaughtUp(replica)) return false
+    return this.queues.size === 0 || !this.queues.has(replica)
+  }
+
+  enter(replica: Replica, call: GatedCall): void {
+    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this.counters)
+    this.queues.set(replica, queue)
+    queue.enter(call)
+  }
+
+  /** Called when the replica has applied entries. */
+  progressed(replica: Replica): void {
+    if (this.queues.size > 0) this.queues.get(replica)?.advanceSoon()
+  }
+
+  /** Fails the requests that are out of time or have lost their leader. Must be called every few ticks. */
+  review(): void {
+    for (const [replica, queue] of this.queues) {
+      queue.advance()
+      if (queue.isIdle) this.queues.delete(replica)
+    }
+  }
+}
+
+const lockConflict = (): Failure => ({ status: 'rejected', error: conflict('a key is locked') })
+
+/** A new leader may have prepared pieces in its log that it has not applied yet. */
+const isCaughtUp = (replica: Replica) => replica.appliedTerm === replica.raft.term
+
+class ShardQueue {
+  private waiting: Waiter[] = []
+  private readonly replica: Replica
+  private readonly clock: Clock
+  private readonly table: CommandTable
+  private readonly counters: LockGate['counters']
+  /** The keys of the waiting requests. */
+  private wanted = new KeyClaims<Waiter>()
+  private areAllKeysWanted = false
+  /** The keys of the PREPAREs in flight, and of the reads in flight that have had to wait. */
+  private readonly claimed = new KeyClaims<Waiter>()
+  /** For each order key, the write that the others wait behind and the number of those others. */
+  private readonly queues = new Map<object, { head: Waiter | null; behind: number }>()
+  /** Transactions whose FINISH is in flight. */
+  private readonly finishing = new ChurnMap<string, true>()
+  private inFlight = 0
+  /** PREPAREs in flight that may lock keys which they do not declare. */
+  private unpredictable = 0
+  /** A PREPARE with an unknown outcome may be in the log up to this index. */
+  private doubtfulIndex = 0
+  private arrivals = 0
+  private isAdvanceDue = false
+  /** Otherwise requests have waited only for a new leader to apply its log. */
+  private hasMetLock = false
+
+  constructor(replica: Replica, clock: Clock, table: CommandTable, counters: LockGate['counters']) {
+    this.replica = replica
+    this.clock = clock
+    this.table = table
+    this.counters = counters
+  }
+
+  get isIdle(): boolean {
+    return this.inFlight + this.waiting.length === 0 && !(this.replica.isLeader && this.isInDoubt)
+  }
+
+  private get isInDoubt(): boolean {
+    return this.replica.appliedIndex < this.doubtfulIndex
+  }
+
+  enter(call: GatedCall): void {
+    if (call.located.command === finish) this.finish(call)
+    else this.admit(call)
+  }
+
+  private admit(call: GatedCall): void {
+    const { command, args } = call.located
+    // A read in a batch runs like a write, and has its place among them.
+    const isRead = command.access === 'read' && call.located.readSession === null
+    this.hasMetLock ||= this.replica.locks.size > 0 || isCaughtUp(this.replica)
+    const { database = 0 } = call.located.call
+    // Only database 0 has locks.
+    const needs = database === 0 ? needsOf(command, args, this.table, isRead) : noNeeds()
+    // Copied field by field, because spreading would cost more than the rest of the gate.
+    const waiter: Waiter = {
+      located: call.located,
+      submit: call.submit,
+      done: call.done,
+      locks: needs.locks,
+      id: needs.id,
+      mayWait: needs.mayWait,
+      touchesAnyKey: needs.touchesAnyKey,
+      orderKey: isRead ? undefined : call.orderKey,
+      arrival: ++this.arrivals,
+      term: this.replica.raft.term,
+      isRead,
+      awaited: null,
+      wantsAllKeys: false,
+      sinceMs: null,
+    }
+    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+    if (orderKey !== undefined) {
+      orderKey.behind++
+      waiter.sinceMs = this.clock.now()
+      this.waiting.push(waiter)
+    } else if (!this.isBlocked(waiter)) this.submit(waiter, false)
+    // A piece that is being finished waits for nothing, so waiting for it cannot deadlock.
+    else if (waiter.mayWait || !this.isBlocked(waiter, true)) {
+      this.counters.waits++
+      this.wait(waiter)
+    } else waiter.done(lockConflict())
+  }
+
+  private finish({ located, submit, done }: GatedCall): void {
+    const { id } = decodeFinish(located.args)
+    this.finishing.set(id, true)
+    this.inFlight++
+    submit(outcome => {
+      this.finishing.delete(id)
+      this.inFlight--
+      this.advanceSoon()
+      done(outcome)
+    })
+    this.advanceSoon()
+  }
+
+  /** A write does not wait for a FINISH in flight, because it follows that entry in the log. A read has to. */
+  private isBlocked(waiter: Waiter, ignoresFinishing = !waiter.isRead): boolean {
+    const { locks } = this.replica
+    const { id, isRead } = waiter
+    const { command } = waiter.located
+    if (!isCaughtUp(this.replica) && (isOnAllKeys(command) || (isRead && isOnStream(command)))) return true
+    if (isOnAllKeys(command)) {
+      waiter.awaited ??= awaitedBy(waiter.located, locks)
+      waiter.awaited = waiter.awaited.filter(each => locks.holders.has(each))
+      return waiter.awaited.length > 0
+    }
+    const isIgnored = (holder: string) => holder === id || (ignoresFinishing && this.finishing.has(holder))
+    if (waiter.wantsAllKeys)
+      return this.claimed.size + this.unpredictable > 0 || !locks.holders.keys().every(isIgnored)
+    if (locks.keys.excludesAny(waiter.locks, isIgnored)) return true
+    // A holder must not queue behind requests that wait for its own locks.
+    if (locks.holders.has(id)) return false
+    if (this.areAllKeysWanted && command === prepare) return true
+    return this.claimed.excludesAny(waiter.locks) || this.wanted.excludesAny(waiter.locks)
+  }
+
+  private mayMeetLock({ locks: needed, touchesAnyKey }: Waiter): boolean {
+    const { locks } = this.replica
+    if (this.unpredictable > 0 || this.isInDoubt || !isCaughtUp(this.replica)) return true
+    return touchesAnyKey ? locks.size + this.claimed.size > 0 : locks.keys.excludesAny(needed)
+  }
+
+  private wait(waiter: Waiter): void {
+    waiter.sinceMs ??= this.clock.now()
+    this.waiting.push(waiter)
+    this.wanted.add(waiter, waiter.locks)
+    this.areAllKeysWanted ||= waiter.wantsAllKeys
+    this.lead(waiter)
+  }
+
+  private endWait(waiter: Waiter): void {
+    const { sinceMs, located } = waiter
+    waiter.sinceMs = null
+    if (sinceMs === null) return
+    const cause = this.hasMetLock ? 'lock' : 'no_leader'
+    located.trace?.add(spanOf(cause, located.shard, sinceMs, this.clock.now()))
+  }
+
+  private lead(waiter: Waiter): void {
+    if (waiter.orderKey === undefined) return
+    const orderKey = this.queues.get(waiter.orderKey)
+    if (orderKey === undefined) this.queues.set(waiter.orderKey, { head: waiter, behind: 0 })
+    else orderKey.head = waiter
+  }
+
+  /** Lets the next write of the order key proceed. */
+  private releaseNext(waiter: Waiter): void {
+    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+    if (orderKey?.head !== waiter) return
+    orderKey.head = null
+    if (orderKey.behind === 0) this.queues.delete(waiter.orderKey!)
+  }
+
+  private submit(waiter: Waiter, hasWaited: boolean): void {
+    this.endWait(waiter)
+    const isPrepare = waiter.located.command === prepare
+    // A stream of transactions would otherwise lock the key again before the read is served.
+    const isClaiming = isPrepare || (hasWaited && waiter.isRead)
+    const unpredictable = isPrepare && waiter.touchesAnyKey ? 1 : 0
+    if (waiter.orderKey !== undefined && this.mayMeetLock(waiter)) this.lead(waiter)
+    else this.releaseNext(waiter)
+    if (isClaiming) this.claimed.add(waiter, waiter.locks)
+    this.unpredictable += unpredictable
+    this.inFlight++
+    waiter.submit(outcome => {
+      this.inFlight--
+      this.unpredictable -= unpredictable
+      if (isClaiming) this.claimed.remove(waiter, waiter.locks)
+      if (isPrepare && outcome.status === 'unknown') this.doubtfulIndex = this.replica.raft.lastIndex
+      this.advanceSoon()
+      if (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')) this.settle(waiter, outcome)
+      else if (waiter.mayWait) this.requeue(waiter, outcome.error.facts)
+      else this.settle(waiter, lockConflict())
+    })
+  }
+
+  /** Returns the request to its position in the queue. It now also waits for the key that it met. */
+  private requeue(waiter: Waiter, { key, isExclusive }: RoundhouseError<'LOCKED'>['facts']): void {
+    addLock(waiter.locks, key, isExclusive)
+    this.hasMetLock = true
+    waiter.wantsAllKeys = waiter.located.command === packedWrite
+    this.counters.waits++
+    this.wait(waiter)
+    this.waiting.sort((a, b) => a.arrival - b.arrival)
+    this.advanceSoon()
+  }
+
+  private settle(waiter: Waiter, outcome: CallOutcome): void {
+    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+    // The router will send this write again, so the writes behind it must be sent again too.
+    const isRetried = orderKey?.head === waiter && outcome.status !== 'applied' && mayResend(outcome, true)
+    const behind = isRetried ? this.waiting.filter(each => each.orderKey === waiter.orderKey) : []
+    if (isRetried) {
+      this.waiting = this.waiting.filter(each => each.orderKey !== waiter.orderKey)
+      this.queues.delete(waiter.orderKey!)
+    } else this.releaseNext(waiter)
+    waiter.done(outcome)
+    for (const each of behind) this.endWait(each)
+    for (const each of behind)
+      each.done(notSent(new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })))
+  }
+
+  advanceSoon(): void {
+    if (this.isAdvanceDue || this.waiting.length === 0) return
+    this.isAdvanceDue = true
+    void Promise.resolve().then(() => this.advance())
+  }
+
+  advance(): void {
+    this.isAdvanceDue = false
+    if (this.waiting.length === 0) return
+    const nowMs = this.clock.now()
+    const waiters = this.waiting
+    /** Order keys for which a write has failed during this pass. */
+    const broken = new Set<object | undefined>()
+    this.waiting = []
+    this.wanted = new KeyClaims()
+    this.areAllKeysWanted = false
+    for (const waiter of waiters) {
+      const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+      const failure = this.failureOf(
+        waiter,
+        nowMs,
+        waiter.orderKey !== undefined && broken.has(waiter.orderKey),
+      )
+      const isBehind = orderKey !== undefined && orderKey.head !== waiter
+      if (isBehind && orderKey.head !== null && failure === null) {
+        this.waiting.push(waiter)
+        continue
+      }
+      if (isBehind) {
+        orderKey.behind--
+        orderKey.head ??= waiter
+      }
+      if (failure !== null) {
+        broken.add(waiter.orderKey)
+        this.endWait(waiter)
+        this.releaseNext(waiter)
+        waiter.done(notSent(failure))
+      } else if (this.isBlocked(waiter)) this.wait(waiter)
+      else this.submit(waiter, true)
+    }
+  }
+
+  private failureOf({ located, term }: Waiter, nowMs: number, isOrderBroken: boolean): Error | null {
+    const { replica } = this
+    if (!replica.isLeader || replica.raft.term !== term) return replica.notLeader()
+    if (isOrderBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
+    const operation = { command: located.command.name, args: located.args }
+    if (replica.isStalled && holdsLocks(operation, replica.level)) return stalledError(replica.group)
+    // In a busy shard, the FINISH that releases the key may only be waiting in line.
+    const isInTime = nowMs < located.deadline || replica.suspendsDeadlines
+    if (isInTime && located.call.signal?.aborted !== true) return null
+    const why = `the call timed out waiting for a transaction in shard ${replica.group}`
+    return new RoundhouseError('NOT_READY', { why })
+  }
+}
+
+/** True for a read that may have to wait although it accesses no locked key. Only the leader can serve it. */
+export function needsGate(command: Command): boolean {
+  return isOnAllKeys(command) || isOnStream(command)
+}
+
+export const isOnStream = ({ name }: Command) => name.startsWith('STREAM.')
+
+const noNeeds = (): Needs => ({ locks: new Map(), id: '', mayWait: true, touchesAnyKey: false })
+
+function needsOf(command: Command, args: readonly Bytes[], table: CommandTable, isRead: boolean): Needs {
+  const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
+  const request = command === prepare || command === commit || command === readPiece ? decode(args) : null
+  const own = stepsByName.has(command.name) ? [] : [{ command: command.name, args }]
+  const operations = request?.piece.operations ?? command.operations?.(args) ?? own
+  const locks = addLocksOf(operations, table)
+  // An ordinary entry waits for every lock, whatever it does with the key.
+  if (request === null || request.isDry || command === readPiece)
+    for (const key of locks.keys()) locks.set(key, request === null && !isRead)
+  if (request !== null && 'locks' in request)
+    for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
+  return {
+    locks,
+    id: request?.id ?? '',
+    mayWait: request?.mayWait ?? true,
+    touchesAnyKey: operations.some(each => mayTouchAnyKey(table.get(each.command)!, each.args)),
+  }
+}
+
+export function mayTouchAnyKey({ name, rights, touchesAnyKey }: Command, args: readonly Bytes[]): boolean {
+  // A geo write appends to the streams of fences.
+  if (touchesAnyKey === true || name.startsWith('GEO.')) return true
+  const declared = typeof rights === 'function' ? rights(args) : rights
+  return declared?.kind === 'keys' && declared.readsAnyKey === true
+}

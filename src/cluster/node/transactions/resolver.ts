@@ -1,0 +1,173 @@
+import { emptyBytes } from '../../../base/lib/bytes.ts'
+import { forget, list } from '../../../core/commands/transactions/commands.ts'
+import { decodeIds, encodeIds } from '../../../core/commands/transactions/messages.ts'
+import type { OverdueLocks } from '../../../core/gossip/member.ts'
+import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
+import { deadlineOf, outcomesIn } from '../../../core/keyspace/transactions/rows.ts'
+import { metaGroup } from '../../../core/metadata/metadata.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import { renewalMs } from './leases.ts'
+import type { Steps } from './steps.ts'
+
+/** The outcomes that one entry removes. */
+const outcomesPerEntryMax = 1_000
+const resolutionsInFlightMax = 1_000
+/** The age from which the status shows a lock. That of a crashed coordinator has normally been resolved by then. */
+const overdueMs = 3_000
+
+interface PieceAge {
+  /** When the piece was first seen, on the monotonic clock. */
+  readonly seenMs: number
+  /** The time since then, or since its lease was renewed. */
+  silentMs: number
+}
+
+/**
+ * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose lease has run out (leases.ts),
+ * and removes outcomes that no participant needs anymore. Ending a live transaction early is safe: it is then retried.
+ */
+export class Resolver {
+  readonly counters = { resolved: 0 }
+  private readonly steps: Steps
+  /** By shard and ID. Followers count too, so an election does not restart the times. */
+  private pieces = new Map<string, PieceAge>()
+  /** The transactions whose lease was renewed since the last review. */
+  private readonly renewed = new Set<string>()
+  /** Whether a replica may hold a piece that is not in `pieces`. */
+  private hasNewPieces = true
+  private reviewedMs = 0
+  private readonly resolving = new Set<string>()
+  private readonly forgetting = new Set<number>()
+  private forgottenMs = 0
+
+  constructor(steps: Steps) {
+    this.steps = steps
+  }
+
+  /** The age of the oldest piece in a replica on this node. */
+  get oldestMs(): number {
+    const nowMs = this.steps.options.clock.now()
+    return [...this.pieces.values()].reduce((oldest, { seenMs }) => Math.max(oldest, nowMs - seenMs), 0)
+  }
+
+  /** Reports the keys that stay locked in the shards that this node leads. */
+  overdueLocks(): OverdueLocks[] {
+    const { clock, host } = this.steps.options
+    if (this.pieces.size === 0) return []
+    const beforeMs = clock.now() - overdueMs
+    return [...host.all()].flatMap(({ group: shard, isLeader, locks }) => {
+      const keys = new Set<string>()
+      let oldest: { readonly seenMs: number; readonly primary: number } | null = null
+      for (const [id, holder] of isLeader ? locks.holders.entries() : []) {
+        const seenMs = this.pieces.get(`${shard} ${id}`)?.seenMs
+        if (seenMs === undefined || seenMs > beforeMs) continue
+        for (const key of holder.locks.keys()) keys.add(key)
+        if (oldest === null || seenMs < oldest.seenMs) oldest = { seenMs, primary: holder.primaryShard }
+      }
+      return oldest === null || keys.size === 0 ? [] : [{ shard, keys: keys.size, primary: oldest.primary }]
+    })
+  }
+
+  /** Called when the replica has applied entries or a snapshot, or its role has changed. */
+  progressed(replica: Replica): void {
+    this.hasNewPieces ||= replica.locks.size > 0
+  }
+
+  renew(ids: readonly string[]): void {
+    for (const id of ids) this.renewed.add(id)
+  }
+
+  /** Must be called every few ticks. */
+  review(): void {
+    const { clock, host } = this.steps.options
+    const nowMs = clock.now()
+    const isForgetDue = nowMs - this.forgottenMs >= transactionLimits.forgetMs
+    if (isForgetDue) this.forgottenMs = nowMs
+    // A node that was stalled could not receive renewals, so a long interval counts only in part.
+    const elapsedMs = Math.min(nowMs - this.reviewedMs, renewalMs())
+    this.reviewedMs = nowMs
+    if (!isForgetDue && !this.hasNewPieces && this.pieces.size + this.renewed.size === 0) return
+    this.hasNewPieces = false
+    const pieces = new Map<string, PieceAge>()
+    for (const replica of host.all()) {
+      if (replica.group === metaGroup || replica.halted !== null) continue
+      for (const [id, { primaryShard }] of replica.locks.holders.entries()) {
+        const name = `${replica.group} ${id}`
+        const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: -elapsedMs }
+        age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
+        pieces.set(name, age)
+        if (replica.isLeader && age.silentMs >= transactionLimits.abandonedMs)
+          void this.resolve(name, replica.group, primaryShard, id)
+      }
+      if (isForgetDue && replica.isLeader) void this.forgetOld(replica)
+    }
+    this.pieces = pieces
+    this.renewed.clear()
+  }
+
+  /** If a shard is unavailable, the next review tries again. */
+  private async resolve(name: string, shard: number, primary: number, id: string): Promise<void> {
+    if (this.resolving.has(name) || this.resolving.size >= resolutionsInFlightMax) return
+    // Pieces that cannot be resolved must not use up the limit.
+    if (this.steps.isUnreachable(primary)) return
+    this.resolving.add(name)
+    const resolved = await this.steps.resolve(primary, id)
+    if (resolved.status === 'applied') {
+      const revision = resolved.result.participants.get(shard) ?? 0
+      const { status } = await this.steps.finish(shard, {
+        id,
+        verdict: revision > 0 ? 'commit' : 'abort',
+        revision,
+      })
+      if (status === 'applied') this.counters.resolved++
+    }
+    this.resolving.delete(name)
+  }
+
+  /**
+   * An outcome is read here before its participants are queried. They prepared before it was recorded, so a participant
+   * that no longer lists the piece has finished it.
+   */
+  private async forgetOld(replica: Replica): Promise<void> {
+    const { group } = replica
+    if (this.forgetting.has(group)) return
+    this.forgetting.add(group)
+    const unreachable = new Set<number>()
+    try {
+      for (let after = ''; replica.isLeader && !replica.isInstalling; ) {
+        const old = this.oldOutcomes(replica, after)
+        if (old.size === 0) return
+        after = [...old.keys()].at(-1)!
+        const shards = new Set([...old.values()].flat().filter(shard => !unreachable.has(shard)))
+        const lists = [...shards].map(shard =>
+          this.preparedAt(shard).catch(() => void unreachable.add(shard)),
+        )
+        for (const id of (await Promise.all(lists)).flat()) old.delete(id ?? '')
+        const ids = [...old]
+          .filter(([, each]) => !each.some(shard => unreachable.has(shard)))
+          .map(([id]) => id)
+        if (ids.length > 0) await this.steps.send(group, forget, encodeIds(ids))
+      }
+    } catch {
+      // The leader has changed, or the rows could not be read. The next round tries again.
+    } finally {
+      this.forgetting.delete(group)
+    }
+  }
+
+  /** Returns a page of outcomes that are past their deadline, with the shards of their participants. */
+  private oldOutcomes(replica: Replica, after: string): Map<string, number[]> {
+    const nowMs = Math.max(this.steps.timeMs, replica.logClockMs)
+    const old = new Map<string, number[]>()
+    for (const [id, { participants }] of outcomesIn(replica.state, after)) {
+      if (old.size === outcomesPerEntryMax || deadlineOf(id) >= nowMs) break
+      old.set(id, [...participants.keys()])
+    }
+    return old
+  }
+
+  private async preparedAt(shard: number): Promise<string[]> {
+    const { reply } = await this.steps.send(shard, list, [emptyBytes])
+    return decodeIds(reply.kind === 'value' ? [reply.value] : [])
+  }
+}

@@ -1,0 +1,212 @@
+/** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
+
+import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import type { Command } from '../../../core/commands/command.ts'
+import { hasGroup } from '../../../core/commands/redis-streams/xread.ts'
+import { parseSpanningCall } from '../../../core/commands/table.ts'
+import {
+  commit,
+  draw,
+  finish,
+  forget,
+  prepare,
+  readPiece,
+  resolve,
+  stepsByName,
+} from '../../../core/commands/transactions/commands.ts'
+import {
+  decodeCommit,
+  decodeDraw,
+  decodeFinish,
+  decodePrepare,
+  decodeRead,
+  encodeFinish,
+  encodeIds,
+  type Finish,
+  readResponse,
+} from '../../../core/commands/transactions/messages.ts'
+import { dumpKey, putKey } from '../../../core/commands/transactions/transfer.ts'
+import { decodeOutcome, type Outcome } from '../../../core/keyspace/transactions/rows.ts'
+import { stalledError } from '../../shard/jobs/stalls.ts'
+import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import { applied, type CallOutcome, notSent, unwrap } from '../routing/call-outcome.ts'
+import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
+import type { Trace } from '../slow-log/trace.ts'
+import { Leases } from './leases.ts'
+
+export interface TransactionOptions extends ShardCallsOptions {
+  /** The cluster time in ms since 1970, or 0 while it is unknown. */
+  readonly timeMs?: () => number
+  readonly recentWritesBytesMax?: number | undefined
+}
+
+/** A piece was rejected, or a procedure failed. Unlike a failure to reach a shard, this is the transaction's result. */
+export class Rejected extends Error {
+  override readonly name = 'Rejected'
+  readonly error: RoundhouseError
+
+  constructor(error: RoundhouseError) {
+    super(error.message)
+    this.error = error
+  }
+}
+
+export interface Resolution extends Outcome {
+  /** The primary shard has no outcome and the deadline has passed. No piece remains to apply, but the transaction may have committed. */
+  readonly isForgotten: boolean
+  readonly logClockMs: number
+  readonly revision: number
+}
+
+/** The transaction that a step belongs to. */
+export interface StepScope {
+  /** On the node's monotonic clock. */
+  readonly deadline: number
+  readonly trace?: Trace | undefined
+}
+
+const unscoped: StepScope = { deadline: Number.POSITIVE_INFINITY }
+const drainPollMs = 10
+/** Checking a request of this size takes a few milliseconds. */
+const unpausedBytesMax = 64 * 1024
+
+export class Steps {
+  readonly options: TransactionOptions
+  readonly leases: Leases
+  /** The memory of the procedures that wait in `pause`. */
+  pausedBytes = 0
+  private readonly shards: ShardCalls
+  private inFlight = 0
+  private lastPause = Promise.resolve()
+
+  constructor(options: TransactionOptions, shards: ShardCalls) {
+    this.options = options
+    this.shards = shards
+    this.leases = new Leases(options)
+  }
+
+  /** The cluster time in ms since 1970. Only progress depends on its accuracy. */
+  get timeMs(): number {
+    return Math.floor(this.options.timeMs?.() || this.options.clock.wall())
+  }
+
+  /** The feature level of new pieces. */
+  get level(): number {
+    return Math.max(featureLevels.transactions, this.options.metadata()?.level ?? 1)
+  }
+
+  /** Without a scope, the step gets the time of a whole call. */
+  call(
+    shard: number,
+    command: Command,
+    args: readonly Bytes[],
+    { deadline, trace } = unscoped,
+    session: Session | null = null,
+  ): Promise<CallOutcome> {
+    const timeoutMs = Math.max(1, deadline - this.options.clock.now())
+    this.inFlight++
+    const call = plainCall(command.name, args, timeoutMs, session, trace)
+    return this.shards.call({ shard, command, args }, call).then(outcome => {
+      this.inFlight--
+      // An error from another node has no facts, and the scheduler needs the shard.
+      const isStalled = outcome.status === 'notSent' && hasCode(outcome.error, 'STALLED')
+      return isStalled ? notSent(stalledError(shard)) : outcome
+    })
+  }
+
+  /** Waits until a stalled shard accepts writes again, as long as one of the caller's own writes would. */
+  awaitWritable(shard: number, { timeoutMs, signal, trace }: Call): Promise<CallOutcome> {
+    // This write changes nothing.
+    const args = encodeIds([])
+    const call = plainCall(forget.name, args, timeoutMs, null, trace)
+    return this.shards.call(
+      { shard, command: forget, args },
+      signal === undefined ? call : { ...call, signal },
+    )
+  }
+
+  /** Like `call` for a step that cannot commit a transaction, such as a read. Its error never suggests that one did. */
+  async send(
+    shard: number,
+    command: Command,
+    args: readonly Bytes[],
+    scope?: StepScope,
+  ): Promise<CallResult> {
+    const outcome = await this.call(shard, command, args, scope)
+    if (outcome.status !== 'unknown') return unwrap(outcome)
+    throw new RoundhouseError('NOT_READY', { why: `shard ${shard} did not respond in time` })
+  }
+
+  /** Waits for a later turn of the event loop. Callers resume one per turn, so that their work does not add up to a stall. */
+  pause(): Promise<void> {
+    this.lastPause = this.lastPause.then(() => sleep(this.options.clock, 1))
+    return this.lastPause
+  }
+
+  /** True if the shard's quorum is known to be unreachable from here. */
+  isUnreachable(shard: number): boolean {
+    return this.shards.isPartitioned(shard)
+  }
+
+  /** Throws NO_LEADER if a call to one of the shards would. */
+  requireQuorums(shards: readonly number[]): void {
+    for (const shard of shards)
+      if (this.isUnreachable(shard)) throw new RoundhouseError('NO_LEADER', { shard })
+  }
+
+  /** Waits for the steps in flight, so that a node that stops leaves no locks for the resolver. */
+  async drain(untilMs: number): Promise<void> {
+    const { clock } = this.options
+    while (this.inFlight > 0 && clock.now() < untilMs) await sleep(clock, drainPollMs)
+  }
+
+  finish(shard: number, request: Finish, scope?: StepScope): Promise<CallOutcome> {
+    return this.call(shard, finish, encodeFinish(request), scope)
+  }
+
+  /** Returns the transaction's outcome. If it had none, it is now aborted. */
+  async resolve(primary: number, id: string, trace?: Trace): Promise<CallOutcome<Resolution>> {
+    const outcome = await this.call(primary, resolve, encodeIds([id]), { ...unscoped, trace })
+    if (outcome.status !== 'applied') return outcome
+    const { reply, revision } = outcome.result
+    const response = readResponse(reply, 2)
+    if (response instanceof Error) return { status: 'rejected', error: response }
+    const [logClockMs = 0, forgotten] = response.numbers
+    return applied({ ...decodeOutcome(response.bytes), isForgotten: forgotten === 1, logClockMs, revision })
+  }
+
+  /** Runs a step that another node has sent. Its operations get the checks of any call before they reach the log. */
+  async serve(call: Call): Promise<CallResult> {
+    const { shard, args } = call
+    const command = stepsByName.get(call.command)!
+    if (
+      shard === null ||
+      shard >= requireJoined(this.options.shardCount()) ||
+      args.length !== 1 ||
+      call.read === 'stale'
+    )
+      throw invalid(command.name, 'one request for one data shard')
+    if (command === finish) decodeFinish(args)
+    const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
+    const isLarge = args[0]!.length > unpausedBytesMax
+    if (isLarge) await this.pause()
+    if (command === prepare || command === commit || command === readPiece)
+      for (const operation of decode(args).piece.operations) this.check(operation.command, operation.args)
+    if (command === draw)
+      for (const operation of decodeDraw(args).operations) this.check(operation.command, operation.args)
+    if (isLarge) await this.pause()
+    return this.shards.run({ shard, command, args }, call)
+  }
+
+  private check(name: string, args: readonly Bytes[]): void {
+    if (name === hasGroup.name && args.length === 2) return
+    if ((name === dumpKey.name && args.length === 1) || (name === putKey.name && args.length >= 2)) return
+    const { command } = parseSpanningCall(name, args, this.options.commands)
+    if (command.name !== name || command.operations !== undefined || command.mayBeAtomic === false)
+      throw invalid(`${name} in a transaction`, 'commands on keys')
+  }
+}

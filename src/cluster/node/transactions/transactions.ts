@@ -1,0 +1,369 @@
+import { LimitError, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Command, Reply } from '../../../core/commands/command.ts'
+import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import { atomicReply } from '../../../core/commands/server/atomic.ts'
+import { rejectionIn } from '../../../core/commands/server/exec.ts'
+import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
+import { done } from '../../../core/commands/shared/replies.ts'
+import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
+import { checkSize } from '../../../core/commands/table.ts'
+import { addLocksOfCall, checkCondition, isWriting } from '../../../core/commands/transactions/piece.ts'
+import { Split, type Statement } from '../../../core/commands/transactions/split.ts'
+import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
+import { noLocks } from '../../../core/keyspace/transactions/rows.ts'
+import { rejectAbove } from '../../../core/metadata/feature-level.ts'
+import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
+import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
+import { readInOrder } from '../routing/ordered-reads.ts'
+import type { ShardCalls } from '../routing/shard-calls.ts'
+import { AppliedInPart } from './attempt.ts'
+import { Coordinator, type ProcedureRun, type SplitResult } from './coordinator.ts'
+import { isScatteredWrite, plannedShardOf, scatterPrimaryFirst } from './level-switch.ts'
+import type { Queued } from './queue.ts'
+import { Resolver } from './resolver.ts'
+import { Scheduler } from './scheduler.ts'
+import { Steps, type TransactionOptions } from './steps.ts'
+import type { Procedure } from './trial/ports.ts'
+
+export interface Interaction {
+  /** Supplies the session, the timeout and the abort signal. */
+  readonly call: Call
+  /** The keys that the procedure is likely to write. Transactions of this node that share one do not run concurrently. */
+  readonly keys: readonly Bytes[]
+  /** The shard that checks the call's session. It must be the same whenever the call is sent again. */
+  readonly primaryShard: number
+  readonly procedure: Procedure
+  /** The procedure checks guards, which cannot see the writes of other members of a batch. */
+  readonly isGuarded?: boolean
+}
+
+/** A procedure is assumed to run this many commands. */
+const operationsPerProcedure = 16
+/** A key counts as contended for one to two seconds after a conflict, or a few more on an idle node. */
+const reviewsPerContention = 10
+/** A call with many arguments gets this much more time for each. That is several times what it needs on an idle node. */
+const msPerArgument = 0.1
+const addedMsMax = 120_000
+/** A call with more arguments pauses between the passes over all its keys, so that the node can send heartbeats. */
+const unpausedArgumentsMax = 50_000
+
+/** The entry point for transactions whose keys are in several shards. */
+export class Transactions {
+  static readonly reviewMs = 100
+  readonly steps: Steps
+  readonly coordinator: Coordinator
+  readonly resolver: Resolver
+  private readonly options: TransactionOptions
+  private readonly shards: ShardCalls
+  private readonly scheduler: Scheduler
+  private reviews = 0
+
+  constructor(options: TransactionOptions, shards: ShardCalls) {
+    this.options = options
+    this.shards = shards
+    this.steps = new Steps(options, shards)
+    this.coordinator = new Coordinator(this.steps)
+    this.scheduler = new Scheduler(this.coordinator, this.steps)
+    this.resolver = new Resolver(this.steps)
+  }
+
+  stats(): Record<string, number> {
+    const { committed, conflicts, lockingReads } = this.coordinator.counters
+    const leaders = [...this.options.host.all()].filter(replica => replica.isLeader)
+    return {
+      transactions_committed: committed,
+      transactions_retried: conflicts,
+      transactions_queued: this.scheduler.queued,
+      transactions_locking_reads: lockingReads,
+      transactions_resolved: this.resolver.counters.resolved,
+      transactions_prepared: leaders.reduce((sum, { locks }) => sum + locks.size, 0),
+      lock_age_ms: Math.round(this.resolver.oldestMs),
+      lock_waits: this.shards.gate.counters.waits,
+    }
+  }
+
+  /** Must be called every `reviewMs`. */
+  review(): void {
+    this.resolver.renew(this.steps.leases.renew())
+    this.resolver.review()
+    this.coordinator.recent.age()
+    if (++this.reviews % reviewsPerContention === 0) this.coordinator.contention.age()
+    this.scheduler.review()
+  }
+
+  /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction, or else as level-switch.ts describes. */
+  async execute(
+    parsed: ResolvedCall,
+    call: Call,
+    split = new Split(parsed.statements, this.options.shardCount()!),
+  ): Promise<CallResult> {
+    // A leader checks the level of a step, but not that of the commands in its piece.
+    rejectAbove(this.options.metadata(), operationsOf(split.statements), this.options.commands)
+    checkPieces(split)
+    let deadline = this.deadlineOf(call)
+    // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
+    const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
+    const isRead = !isStored && !split.statements.some(({ command }) => isWriting(command))
+    const mayOverlap = isRead && !split.hasDataFlow
+    // A further ticket would wait for the one that the call already holds.
+    const order = call.kept?.ticket == null ? call.order : undefined
+    // The call takes its position among the calls of its connection on all its shards at once.
+    const shards = [...split.pieces.keys()]
+    const tickets = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))
+    const moved = (result: CallResult) => {
+      for (const [i, { next }] of tickets.entries()) if (next !== null) this.shards.busy.note(shards[i]!)
+      return result
+    }
+    try {
+      for (const { previous } of tickets) if (previous !== null) await previous
+      // As in one shard, the time behind earlier calls that make progress does not count.
+      if (tickets.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
+        deadline = this.deadlineOf(call)
+      if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
+      if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
+      const run = () => {
+        for (const ticket of tickets) ticket.startAttempt()
+        return isStored && isScatteredWrite(parsed.command)
+          ? this.runOrScatter(parsed.command, split, call, deadline)
+          : this.runSplit(parsed.command, split, call, deadline, isRead)
+      }
+      const outcome = await (isRead
+        ? readInOrder(tickets, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
+        : run())
+      if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
+      return moved(resultOf(parsed.command, split, unwrap(outcome), !isRead && call.session !== null))
+    } finally {
+      for (const ticket of tickets) ticket.leave()
+    }
+  }
+
+  /** Runs a procedure that issues commands one at a time and sees their replies, as one transaction. */
+  interact({ call, keys, primaryShard, procedure, isGuarded }: Interaction): Promise<CallResult> {
+    const locks = new Map(keys.map(key => [toLatin1(key), true]))
+    return this.enqueueProcedure(
+      { procedure, primary: primaryShard, keys, mayBePlanned: false },
+      locks,
+      call,
+      this.deadlineOf(call),
+      isGuarded ? null : [],
+    )
+  }
+
+  private deadlineOf({ timeoutMs, args }: Call): number {
+    const addedMs = Math.min(addedMsMax, Math.floor(args.length * msPerArgument))
+    return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax) + addedMs
+  }
+
+  private async runOrScatter(
+    command: Command,
+    split: Split,
+    call: Call,
+    deadline: number,
+  ): Promise<CallOutcome<SplitResult>> {
+    const { clock, metadata } = this.options
+    if ((metadata()?.level ?? 1) >= featureLevels.transactions) {
+      const outcome = await this.runSplit(command, split, call, deadline, false)
+      if (outcome.status === 'applied' || !(outcome.error instanceof AppliedInPart)) return outcome
+    }
+    // The call already holds its position in its stream.
+    const { order: _, ...unordered } = changedCall(call, { forward: true })
+    const result = await scatterPrimaryFirst(split, shard => {
+      const { args } = split.pieces.get(shard)![0]!
+      const timeoutMs = Math.max(1, deadline - clock.now())
+      return this.shards.run({ shard, command, args }, { ...unordered, timeoutMs })
+    })
+    return applied(result)
+  }
+
+  /** `isRead`: the call changes nothing, not even its session. */
+  private async runSplit(
+    command: Command,
+    split: Split,
+    call: Call,
+    deadline: number,
+    isRead: boolean,
+  ): Promise<CallOutcome<SplitResult>> {
+    const { statements } = split
+    const isIndependent = command.isIndependent === true
+    const isRetried = !isRead && retriedSessionOf(call) !== null
+    const mayBeScattered = isRetried && isScatteredWrite(command)
+    // A COMMIT whose reply is not stored would look like a scattered part.
+    const takes = mayBeScattered || statements.some(statement => statement.command.takes === true)
+    const run = {
+      split,
+      isIndependent,
+      session: isRead ? null : call.session,
+      isRetried,
+      takes,
+      mayBeScattered,
+      deadline,
+      trace: call.trace,
+    }
+    const mayFail =
+      statements.some(statement => statement.command.isGuard === true) ||
+      (!isIndependent && command.operations)
+    const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
+    const { operations, bytes } = sizeOf(statements, call)
+    const read = isRead ? await this.coordinator.readSplit(run) : null
+    if (read !== null) return read
+    const isSolitary =
+      statements.reduce((sum, { keys }) => sum + keys.length, 0) >= transactionLimits.runningKeysMax
+    const locks = isSolitary ? noLocks : this.locksOf(statements)
+    if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
+    return await new Promise<CallOutcome<SplitResult>>(settle =>
+      this.scheduler.add({
+        operations,
+        bytes,
+        kind: 'split',
+        run,
+        locks,
+        isSolitary,
+        batchKind: mayFail ? null : batchKind,
+        call,
+        queuedMs: this.options.clock.now(),
+        settle,
+      }),
+    )
+  }
+
+  private runInteractively(
+    parsed: ResolvedCall,
+    { statements, primaryShard }: Split,
+    call: Call,
+    deadline: number,
+    isRead: boolean,
+  ): Promise<CallResult> {
+    const { command } = parsed
+    const operations = operationsOf(statements)
+    const transaction = command.operations === undefined ? null : command
+    const procedure: Procedure = trial =>
+      runStatements(transaction, operations, each => trial.call(each.command, each.args))
+    const isGuarded = statements.some(statement => statement.command.isGuard === true)
+    const unsessioned = isRead ? { ...call, session: null } : call
+    const planned = plannedShardOf(parsed, this.options.shardCount()!)
+    const run = { procedure, primary: planned ?? primaryShard, keys: [], mayBePlanned: planned !== null }
+    return this.enqueueProcedure(
+      run,
+      this.locksOf(statements),
+      unsessioned,
+      deadline,
+      isGuarded ? null : statements,
+    )
+  }
+
+  private locksOf(statements: readonly Statement[]): Map<string, boolean> {
+    const locks = new Map<string, boolean>()
+    for (const statement of statements) addLocksOfCall(statement, locks)
+    return locks
+  }
+
+  /** `statements` is null if the procedure must run alone. */
+  private enqueueProcedure(
+    run: Omit<ProcedureRun, 'retried' | 'deadline'> & { readonly primary: number },
+    locks: Queued['locks'],
+    call: Call,
+    deadline: number,
+    statements: readonly Statement[] | null,
+  ): Promise<CallResult> {
+    const { operations, bytes } = sizeOf(statements ?? [], call)
+    const { procedure, primary, keys = [], mayBePlanned = false } = run
+    const session = retriedSessionOf(call)
+    return new Promise((resolve, reject) =>
+      this.scheduler.add({
+        kind: 'procedure',
+        run: {
+          procedure,
+          keys,
+          mayBePlanned,
+          retried: session && { session, primary },
+          deadline,
+          trace: call.trace,
+        },
+        locks,
+        batchKind: statements !== null && session === null ? 'procedure' : null,
+        operations: operations + operationsPerProcedure,
+        bytes,
+        call,
+        queuedMs: this.options.clock.now(),
+        settle: outcome => (outcome.status === 'applied' ? resolve(outcome.result) : reject(outcome.error)),
+      }),
+    )
+  }
+}
+
+/** Runs the commands of ATOMIC or KEY.EXEC in a procedure, or one command if `transaction` is null. */
+export async function runStatements<Each extends Operation>(
+  transaction: Command | null,
+  statements: readonly Each[],
+  run: (statement: Each) => Reply | Promise<Reply>,
+): Promise<Reply> {
+  const replies: Reply[] = []
+  for (const [position, statement] of statements.entries()) {
+    const reply = await run(statement)
+    if (transaction?.isIndependent === true) checkNoLimitError(reply)
+    else orThrow(reply)
+    if (transaction?.isIndependent !== true && statements.length > 1)
+      checkCondition(reply, { command: statement.command, position })
+    replies.push(reply)
+  }
+  return transaction === null ? replies[0]! : atomicReply(replies)
+}
+
+/** Each piece must fit in one entry. */
+function checkPieces({ pieces, hasDataFlow }: Split): void {
+  // A trial builds its own pieces, and checks them.
+  if (hasDataFlow) return
+  const { pieceArgumentsMax, pieceBytesMax } = transactionLimits
+  for (const [shard, operations] of pieces) {
+    let count = 0
+    let bytes = 0
+    for (const { args } of operations) {
+      count += args.length
+      for (const { length } of args) bytes += length
+    }
+    const what = `part of the transaction in shard ${shard}`
+    checkSize(what, bytes, pieceBytesMax)
+    if (count > pieceArgumentsMax)
+      throw new LimitError('INVALID_ARGUMENT', {
+        what,
+        accepted: `at most ${pieceArgumentsMax} arguments, not ${count}`,
+      })
+  }
+}
+
+function resultOf(
+  command: Command,
+  { statements }: Split,
+  { replies, revision }: SplitResult,
+  hasSession: boolean,
+): CallResult {
+  // Without replies, a session reports plain successes, as it does for one shard. Nothing else may pass for a result.
+  if (replies === null && (command.operations === undefined || !hasSession))
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+  const all = replies ?? statements.map(() => done)
+  // A transaction that writes was checked before its commit.
+  if (!statements.some(({ command }) => isWriting(command))) all.forEach(checkNoLimitError)
+  const reply = command.operations === undefined ? orThrow(all[0]!) : atomicReply(all)
+  return { reply, revision, lagMs: 0 }
+}
+
+function operationsOf(statements: readonly Statement[]): Operation[] {
+  return statements.map(({ command, args }) => ({ command: command.name, args }))
+}
+
+/** Returns the session of a caller that may retry the call. A session that the node created for the call does not count. */
+export function retriedSessionOf({ session, isSessionOwn }: Call): Session | null {
+  return isSessionOwn === true ? null : session
+}
+
+function sizeOf(statements: readonly Statement[], { args }: Call): Pick<Queued, 'operations' | 'bytes'> {
+  return { operations: statements.length, bytes: args.reduce((sum, { length }) => sum + length, 0) }
+}
+
+function orThrow(reply: Reply): Reply {
+  const rejection = rejectionIn(reply)
+  if (rejection !== undefined) throw rejection
+  return reply
+}

@@ -1,0 +1,232 @@
+/** One run of a procedure (trial.ts). It splits commands by shard, and records them with the replies that the commit expects. */
+import { shardOfSlot, slotOf } from '../../../../base/api/slot.ts'
+import { invalid, RoundhouseError } from '../../../../base/errors.ts'
+import { type Bytes, toLatin1 } from '../../../../base/lib/bytes.ts'
+import type { Reply } from '../../../../core/commands/command.ts'
+import type { CursorSearch } from '../../../../core/commands/scripts/cursors.ts'
+import { revision as keyRevision } from '../../../../core/commands/server/guard.ts'
+import { errorReply } from '../../../../core/commands/server/limit-errors.ts'
+import { checkOneSlot, maySpanShards } from '../../../../core/commands/shared/one-slot.ts'
+import { count, done } from '../../../../core/commands/shared/replies.ts'
+import { keysOf } from '../../../../core/commands/shared/scatter.ts'
+import { parseSpanningCall } from '../../../../core/commands/table.ts'
+import {
+  bytesOfOperation,
+  encodeReplies,
+  isRejection,
+  isWriting,
+  type Piece,
+  type PieceOperation,
+} from '../../../../core/commands/transactions/piece.ts'
+import {
+  type Request,
+  readOwnRevision,
+  type Sequence,
+  sequenceOf,
+} from '../../../../core/commands/transactions/spanning.ts'
+import { keysByShard, type Statement } from '../../../../core/commands/transactions/split.ts'
+import { Keyspace } from '../../../../core/keyspace/keyspace.ts'
+import { MemoryRows } from '../../../../core/keyspace/rows/memory-rows.ts'
+import { transactionLimits } from '../../../../core/keyspace/transactions/limits.ts'
+import { isOnStream, mayTouchAnyKey } from '../lock-gate.ts'
+import { type KeyScan, KeyScans, keyScanOf } from './key-scans.ts'
+import type { Cost, PieceHeader, Trial } from './ports.ts'
+import type { TrialScope } from './scope.ts'
+import type { Sources } from './sources.ts'
+
+/** What a trial did on one shard. */
+export class TrialPiece {
+  readonly operations: PieceOperation[] = []
+  /** The encoded reply of each operation. */
+  readonly replies: Bytes[] = []
+  readonly writtenKeys = new Set<string>()
+  bytes = 0
+  private readonly header: PieceHeader
+
+  constructor(header: PieceHeader) {
+    this.header = header
+  }
+
+  get expected(): Bytes {
+    return Buffer.concat(this.replies)
+  }
+
+  /** Returns its size with a further operation. Throws TOO_LARGE. */
+  bytesWith(operation: Omit<PieceOperation, 'position'>, replyBytes: number): number {
+    const { pieceBytesMax: max } = transactionLimits
+    const bytes = this.bytes + bytesOfOperation(operation) + replyBytes + 24
+    if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what: 'transaction in one shard', bytes, max })
+    return bytes
+  }
+
+  pieceOf(operations: readonly PieceOperation[]): Piece {
+    const { timeMs, seed, level } = this.header
+    return { timeMs, seed, level, isIndependent: true, isTried: true, operations }
+  }
+}
+
+/** Beyond this size of a piece, a value is validated by its revision, so that it need not be read and sent again. */
+const repeatedBytesMax = 64 * 1024
+/** No leader repeats this reply, so the trial is run again. */
+const noRevision = encodeReplies([count(-1)])
+const pausedBytesMax = 128 * 1024 * 1024
+const noKeys: ReadonlySet<string> = new Set()
+const empty = new Keyspace(new MemoryRows())
+
+export class Pass implements Trial {
+  readonly nowMs: number
+  readonly level: number
+  readonly shardCount: number
+  readonly pieces = new Map<number, TrialPiece>()
+  /** An error that has passed through the procedure, but is not its result. */
+  failure: unknown = null
+  private readonly scope: TrialScope
+  private readonly sources: Sources
+  private scans: KeyScans | null = null
+  private operationCount = 0
+  private argumentCount = 0
+  private cost: Cost | null = null
+
+  constructor(scope: TrialScope, sources: Sources) {
+    this.scope = scope
+    this.sources = sources
+    this.shardCount = scope.steps.options.shardCount()!
+    this.nowMs = sources.nowMs
+    this.level = sources.level
+  }
+
+  call(name: string, args: readonly Bytes[], cost?: Cost): Reply {
+    this.cost = cost ?? null
+    const sequence = this.sequenceOf(name, args)
+    let next = sequence.next()
+    while (next.done !== true) next = sequence.next(next.value.map(request => this.request(request)))
+    return next.value
+  }
+
+  listKeys(name: string, args: readonly Bytes[], cost: Cost): Reply {
+    this.cost = cost
+    let scan: KeyScan
+    try {
+      parseSpanningCall(name, args, this.scope.steps.options.commands)
+      scan = keyScanOf(name, args, this.shardCount)
+    } catch (error) {
+      if (!isRejection(error)) throw error
+      return errorReply(error)
+    }
+    this.scans ??= new KeyScans({
+      shardCount: this.shardCount,
+      pageAt: (scan, shard, after) => this.sources.pageAt(scan, shard, after),
+      writtenKeysOf: shard => this.pieces.get(shard)?.writtenKeys ?? noKeys,
+      request: (request, guess) => this.request(request, guess),
+    })
+    return this.scans.run(scan, cost)
+  }
+
+  findPosition(search: CursorSearch): Bytes {
+    return this.sources.findPosition(search.key === null ? search.shard : this.shardOf(search.key), search)
+  }
+
+  get mayPause(): boolean {
+    return this.scope.steps.pausedBytes < pausedBytesMax
+  }
+
+  async pause(bytes: number): Promise<void> {
+    const { steps } = this.scope
+    steps.pausedBytes += bytes
+    await steps.pause()
+    steps.pausedBytes -= bytes
+    this.scope.noteProgress()
+    try {
+      this.scope.checkTime()
+    } catch (error) {
+      this.failure = error
+      throw error
+    }
+  }
+
+  shardOf(key: Bytes): number {
+    return shardOfSlot(slotOf(key), this.shardCount)
+  }
+
+  private *sequenceOf(name: string, args: readonly Bytes[]): Sequence {
+    try {
+      const statement = parseSpanningCall(name, args, this.scope.steps.options.commands)
+      const { command } = statement
+      if (command.keys === 'none') return command.run(empty, args)
+      checkAllowed(statement)
+      if ((command === keyRevision || command.name === 'GETREV') && this.hasWritten(args[0]!))
+        return yield* readOwnRevision(args[0]!, command !== keyRevision)
+      const isInOneShard = command.keys === 'first' || keysByShard(statement, this.shardCount).size === 1
+      return isInOneShard
+        ? (yield [{ command: command.name, args }])[0]!
+        : yield* sequenceOf(statement, this.shardCount)
+    } catch (error) {
+      if (!isRejection(error)) throw error
+      return errorReply(error)
+    }
+  }
+
+  private hasWritten(key: Bytes): boolean {
+    return this.pieces.get(this.shardOf(key))?.writtenKeys.has(toLatin1(key)) === true
+  }
+
+  private request(request: Request, guess?: Reply): Reply {
+    const { sources, cost } = this
+    const { args, mayBeLong, isUnchecked } = request
+    sources.checkGuesses()
+    const command = this.scope.steps.options.commands.get(request.command)!
+    const keys = keysOf(command, args)
+    const names = keys.map(key => toLatin1(key))
+    const shard = this.shardOf(keys[0]!)
+    const piece = this.pieces.get(shard) ?? new TrialPiece(sources.headerOf(shard))
+    this.pieces.set(shard, piece)
+    // A leader would not accept the request either.
+    piece.bytesWith(request, 0)
+    // If the trial fails, the next one locks the recorded keys. Those must not be keys that only a guess has led to.
+    const { isExact } = sources
+    // A guard could fail on a stale replica, so only the leader checks it.
+    if (command.isGuard === true) {
+      if (isExact) this.record(piece, { command: command.name, args, position: 0 }, encodeReplies([done]))
+      return done
+    }
+    const pair = mayBeLong === true && !piece.writtenKeys.has(names[0]!) ? request : null
+    // The revision is read first: if it is still current at commit, the value that was read after it is current too.
+    const check =
+      pair && sources.run(shard, { command: keyRevision, args: [keys[0]!], keys: names, pair }, cost)
+    const accessed = isOnStream(command) || mayTouchAnyKey(command, args) ? null : names
+    const { operation, reply, encoded } = sources.run(
+      shard,
+      { command, args, keys: accessed, pair },
+      cost,
+      guess,
+    )
+    if (isWriting(command)) for (const name of names) piece.writtenKeys.add(name)
+    if (isUnchecked === true || !isExact) return reply
+    const revision = check?.reply.kind === 'count' ? check.reply.count : 0
+    // A missing key has no revision that could tell that it existed in between.
+    if (check === null || revision === 0 || piece.bytes + encoded.length <= repeatedBytesMax)
+      this.record(piece, operation, encoded)
+    // A recent write that was replayed here has a made-up revision, which another value may have at the leader.
+    else this.record(piece, check.operation, revision > check.revisionMax ? noRevision : check.encoded)
+    return reply
+  }
+
+  /** Throws INVALID_ARGUMENT or TOO_LARGE, which fail the whole transaction. */
+  private record(piece: TrialPiece, operation: PieceOperation, reply: Bytes): void {
+    const { operationsMax } = transactionLimits
+    if (++this.operationCount > operationsMax)
+      throw invalid('number of commands in a transaction across shards', `at most ${operationsMax}`)
+    piece.bytes = piece.bytesWith(operation, reply.length)
+    piece.operations.push(operation)
+    piece.replies.push(reply)
+    this.argumentCount += operation.args.length
+    this.scope.argumentCount = Math.max(this.scope.argumentCount, this.argumentCount)
+  }
+}
+
+function checkAllowed({ command, keys }: Statement): void {
+  const isPlain = command.operations === undefined && command.mayBeAtomic !== false && !command.touchesAnyKey
+  if (keys.length > 0 && isPlain && maySpanShards(command)) return
+  for (const key of keys) checkOneSlot(keys[0]!, key)
+  throw invalid(`${command.name} in a transaction across shards`, 'commands on keys, or STREAM.APPEND')
+}

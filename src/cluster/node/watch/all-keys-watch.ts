@@ -1,0 +1,78 @@
+/** A watch on all keys of all databases that stays open while its owner wants it, and is opened again after a failure. */
+import { type ErrorCode, hasCode } from '../../../base/errors.ts'
+import { emptyBytes } from '../../../base/lib/bytes.ts'
+import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import type { Change } from '../../../core/keyspace/watch/changes.ts'
+import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
+
+export const allKeysLimits = {
+  /** The approximate size of one read; a watch returns whole entries. */
+  readBytes: 64 * 1024,
+  /** How often an idle watch checks whether it is still wanted. */
+  idleCheckMs: 500,
+  retryMs: 500,
+} as const
+
+export interface AllKeysOwner {
+  isWanted(): boolean
+  changed(changes: readonly Change[]): void
+  opened?(watch: OpenWatch): void
+  /** The watch failed or could not be opened. Changes are lost until the next `opened`. */
+  failed(code: ErrorCode): void
+  /** Called in the same tick as the last `isWanted`, so that no new client can come between them. */
+  stopped(): void
+}
+
+export class AllKeysWatch {
+  /** Null while no watch is open. */
+  current: OpenWatch | null = null
+  private readonly watches: WatchService
+  private readonly clock: Clock
+  private readonly options: WatchOptions
+
+  constructor(watches: WatchService, clock: Clock, options: Pick<WatchOptions, 'isLenient'> = {}) {
+    this.watches = watches
+    this.clock = clock
+    this.options = { key: null, prefix: emptyBytes, database: 'all', from: null, ...options }
+  }
+
+  /** Asks the shards' leaders for their positions. Throws as opening a watch does. */
+  async leaderPositions(): Promise<ReadonlyMap<number, number>> {
+    const watch = await this.watches.open(this.options)
+    const { cursor } = watch
+    watch.close()
+    return cursor
+  }
+
+  hasReached(positions: ReadonlyMap<number, number>): boolean {
+    const cursor = this.current?.cursor
+    return cursor !== undefined && ![...positions].some(([shard, index]) => cursor.get(shard)! < index)
+  }
+
+  /** At most one run may be in progress. */
+  async run(owner: AllKeysOwner): Promise<void> {
+    const { readBytes, idleCheckMs, retryMs } = allKeysLimits
+    while (owner.isWanted()) {
+      try {
+        const watch = await this.watches.open(this.options)
+        this.current = watch
+        owner.opened?.(watch)
+        while (owner.isWanted()) {
+          const found = await watch.next(readBytes, idleCheckMs)
+          if (found.kind === 'idle') continue
+          owner.changed(found.changes)
+          // A stall can leave a large backlog, so the loop yields to other work.
+          await sleep(this.clock, 0)
+        }
+      } catch (error) {
+        if (!hasCode(error)) throw error
+        owner.failed(error.code)
+        if (error.code !== 'COMPACTED' && owner.isWanted()) await sleep(this.clock, retryMs)
+      } finally {
+        this.current?.close()
+        this.current = null
+      }
+    }
+    owner.stopped()
+  }
+}

@@ -1,0 +1,98 @@
+import { KeyIndex } from '../../../base/lib/key-index.ts'
+import type { Change, ChangeRing, Target } from '../../../core/keyspace/watch/changes.ts'
+
+/**
+ * Indexes the subscriptions to one shard by key and prefix. A change wakes only the subscriptions that it matches, so an idle
+ * watch costs one map entry.
+ *
+ * A subscription is either *waiting* or *behind*. A waiting one has read every matching change up to `seen`, and its position
+ * advances with `seen` implicitly. One that is behind has its own position and reads at its own pace.
+ *
+ * Invariant: no change after a waiting subscription's position and up to `seen` matches it.
+ */
+export interface Subscription {
+  readonly shard: number
+  readonly target: Target
+  /** The index of the last entry that it has read. While it is waiting, this is a lower bound. */
+  position: number
+  isWaiting: boolean
+  /** Called when the subscription falls behind. */
+  readonly onBehind: (subscription: Subscription) => void
+}
+
+/** The changes after `ring.start`, up to the entry at `end`. */
+export interface Source {
+  readonly ring: ChangeRing
+  readonly end: number
+}
+
+export class WatchFeed {
+  readonly shard: number
+  /** Every subscription that matches a change up to this index has been woken. */
+  seen = -1
+  private readonly all = new Set<Subscription>()
+  private readonly byDatabase = new Map<number | 'all', KeyIndex<Subscription>>()
+
+  constructor(shard: number) {
+    this.shard = shard
+  }
+
+  get size(): number {
+    return this.all.size
+  }
+
+  add(subscription: Subscription): void {
+    this.all.add(subscription)
+    const { target } = subscription
+    const { database = 0 } = target
+    if (!this.byDatabase.has(database)) this.byDatabase.set(database, new KeyIndex())
+    this.byDatabase.get(database)!.add(target.kind, nameOf(target), subscription)
+  }
+
+  remove(subscription: Subscription): void {
+    const { target } = subscription
+    if (this.all.delete(subscription))
+      this.byDatabase.get(target.database ?? 0)!.remove(target.kind, nameOf(target), subscription)
+  }
+
+  positionOf({ isWaiting, position }: Subscription): number {
+    return isWaiting ? Math.max(position, this.seen) : position
+  }
+
+  /** Marks a subscription as waiting after it has read everything up to `position`. */
+  wait(subscription: Subscription, position: number): void {
+    subscription.position = position
+    subscription.isWaiting = true
+  }
+
+  /** Wakes the subscriptions that match new changes. `end` must not be less than `seen`. */
+  progressed({ ring, end }: Source): void {
+    const before = this.seen
+    // Changes that have left the ring may have matched any subscription.
+    if (ring.start > before)
+      for (const each of this.all)
+        if (each.isWaiting && this.positionOf(each) < ring.start) this.wake(each, this.positionOf(each))
+    if (this.all.size > 0)
+      ring.visit(Math.max(before, ring.start), (key, index, database) => {
+        const wake = (each: Subscription) => {
+          if (each.isWaiting && index > each.position) this.wake(each, index - 1)
+        }
+        this.byDatabase.get(database)?.visitMatches(key, wake)
+        this.byDatabase.get('all')?.visitMatches(key, wake)
+      })
+    this.seen = end
+  }
+
+  private wake(subscription: Subscription, position: number): void {
+    subscription.isWaiting = false
+    subscription.position = position
+    subscription.onBehind(subscription)
+  }
+}
+
+const nameOf = (target: Target) => (target.kind === 'key' ? target.key : target.prefix)
+
+/** The result of a read. `compacted` means that the changes after the position are no longer available. */
+export type FeedRead =
+  | { readonly kind: 'changes'; readonly changes: readonly Change[]; readonly position: number }
+  | { readonly kind: 'compacted'; readonly start: number }

@@ -1,0 +1,68 @@
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { ListItem } from '../../../core/commands/command.ts'
+import type { Change } from '../../../core/keyspace/watch/changes.ts'
+
+/** The options of a watch. Exactly one of `key` and `prefix` is set; an empty prefix matches all keys. */
+export interface WatchOptions {
+  readonly key: Bytes | null
+  readonly prefix: Bytes | null
+  /** The default is 0. */
+  readonly database?: number | 'all' | undefined
+  /**
+   * The entry to start after, by shard, or for a key a revision from a reply. With null, the watch starts after every write
+   * that was acknowledged before the call.
+   */
+  readonly from: ReadonlyMap<number, number> | number | null
+  /** Watch all shards even if the prefix contains a hash tag. */
+  readonly isSpread?: true
+  /** With a null `from`, a shard that does not respond is watched from a replica's position instead of failing the call. */
+  readonly isLenient?: true
+  /** The cursor also follows entries without changes promptly in shards of which this node has no replica. */
+  readonly isPrompt?: boolean | undefined
+  readonly signal?: AbortSignal
+}
+
+export interface WatchService {
+  /** Throws OVERLOADED, INVALID_ARGUMENT if the cursor cannot belong to this cluster, and the errors of a read. */
+  open(options: WatchOptions): Promise<OpenWatch>
+}
+
+export interface AreaWatchOptions extends Pick<WatchOptions, 'isPrompt'> {
+  readonly namespace: Bytes
+  /** The area arguments of GEO.WITHIN: BOX, CIRCLE or POLYGON, followed by its numbers. */
+  readonly area: readonly Bytes[]
+  /** The entry to start after, by shard. With null, the watch starts after every write acknowledged before the call. */
+  readonly from: ReadonlyMap<number, number> | null
+  /**
+   * Receives the existing objects first, with positions as GEO.GET returns them. The changes continue from exactly that
+   * state.
+   */
+  readonly onObjects?: (objects: readonly Required<ListItem>[]) => Promise<void>
+  readonly signal?: AbortSignal
+}
+
+export interface GeoWatchService {
+  /** Throws the same errors as a watch of keys. geo/watches.ts describes the changes. */
+  open(options: AreaWatchOptions): Promise<OpenWatch>
+}
+
+export interface OpenWatch {
+  /** The last entry read, by shard. It includes everything that `next` has returned. */
+  readonly cursor: ReadonlyMap<number, number>
+  /**
+   * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after `waitMs` without any. Calls must
+   * not overlap. Throws SHUTTING_DOWN, and COMPACTED, after which `cursor` is the position to resume from.
+   */
+  next(bytesMax: number, waitMs: number): Promise<WatchResult>
+  close(): void
+}
+
+export type WatchResult =
+  | {
+      readonly kind: 'changes'
+      readonly shard: number
+      readonly changes: readonly Change[]
+      /** The shard's position after these changes. */
+      readonly position: number
+    }
+  | { readonly kind: 'idle' }

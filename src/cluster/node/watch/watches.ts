@@ -1,0 +1,538 @@
+import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { emptyBytes } from '../../../base/lib/bytes.ts'
+import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import { extended } from '../../../base/lib/extended.ts'
+import { checkDatabase } from '../../../core/commands/shared/databases.ts'
+import { ChangeRing, changeLimits, type Target } from '../../../core/keyspace/watch/changes.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import { callPeer } from '../peer-methods.ts'
+import { type Call, plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
+import { positionRead, positionReadAfter } from '../routing/position-read.ts'
+import type { Router } from '../routing/router.ts'
+import {
+  type ChangesJson,
+  type ChangesRequest,
+  type ChangesResponse,
+  readResponse,
+  writeResponse,
+} from './changes-request.ts'
+import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
+import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
+import { positionsFrom, shardsOf, targetOf } from './target.ts'
+import { Watch, type WatchOwner } from './watch.ts'
+import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
+
+/**
+ * Watches deliver the changes of a key or a prefix, in order within each shard, starting at a cursor.
+ *
+ * A shard's changes come from the ring buffer of this node's replica. Without a local replica, all watches on this node share
+ * a *mirror* of another node's ring, fed by one long poll at a time. Changes that are older than the ring are requested from
+ * the other replicas, whose rings differ in length. If no replica has them, the watch ends with COMPACTED.
+ *
+ * A watch holds only its subscriptions and the changes in transit to its client. A slow client reads from the ring at its own
+ * pace, and gets COMPACTED when the ring has moved past it.
+ */
+export interface WatchesOptions
+  extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'>,
+    LongPollsOptions {
+  readonly host: Pick<Host, 'readable' | 'all'>
+  readonly router: Pick<Router, 'execute'>
+  /** Overrides `watchLimits.nodeBytesMax`. */
+  readonly ringsBytesMax?: number | undefined
+}
+
+export const watchLimits = {
+  /** Per node, including the long polls of other nodes. */
+  watchesMax: 10_000,
+  /** A watch has one subscription for each shard that may hold its keys. */
+  subscriptionsMax: 200_000,
+  /** The total size of all rings on a node, except that each ring gets its minimum. */
+  nodeBytesMax: 64 * 1024 * 1024,
+  /** The size of one response from another node. */
+  responseBytesMax: 512 * 1024,
+  /** Concurrent requests to other nodes for older changes. */
+  historyFetchesMax: 16,
+  historyFetchMs: 3_000,
+  /** How many times all replicas are queried while one of them cannot give a definite response. */
+  historyFetchRounds: 4,
+  /** The duration of a long poll, and the allowance for network delay. */
+  longPollMs: 20_000,
+  pollSlackMs: 5_000,
+  /** Its duration while a prompt watch is open. Only the end of a poll reports entries that have no changes. */
+  promptPollMs: 500,
+  retryMs: { min: 20, max: 1_000 },
+  /** The polling interval while watches are open, because a replica can be added or removed without applying an entry. */
+  pollMs: 1_000,
+  /** The number of shards whose position is queried concurrently. */
+  positionReadsMax: 32,
+  /** How long a lenient watch waits for a shard's position. */
+  lenientMs: 1_000,
+  /** How long a new watch waits for a transaction that has locked one of its keys. */
+  lockWaitMs: 1_000,
+} as const
+
+const everything: Target = { kind: 'prefix', prefix: '', database: 'all' }
+
+interface Mirror {
+  readonly ring: ChangeRing
+  end: number
+}
+
+interface Shard {
+  readonly feed: WatchFeed
+  mirror: Mirror | null
+  isFollowing: boolean
+  /** Subscriptions that are behind and have no source to read from yet. */
+  readonly parked: Set<Subscription>
+}
+
+export class Watches implements WatchService, WatchOwner {
+  private readonly options: WatchesOptions
+  private readonly watched: WatchedChanges
+  private readonly longPolls: LongPolls
+  private readonly shards = new Map<number, Shard>()
+  private readonly watches = new Set<Watch>()
+  private readonly prompt = new Set<Watch>()
+  private subscriptions = 0
+  private opening = 0
+  private historyFetches = 0
+  private readonly historyFetchQueue: (() => void)[] = []
+  private cancelCheck: (() => void) | null = null
+  private isStopped = false
+
+  /** The interval at which the node calls `fit`. */
+  static readonly fitMs = 5_000
+
+  constructor(options: WatchesOptions, watched: WatchedChanges = changesOfKeys) {
+    this.options = options
+    this.watched = watched
+    this.longPolls = new LongPolls(options)
+  }
+
+  /** The number of open watches, including those that serve other nodes. */
+  get size(): number {
+    return this.watches.size
+  }
+
+  // --- Opening ------------------------------------------------------------------------------------------------------
+
+  async open(options: WatchOptions): Promise<OpenWatch> {
+    const { key, prefix, database = 0, from, isSpread, isLenient, signal } = options
+    if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+    const shardCount = requireJoined(this.options.shardCount())
+    const target: Target = { ...targetOf(key, prefix), ...(database === 0 ? {} : { database }) }
+    const isOneShard = database !== 0 && database !== 'all'
+    if (isOneShard) checkDatabase(database)
+    const shards = isOneShard
+      ? [shardOfDatabase(database, shardCount)]
+      : database === 'all'
+        ? shardsOf(null, emptyBytes, shardCount)
+        : shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)
+    const given = from === null ? null : positionsFrom(from, shards, shardCount)
+    this.reserve(shards.length)
+    this.opening++
+    try {
+      // This read fails below feature level 4, where another node could respond with the changes of database 0.
+      if (isOneShard)
+        await this.options.router.execute({ ...plainCall('DBSIZE', [], this.options.timeoutMsMax), database })
+      const positions =
+        given === null
+          ? await this.currentPositions(shards, signal, isLenient, isOneShard ? null : target)
+          : await this.checked(given, signal)
+      if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+      const watch = this.start(target, positions)
+      if (options.isPrompt) this.prompt.add(watch)
+      return watch
+    } finally {
+      this.opening--
+      this.subscriptions -= shards.length
+    }
+  }
+
+  private reserve(count: number): void {
+    const { watchesMax, subscriptionsMax } = watchLimits
+    if (this.watches.size + this.opening >= watchesMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'watches on this node', max: watchesMax })
+    if (this.subscriptions + count > subscriptionsMax)
+      throw new RoundhouseError('OVERLOADED', {
+        what: 'watches on this node, counted per shard',
+        max: subscriptionsMax,
+      })
+    this.subscriptions += count
+  }
+
+  private start(target: Target, positions: ReadonlyMap<number, number>): Watch {
+    const watch = new Watch(this, target, positions)
+    this.watches.add(watch)
+    this.subscriptions += positions.size
+    for (const subscription of watch.subscriptions) this.shard(subscription.shard).feed.add(subscription)
+    this.scheduleCheck()
+    return watch
+  }
+
+  /** Called once by each watch. */
+  closed(watch: Watch): void {
+    if (!this.watches.delete(watch)) return
+    this.prompt.delete(watch)
+    this.subscriptions -= watch.subscriptions.length
+    for (const subscription of watch.subscriptions) {
+      const shard = this.shards.get(subscription.shard)
+      if (shard === undefined) continue
+      shard.feed.remove(subscription)
+      shard.parked.delete(subscription)
+      this.drop(shard)
+    }
+  }
+
+  /**
+   * Removes a shard without subscriptions. It stays while a long poll is in flight, because a new watch can use the response.
+   */
+  private drop(shard: Shard): void {
+    if (shard.feed.size === 0 && !shard.isFollowing) this.shards.delete(shard.feed.shard)
+  }
+
+  /**
+   * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
+   * respond gets the position of the local replica, or -1.
+   *
+   * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
+   * only briefly. A transaction that is stuck is reported as a change when it finishes.
+   */
+  private async currentPositions(
+    shards: readonly number[],
+    signal?: AbortSignal,
+    isLenient = false,
+    target: Target | null = null,
+  ): Promise<Map<number, number>> {
+    const timeoutMs = isLenient ? watchLimits.lenientMs : this.options.timeoutMsMax
+    const positions = new Map<number, number>()
+    const left = [...shards]
+    const shardCount = requireJoined(this.options.shardCount())
+    const { clock, router } = this.options
+    const execute = (call: Call) => router.execute(signal === undefined ? call : extended(call, { signal }))
+    const poll = async () => {
+      for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
+        const deadline = clock.now() + timeoutMs
+        const withoutWaiting = () =>
+          execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
+        const waitMs = Math.min(watchLimits.lockWaitMs, timeoutMs / 2)
+        const request =
+          target === null
+            ? withoutWaiting()
+            : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
+        const { revision } = await (isLenient
+          ? request.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
+          : request)
+        positions.set(shard, revision)
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(left.length, watchLimits.positionReadsMax) }, poll))
+    return positions
+  }
+
+  /**
+   * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
+   * would skip every change before it.
+   */
+  private async checked(positions: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
+    const unknown = [...positions].filter(([shard, position]) => {
+      const replica = this.options.host.readable(shard)
+      return replica === null || replica.revision < position
+    })
+    const now = await this.currentPositions(
+      unknown.map(([shard]) => shard),
+      signal,
+    )
+    for (const [shard, position] of unknown) {
+      const end = now.get(shard)!
+      if (position > end)
+        throw invalid(
+          `cursor: ${position} of shard ${shard}`,
+          `at most ${end}, the shard's current position; this cursor is from another cluster`,
+        )
+    }
+    return positions
+  }
+
+  // --- Delivery -----------------------------------------------------------------------------------------------------
+
+  /** Called when a local replica has applied entries. */
+  progressed(replica: Replica): void {
+    const shard = this.shards.get(replica.group)
+    if (shard !== undefined) this.advance(shard)
+  }
+
+  /** Divides the memory limit among the rings of all replicas. */
+  fit(): void {
+    const replicas = [...this.options.host.all()]
+    for (const replica of replicas) this.limitRing(this.watched.ringOf(replica), replicas.length)
+  }
+
+  /** Gives a ring its share. Its minimum shrinks with the total, or the minimums alone would exceed a small one. */
+  private limitRing(ring: ChangeRing, rings: number): void {
+    const total = this.options.ringsBytesMax ?? watchLimits.nodeBytesMax
+    ring.limit(total / rings, (changeLimits.bytesMin * total) / watchLimits.nodeBytesMax)
+  }
+
+  /** Serves a node that has no replica of the shard. */
+  serveRead(request: ChangesRequest): Promise<ChangesJson> {
+    return this.serveChanges(request).then(writeResponse)
+  }
+
+  stop(): void {
+    this.isStopped = true
+    this.cancelCheck?.()
+    for (const watch of [...this.watches]) watch.fail(new RoundhouseError('SHUTTING_DOWN', {}))
+    for (const resolve of this.historyFetchQueue.splice(0)) resolve()
+  }
+
+  private shard(number: number): Shard {
+    const found = this.shards.get(number)
+    if (found !== undefined) return found
+    const created: Shard = {
+      feed: new WatchFeed(number),
+      mirror: null,
+      isFollowing: false,
+      parked: new Set(),
+    }
+    this.shards.set(number, created)
+    const source = this.sourceOf(created)
+    if (source !== null) created.feed.seen = source.end
+    return created
+  }
+
+  private advance(shard: Shard): void {
+    const source = this.sourceOf(shard)
+    if (source === null) {
+      void this.follow(shard)
+      return
+    }
+    shard.feed.progressed(source)
+    for (const each of [...shard.parked]) {
+      shard.parked.delete(each)
+      each.onBehind(each)
+    }
+  }
+
+  /** A source that lags behind what the feed has already seen is unusable until it catches up. */
+  private sourceOf({ feed, mirror }: Shard): Source | null {
+    return this.localOf(feed) ?? (mirror !== null && mirror.end >= feed.seen ? mirror : null)
+  }
+
+  private localOf({ shard, seen }: WatchFeed): Source | null {
+    const replica = this.options.host.readable(shard)
+    if (replica === null || replica.revision < seen) return null
+    return { ring: this.watched.ringOf(replica), end: replica.revision }
+  }
+
+  private scheduleCheck(): void {
+    if (this.cancelCheck !== null || this.isStopped) return
+    this.cancelCheck = this.options.clock.after(watchLimits.pollMs, () => {
+      this.cancelCheck = null
+      this.longPolls.review()
+      for (const shard of this.shards.values()) this.advance(shard)
+      if (this.shards.size > 0) this.scheduleCheck()
+    })
+  }
+
+  positionOf(subscription: Subscription): number {
+    return this.shards.get(subscription.shard)?.feed.positionOf(subscription) ?? subscription.position
+  }
+
+  /** The shard's last entry as far as this node knows, or -1. */
+  endOf(number: number): number {
+    const shard = this.shards.get(number)
+    return (shard === undefined ? null : this.sourceOf(shard))?.end ?? -1
+  }
+
+  /** Reads the changes after the position of a subscription that is behind. Returns null if it must wait. */
+  async read(subscription: Subscription, bytesMax: number): Promise<FeedRead | null> {
+    const shard = this.shards.get(subscription.shard)
+    if (shard === undefined) return null
+    const source = this.sourceOf(shard)
+    if (source === null) {
+      shard.parked.add(subscription)
+      void this.follow(shard)
+      return null
+    }
+    // The watch was opened while the shard's position was unknown.
+    if (subscription.position < 0) subscription.position = source.end
+    const { position, target } = subscription
+    if (position < source.ring.start) return this.fetchHistory(subscription, source.ring.start, bytesMax)
+    const { changes, upTo } = source.ring.read(position, source.end, target, bytesMax)
+    if (upTo >= source.end) shard.feed.wait(subscription, upTo)
+    else subscription.position = upTo
+    return { kind: 'changes', changes, position: upTo }
+  }
+
+  // --- Other nodes --------------------------------------------------------------------------------------------------
+
+  /** Reads older changes from another replica's ring. The result is `compacted` if no replica has them. */
+  private async fetchHistory(subscription: Subscription, start: number, bytesMax: number): Promise<FeedRead> {
+    const { historyFetchesMax, historyFetchRounds, retryMs } = watchLimits
+    if (this.historyFetches >= historyFetchesMax)
+      await new Promise<void>(resolve => void this.historyFetchQueue.push(resolve))
+    this.historyFetches++
+    try {
+      // A node that does not respond may have the changes, and a lagging one may not have reached them yet.
+      for (let round = 1, isCertain = false; round <= historyFetchRounds && !isCertain; round++) {
+        if (round > 1) await sleep(this.options.clock, retryMs.min * 4 ** round)
+        isCertain = true
+        for (const node of this.options.candidates(subscription.shard)) {
+          if (this.isStopped) break
+          const response = await this.poll(
+            node,
+            historyRequestOf(subscription, bytesMax),
+            watchLimits.historyFetchMs,
+          )
+          if (
+            response === null ||
+            (response.start <= subscription.position && response.upTo <= subscription.position)
+          )
+            isCertain = false
+          else if (response.start <= subscription.position) {
+            subscription.position = response.upTo
+            return { kind: 'changes', changes: response.changes, position: response.upTo }
+          }
+        }
+      }
+      return { kind: 'compacted', start }
+    } finally {
+      this.historyFetches--
+      this.historyFetchQueue.shift()?.()
+    }
+  }
+
+  /** Mirrors another node's ring while the shard has subscriptions and no local replica. */
+  private async follow(shard: Shard): Promise<void> {
+    if (shard.isFollowing) return
+    shard.isFollowing = true
+    const { feed } = shard
+    const isWanted = () => !this.isStopped && feed.size > 0
+    const hasLocal = () => this.localOf(feed) !== null
+    for (let attempt = 0, gaps = 0; isWanted() && !hasLocal(); ) {
+      const after = shard.mirror?.end ?? feed.seen
+      const { responseBytesMax, longPollMs, promptPollMs, pollSlackMs, retryMs } = watchLimits
+      const request: ChangesRequest = {
+        shard: feed.shard,
+        after,
+        target: everything,
+        bytesMax: responseBytesMax,
+        waitMs: this.prompt.size > 0 ? promptPollMs : longPollMs,
+      }
+      const timeoutMs = longPollMs + pollSlackMs
+      const response = readOrNull(
+        await this.longPolls.poll(feed.shard, attempt, this.watched.method, request, timeoutMs),
+      )
+      if (!isWanted()) break
+      if (response === null) {
+        const pauseMs = Math.min(retryMs.max, retryMs.min * 2 ** attempt++)
+        await sleep(this.options.clock, pauseMs)
+      } else if (
+        response.start > after &&
+        after >= 0 &&
+        ++gaps < this.options.candidates(feed.shard).length
+      ) {
+        // This node's ring starts too late, but another node's may not.
+        attempt++
+      } else {
+        this.take(shard, after, response)
+        attempt = gaps = 0
+      }
+    }
+    shard.isFollowing = false
+    if (hasLocal()) shard.mirror = null
+    if (isWanted()) this.advance(shard)
+    else this.drop(shard)
+  }
+
+  private take(shard: Shard, after: number, response: ChangesResponse): void {
+    const isWhole = after >= 0 && response.start <= after
+    const mirror = shard.mirror ?? { ring: new ChangeRing(), end: after }
+    if (shard.mirror === null || !isWhole) mirror.ring.reset(isWhole ? after : response.end)
+    shard.mirror = mirror
+    if (isWhole) mirror.ring.append(response.changes)
+    mirror.end = isWhole ? Math.max(mirror.end, response.upTo) : response.end
+    this.limitRing(mirror.ring, Math.max(1, this.shards.size))
+    this.advance(shard)
+  }
+
+  private async poll(
+    node: string,
+    request: ChangesRequest,
+    timeoutMs: number,
+  ): Promise<ChangesResponse | null> {
+    const address = this.options.addressOf(node)
+    if (address === null) return null
+    const response = callPeer(this.options.peers, address, this.watched.method, request, timeoutMs)
+    return readOrNull(await response.catch(() => null))
+  }
+
+  private async serveChanges({
+    shard,
+    after,
+    target,
+    bytesMax,
+    waitMs,
+  }: ChangesRequest): Promise<ChangesResponse> {
+    const find = (): Replica => {
+      const replica = this.isStopped ? null : this.options.host.readable(shard)
+      if (replica === null)
+        throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
+      return replica
+    }
+    const now = (): ChangesResponse => {
+      const replica = find()
+      const { revision: end } = replica
+      const ring = this.watched.ringOf(replica)
+      if (after < 0) return { start: end, end, changes: [], upTo: end }
+      if (after < ring.start) return { start: ring.start, end, changes: [], upTo: after }
+      const { changes, upTo } = ring.read(
+        after,
+        end,
+        target,
+        Math.min(bytesMax, watchLimits.responseBytesMax),
+      )
+      return { start: ring.start, end, changes, upTo }
+    }
+    const found = now()
+    if (waitMs === 0 || after < found.start || found.changes.length > 0) return found
+    this.reserve(1)
+    this.subscriptions--
+    const watch = this.start(target, new Map([[shard, found.upTo]]))
+    try {
+      await watch.changed(Math.min(waitMs, watchLimits.longPollMs))
+    } finally {
+      watch.close()
+    }
+    return now()
+  }
+
+  get clock(): Clock {
+    return this.options.clock
+  }
+}
+
+/** Returns null if there is no response or this release cannot read it. */
+function readOrNull(response: ChangesJson | null): ChangesResponse | null {
+  try {
+    return response === null ? null : readResponse(response)
+  } catch {
+    return null
+  }
+}
+
+function historyRequestOf({ shard, position, target }: Subscription, bytesMax: number): ChangesRequest {
+  return {
+    shard,
+    after: position,
+    target,
+    bytesMax: Math.min(bytesMax, watchLimits.responseBytesMax),
+    waitMs: 0,
+  }
+}

@@ -1,0 +1,29 @@
+/** The port for the jobs that take too long for the main thread. server/script-threads implements it. */
+
+import type { RoundhouseError } from '../../../base/errors.ts'
+import type { Effects, LongJob } from '../../../core/commands/effects/job.ts'
+import type { ReplicaState } from '../ports.ts'
+
+export interface LongRun {
+  readonly group: number
+  readonly replica: number
+  /**
+   * A read gets a snapshot of these rows. For a write, no entry changes what it may read until it is done or canceled.
+   * Checkpoints continue.
+   */
+  readonly rows: ReplicaState
+  readonly job: LongJob
+  /** The reads of different clients take turns. */
+  readonly client?: object | undefined
+  /** Called at the moment from which the run would see the rows. An error ends the run. During `start`, there is none. */
+  readonly checkRows?: () => RoundhouseError | null
+}
+
+/** A replica has at most one long write at a time. */
+export interface LongRunner {
+  /**
+   * Calls `done` once, and not before it returns. An error, such as a timeout, becomes the call's rejection. Returns a
+   * function that cancels the run, after which `done` is not called.
+   */
+  start(run: LongRun, done: (outcome: Effects | RoundhouseError) => void): () => void
+}

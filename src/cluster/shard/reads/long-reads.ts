@@ -1,0 +1,89 @@
+/**
+ * The confirmed reads that are too long for the main thread. Each runs in another thread on a snapshot of the rows, so the
+ * shard's writes continue. The snapshot may be later than the confirmation: it is still from within the call.
+ */
+
+import { isError, RoundhouseError } from '../../../base/errors.ts'
+import type { ReadJob } from '../../../core/commands/effects/job.ts'
+import { decodeResult } from '../../../core/commands/shared/entry-result.ts'
+import type { LeaderRunsOptions } from '../jobs/leader-runs.ts'
+import type { ReplicaView } from '../replica/replica-view.ts'
+import { latenessOf, type Read, settledOf } from '../writes/proposal.ts'
+
+/** The most long reads of one replica, including those that wait for a thread. Beyond it, each client may still have one. */
+export const longReadsMax = 256
+
+interface LongReadsOptions extends Pick<LeaderRunsOptions, 'longRunner' | 'clock' | 'delays'> {
+  /** The read must be served again once the rows are whole, and its time is in the log if `needsClock` is true. */
+  readonly serveAgain: (read: Read, needsClock: boolean) => void
+}
+
+export class LongReads {
+  private readonly replica: ReplicaView
+  private readonly options: LongReadsOptions
+  /** Each with the function that cancels its run. */
+  private readonly running = new Map<Read, () => void>()
+  /** A read keeps the time of its first run. With a later one, it could meet another new expiry in every run. */
+  private readonly times = new WeakMap<Read, number>()
+
+  constructor(replica: ReplicaView, options: LongReadsOptions) {
+    this.replica = replica
+    this.options = options
+  }
+
+  get count(): number {
+    return this.running.size
+  }
+
+  /** The leader's clock for a read that has been started before. */
+  timeOf(read: Read): number | undefined {
+    return this.times.get(read)
+  }
+
+  start(read: Read, wallNowMs: number): void {
+    const { replica, running } = this
+    const { group, id, state: rows } = replica
+    const { longRunner, serveAgain, clock, delays } = this.options
+    // An earlier read of this turn may have halted the replica.
+    if (replica.halted !== null || this.isFullFor(read)) {
+      const facts = { what: `long reads in shard ${group}`, max: longReadsMax }
+      const error = replica.halted === null ? new RoundhouseError('OVERLOADED', facts) : replica.notLeader()
+      read.settle({ ok: false, error, isDefinite: true })
+      return
+    }
+    const { command, args, database = 0, client } = read
+    const job: ReadJob = { operations: [{ command: command.name, args }], database, wallNowMs }
+    const why = `its replica of shard ${group} is applying a large write`
+    let hasWaited = false
+    const checkRows = () =>
+      (hasWaited ? latenessOf(read) : null) ??
+      (replica.rules.read === 'go' ? null : new RoundhouseError('NOT_READY', { why }))
+    this.times.set(read, wallNowMs)
+    const sinceMs = clock.now()
+    const cancel = longRunner.start({ group, replica: id, rows, job, client, checkRows }, outcome => {
+      running.delete(read)
+      delays.end(read.trace, 'execution', group, sinceMs)
+      if (isError(outcome, 'NOT_READY') && latenessOf(read) === null) serveAgain(read, false)
+      else if (outcome instanceof Error) {
+        if (isError(outcome, 'CORRUPT')) replica.halt(outcome.message)
+        read.settle({ ok: false, error: outcome, isDefinite: true })
+      } else if (outcome.needsClock) serveAgain(read, true)
+      else read.settle(settledOf(decodeResult(outcome.result)))
+    })
+    hasWaited = true
+    running.set(read, cancel)
+  }
+
+  /** One pipeline can reach the limit by itself, and must not lock out the others. */
+  private isFullFor({ client }: Read): boolean {
+    return this.running.size >= longReadsMax && [...this.running.keys()].some(each => each.client === client)
+  }
+
+  /** Cancels the runs, and returns their reads. */
+  abort(): Read[] {
+    const reads = [...this.running.keys()]
+    for (const cancel of this.running.values()) cancel()
+    this.running.clear()
+    return reads
+  }
+}

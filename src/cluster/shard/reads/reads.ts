@@ -1,0 +1,400 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { fromLatin1 } from '../../../base/lib/bytes.ts'
+import { ChurnMap } from '../../../base/lib/churn-map.ts'
+import { appended } from '../../../base/lib/short-list.ts'
+import type { ReadResult } from '../../../core/commands/machine/machine.ts'
+import type { LeaderRunsOptions } from '../jobs/leader-runs.ts'
+import { runShort } from '../jobs/short-runs.ts'
+import { holdsLocks, stalledError } from '../jobs/stalls.ts'
+import { spanOf } from '../loop/delays.ts'
+import { slowDiskError } from '../loop/prefetcher.ts'
+import type { ReplicaView } from '../replica/replica-view.ts'
+import type { ColdWritesOptions } from '../writes/cold-writes.ts'
+import { latenessOf, type Read } from '../writes/proposal.ts'
+import { LongReads } from './long-reads.ts'
+
+/** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
+const leaderTicksMax = 2
+/** A follower that has not served a read after this many ticks gives it up, so that it is forwarded. */
+const followerTicksMax = 3
+/** How long a follower then accepts no reads. */
+const followerPauseMs = 1_000
+const readsBetweenClockChecks = 8
+
+/** The private parts of a replica that its reads need. */
+export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions, 'table'> {
+  readonly level: () => number
+  /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
+  readonly proposeClock: (stampMs: number) => number | null
+}
+
+/** The reads of one turn. */
+interface Batch {
+  readonly number: number
+  reads: readonly Read[]
+  ticks: number
+  /** Once the batch is confirmed, it may be served when this index is applied. */
+  index: number
+  /** If a follower serves the batch, the leader's clock at a moment after the reads arrived. */
+  leaderMs: number | null
+  /** Its reads have waited for their rows, and do not wait again. */
+  readonly isLoaded: boolean
+  /** When it was closed, on the monotonic clock. */
+  readonly closedMs: number
+  /** The leader that a follower waits for, for the slow log. */
+  readonly leader: string | null
+}
+
+/**
+ * The linearizable reads of one replica (thesis §6.4). A read moves from queued → asked (a quorum is confirming the
+ * leader) → confirmed → served, in order of arrival, and is settled exactly once. Usually a round of the whole node
+ * confirms it (read-rounds.ts). A follower returns only successful replies, and leaves all other cases to the leader. A read
+ * whose rows are not in memory steps aside until they are loaded.
+ */
+export class Reads {
+  private readonly replica: ReplicaView
+  private readonly options: ReadsOptions
+  private queued: Read[] = []
+  private requested: Batch[] = []
+  private confirmed: Batch[] = []
+  /** Confirmed reads that run again, after the clock entry if one is in flight (`awaitClock`). */
+  private awaitingClock: Read[] = []
+  /** The index of the clock entry in flight, or 0. */
+  private clockEntryIndex = 0
+  private readonly long: LongReads
+  /** The long reads whose run has met such a key. */
+  private readonly clockWanted = new WeakSet<Read>()
+  /** Confirmed reads that wait for the disk, and since when. */
+  private readonly loading = new ChurnMap<Read, number>()
+  /** The reads that need more of the disk than one rehearsal covers. */
+  private readonly longOnDisk = new WeakSet<Read>()
+  /** The number of the latest batch. */
+  lastBatch = 0
+  /** The latest batch that Raft was asked to confirm. */
+  private lastRaftBatch = 0
+  private servedSinceCheck = 0
+  private pausedUntilMs: number | null = null
+
+  constructor(replica: ReplicaView, options: ReadsOptions) {
+    this.replica = replica
+    this.options = options
+    this.long = new LongReads(replica, {
+      longRunner: options.longRunner,
+      clock: options.clock,
+      delays: options.delays,
+      serveAgain: (read, needsClock) => this.serveAgain(read, needsClock),
+    })
+  }
+
+  get hasLongReads(): boolean {
+    return this.long.count > 0
+  }
+
+  get queuedCount(): number {
+    return this.queued.length
+  }
+
+  get loadingCount(): number {
+    return this.loading.size
+  }
+
+  /** Whether any read has left the queue and is not settled yet. */
+  get isWaiting(): boolean {
+    const { requested, confirmed, awaitingClock, long, loading } = this
+    return requested.length + confirmed.length + awaitingClock.length + long.count + loading.size > 0
+  }
+
+  /** Whether this is a follower that can expect to serve a read sooner than forwarding would. */
+  get mayFollow(): boolean {
+    const { raft, rules, isDiverged, isLoadingEntries } = this.replica
+    if (raft.isLeader || raft.lead === 0 || rules.read === 'reject' || isDiverged || isLoadingEntries)
+      return false
+    if (this.pausedUntilMs !== null && this.options.clock.now() >= this.pausedUntilMs)
+      this.pausedUntilMs = null
+    return this.pausedUntilMs === null
+  }
+
+  /** Whether a batch up to `number` waits for its confirmation. */
+  isUnconfirmed(number = this.lastBatch): boolean {
+    return this.requested.length > 0 && this.requested[0]!.number <= number
+  }
+
+  enqueue(read: Read): void {
+    this.queued = appended(this.queued, read)
+  }
+
+  /** Turns the queued reads into a batch. Returns false if there are none. */
+  closeBatch(): boolean {
+    if (this.queued.length === 0) return false
+    const batch = {
+      number: ++this.lastBatch,
+      reads: this.queued,
+      ticks: 0,
+      index: 0,
+      leaderMs: null,
+      isLoaded: false,
+      closedMs: this.options.delays.turnMs,
+      leader: this.replica.lastLeader,
+    }
+    this.requested = appended(this.requested, batch)
+    this.queued = []
+    return true
+  }
+
+  /**
+   * Confirms the batches without a round. A leader uses Raft's ReadIndex, which waits for the first commit of a term,
+   * repeats lost heartbeats and reveals a newer term. A follower has its reads forwarded.
+   */
+  fallBack(): void {
+    const { raft } = this.replica
+    if (!raft.isLeader) {
+      this.pausedUntilMs = this.options.clock.now() + followerPauseMs
+      this.failAll()
+    } else if (this.lastRaftBatch < this.lastBatch) {
+      this.lastRaftBatch = this.lastBatch
+      if (raft.readIndex(fromLatin1(String(this.lastBatch))) === 'dropped') this.failAll()
+    }
+  }
+
+  /** Records that the batches up to `number` may be served once `index` is applied. */
+  confirm(number: number, index: number, leaderMs: number | null = null): void {
+    while (this.isUnconfirmed(number)) {
+      const batch = this.requested.shift()!
+      batch.index = index
+      batch.leaderMs = leaderMs
+      this.explain(batch)
+      this.confirmed = appended(this.confirmed, batch)
+    }
+  }
+
+  /** Whether the batch lacks its confirmation or, at a follower, the leader's entries. */
+  private awaitsReplicas({ index, leaderMs }: Batch): boolean {
+    return index === 0 || (leaderMs !== null && index > this.replica.appliedIndex)
+  }
+
+  /** If the batch has been slow, tells its reads that it has waited for other replicas until this turn. */
+  private explain({ reads, closedMs, leader }: Batch): void {
+    const { delays } = this.options
+    if (delays.turnMs - closedMs < delays.floorMs) return
+    const { group } = this.replica
+    const arrivedMs = Math.max(closedMs, delays.arrivedMs)
+    for (const span of [
+      spanOf(leader === null ? 'replicas' : 'network', group, closedMs, arrivedMs, leader),
+      spanOf('busy_node', group, arrivedMs, delays.turnMs),
+    ]) {
+      if (span.toMs === span.fromMs) continue
+      for (const { trace } of reads) trace?.add(span)
+      delays.share(span)
+    }
+  }
+
+  /** Serves the reads whose index is applied until `untilMs`, and at least one. Returns true if none is left. */
+  serveApplied(untilMs: number): boolean {
+    if (this.replica.rules.read !== 'go') return true
+    const { appliedIndex } = this.replica
+    if (appliedIndex >= this.clockEntryIndex) {
+      this.clockEntryIndex = 0
+      if (this.awaitingClock.length > 0) this.serveAsLeader(this.awaitingClock.splice(0), null)
+    }
+    while (this.confirmed.length > 0 && this.confirmed[0]!.index <= appliedIndex) {
+      const batch = this.confirmed.shift()!
+      const { reads, leaderMs } = batch
+      const served =
+        leaderMs === null
+          ? this.serveAsLeader(reads, batch, untilMs)
+          : this.serveAsFollower(batch, leaderMs, untilMs)
+      if (served === null) continue
+      // A confirmed read may be served at any later index.
+      if (served < reads.length) this.confirmed.unshift({ ...batch, reads: reads.slice(served) })
+      return this.confirmed.length === 0
+    }
+    return true
+  }
+
+  /** Returns true if the read waits for its rows. It then returns to the confirmed ones, which may be served at any later index. */
+  private waitsForRows(read: Read, batch: Batch): boolean {
+    return !batch.isLoaded && this.options.prefetcher.isCold(this.replica, 'read') && this.load(read, batch)
+  }
+
+  private load(read: Read, batch: Batch): boolean {
+    const isLoading = this.options.prefetcher.read(this.replica, read, isLong => {
+      // It may have been settled meanwhile.
+      if (!this.loading.has(read)) return
+      this.stopLoading(read)
+      if (isLong) this.longOnDisk.add(read)
+      // Its index is applied, so it goes in front of those that wait for theirs.
+      const position = this.confirmed.findLastIndex(each => each.isLoaded) + 1
+      this.confirmed.splice(position, 0, { ...batch, reads: [read], ticks: 0, isLoaded: true })
+      this.options.touch()
+    })
+    if (isLoading) this.loading.set(read, this.options.clock.now())
+    return isLoading
+  }
+
+  private stopLoading(read: Read): void {
+    this.options.delays.end(read.trace, 'cold_read', this.replica.group, this.loading.get(read)!)
+    this.loading.delete(read)
+  }
+
+  /** Called after each read. A halted replica never pauses, because it gets no further turn. */
+  private mustPause({ command }: Read, untilMs: number): boolean {
+    if (command.mayBeLarge !== true && ++this.servedSinceCheck < readsBetweenClockChecks) return false
+    this.servedSinceCheck = 0
+    return this.options.clock.now() > untilMs && this.replica.halted === null
+  }
+
+  /** Returns the number of reads served if the time is up, and otherwise null. */
+  private serveAsFollower(batch: Batch, leaderMs: number, untilMs: number): number | null {
+    const { machine } = this.options
+    // Expiry follows the leader's clock, so that a key and its TTL look the same through every node.
+    const wallNowMs = Math.max(leaderMs, machine.logClockMs)
+    for (let i = 0; i < batch.reads.length; i++) {
+      const read = batch.reads[i]!
+      const result = this.waitsForRows(read, batch) ? null : this.run(read, wallNowMs)
+      if (result === null || result.kind === 'reply') {
+        if (result !== null) read.settle({ ok: true, replies: [result.reply], index: result.revision })
+        if (this.mustPause(read, untilMs)) return i + 1
+        continue
+      }
+      // Only the leader can commit an expiry, wait for a lock or run a long read. The later reads go there too, so that none overtakes this one.
+      this.confirmed.unshift({ ...batch, reads: batch.reads.slice(i) })
+      this.failAll()
+      if (result.kind === 'rejected' && result.error.code === 'CORRUPT')
+        this.replica.halt(result.error.message)
+      break
+    }
+    return null
+  }
+
+  /** Returns what `serveAsFollower` returns. */
+  private serveAsLeader(
+    reads: readonly Read[],
+    batch: Batch | null,
+    untilMs = Number.POSITIVE_INFINITY,
+  ): number | null {
+    const wallNowMs = this.replica.stampMs()
+    for (let i = 0; i < reads.length; i++) {
+      if (batch === null || !this.waitsForRows(reads[i]!, batch)) this.serve(reads[i]!, wallNowMs)
+      if (this.mustPause(reads[i]!, untilMs)) return i + 1
+    }
+    return null
+  }
+
+  private serve(read: Read, wallNowMs: number | null): void {
+    const late = latenessOf(read)
+    if (wallNowMs === null || late !== null) {
+      read.settle({ ok: false, error: late ?? this.replica.clockUnknown(), isDefinite: true })
+      return
+    }
+    const longMs = read.command.mayBeLarge === true ? this.long.timeOf(read) : undefined
+    if (longMs !== undefined) {
+      const isClockBehind = this.clockWanted.has(read) && this.options.machine.logClockMs < longMs
+      if (isClockBehind) this.awaitClock(read, Math.max(longMs, wallNowMs))
+      else this.long.start(read, longMs)
+      return
+    }
+    const result = this.run(read, wallNowMs)
+    if (result.kind === 'reply') {
+      read.settle({ ok: true, replies: [result.reply], index: result.revision })
+    } else if (result.kind === 'rejected') {
+      if (result.error.code === 'CORRUPT') this.replica.halt(result.error.message)
+      read.settle({ ok: false, error: result.error, isDefinite: true })
+    } else if (result.kind === 'outlasted') this.long.start(read, wallNowMs)
+    else this.awaitClock(read, wallNowMs)
+  }
+
+  /**
+   * A key has expired by the wall clock but not by the log clock. The expiry must be committed before it is reported, or a
+   * new leader with a slower clock could bring the key back.
+   */
+  private awaitClock(read: Read, wallNowMs: number): void {
+    this.awaitingClock.push(read)
+    this.clockEntryIndex ||= this.options.proposeClock(wallNowMs) ?? 0
+    if (this.clockEntryIndex === 0) this.failAll()
+  }
+
+  private serveAgain(read: Read, needsClock: boolean): void {
+    if (needsClock) this.clockWanted.add(read)
+    this.awaitingClock.push(read)
+    // Its run may have outlived its deadline.
+    this.replica.noteBusy()
+    this.options.touch()
+  }
+
+  private run(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
+    const { command, args, database } = read
+    const { machine, level } = this.options
+    if (command.mayBeLarge === true && level() >= featureLevels.effects)
+      return this.runSupervised(read, wallNowMs)
+    return machine.read(command, args, { wallNowMs, database })
+  }
+
+  /** Separate from `run`, where the closure would cost every read an allocation. */
+  private runSupervised(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
+    const { command, args, database } = read
+    const { machine } = this.options
+    if (this.longOnDisk.has(read)) return { kind: 'outlasted' }
+    const outcome = runShort(this.options, this.replica.group, supervisor =>
+      machine.read(command, args, { wallNowMs, database, supervisor }),
+    )
+    if (outcome instanceof Error) return { kind: 'rejected', error: outcome, revision: machine.revision }
+    return outcome ?? { kind: 'outlasted' }
+  }
+
+  /** Rejects all pending reads with NOT_LEADER, so that their callers try the leader. */
+  failAll(): void {
+    const batches = [...this.confirmed, ...this.requested]
+    for (const batch of batches) if (this.awaitsReplicas(batch)) this.explain(batch)
+    const reads = [
+      ...this.long.abort(),
+      ...this.awaitingClock,
+      ...this.loading.keys(),
+      ...batches.flatMap(batch => batch.reads),
+      ...this.queued,
+    ]
+    this.queued = []
+    this.requested = []
+    this.confirmed = []
+    this.awaitingClock = []
+    this.loading.clear()
+    // A clock entry may be lost with the leadership.
+    this.clockEntryIndex = 0
+    if (reads.length === 0) return
+    const error = this.replica.notLeader()
+    for (const read of reads) read.settle({ ok: false, error, isDefinite: true })
+  }
+
+  /** Fails the reads whose deadline has passed, and falls back if the others have waited too long. */
+  tick(nowMs: number): void {
+    const isInTime = (read: Read, isHeld: boolean) => {
+      const { group, isStalled } = this.replica
+      const { command, args, deadline } = read
+      const mustYield =
+        isHeld && isStalled && holdsLocks({ command: command.name, args }, this.options.level())
+      if (deadline > nowMs && !mustYield) return true
+      const error = mustYield
+        ? stalledError(group)
+        : new RoundhouseError('NO_LEADER', { shard: group, waitedMs: 0 })
+      read.settle({ ok: false, error, isDefinite: true })
+      return false
+    }
+    for (const batch of [...this.confirmed, ...this.requested]) {
+      if (this.awaitsReplicas(batch) && batch.reads.some(({ deadline }) => deadline <= nowMs))
+        this.explain(batch)
+      batch.reads = batch.reads.filter(read => isInTime(read, this.replica.rules.read === 'wait'))
+      batch.ticks++
+    }
+    this.requested = this.requested.filter(batch => batch.reads.length > 0)
+    this.confirmed = this.confirmed.filter(batch => batch.reads.length > 0)
+    this.awaitingClock = this.awaitingClock.filter(read => isInTime(read, true))
+    for (const read of this.loading.keys().filter(({ deadline }) => deadline <= nowMs)) {
+      this.stopLoading(read)
+      read.settle({ ok: false, error: slowDiskError(this.replica.group), isDefinite: true })
+    }
+    const isLate = this.replica.raft.isLeader
+      ? this.requested.some(({ number, ticks }) => number > this.lastRaftBatch && ticks >= leaderTicksMax)
+      : ((this.confirmed[0] ?? this.requested[0])?.ticks ?? 0) >= followerTicksMax
+    if (isLate) this.fallBack()
+  }
+}

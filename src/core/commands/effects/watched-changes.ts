@@ -1,0 +1,97 @@
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Flushes } from '../../keyspace/flushes.ts'
+import type { RowValue } from '../../keyspace/rows/long-row.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { systemRows } from '../../keyspace/rows/rows.ts'
+import { type ChangeRing, changeLimits } from '../../keyspace/watch/changes.ts'
+import { isGeoObjectRow, isKeyHeader } from './changes.ts'
+
+interface RowChange {
+  readonly row: string
+  readonly value: RowValue | null
+  readonly old: Bytes | undefined
+  readonly events: string
+}
+
+/** Holds the changed keys and geo objects of a write back until all of it is applied, so that no watch reads a part. */
+export class WatchedChanges {
+  private readonly base: RowStore
+  private readonly flushes: Flushes
+  /** Each ring has its own limit, so that too many changes for one do not cause a gap in the other. */
+  private readonly keys: HeldChanges | null
+  private readonly geoObjects: HeldChanges | null
+
+  constructor(base: RowStore, flushes: Flushes, changes: ChangeRing | null, movements: ChangeRing | null) {
+    this.base = base
+    this.flushes = flushes
+    this.keys = changes && new HeldChanges(changes)
+    this.geoObjects = movements && new HeldChanges(movements)
+  }
+
+  clear(): void {
+    this.keys?.clear()
+    this.geoObjects?.clear()
+  }
+
+  /** Must be called before the row changes. Of a key, a ring needs the old row only for a deletion, and only its start. */
+  add(row: string, value: RowValue | null, events: string): void {
+    const isGeoObject = isGeoObjectRow(row)
+    const held = isGeoObject
+      ? this.geoObjects
+      : isKeyHeader(row) || row === systemRows.flushed
+        ? this.keys
+        : null
+    if (held === null || held.isOverfull || (value === null && this.flushes.hides(this.base, row))) return
+    const old = isGeoObject || value === null ? this.base.get(row, !isGeoObject) : undefined
+    if (value === null && old === undefined) return
+    held.add({ row, value, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) })
+  }
+
+  record(revision: number, timeMs: number): void {
+    this.keys?.record(revision, timeMs)
+    this.geoObjects?.record(revision, timeMs)
+  }
+}
+
+class HeldChanges {
+  private readonly ring: ChangeRing
+  private changes: RowChange[] = []
+  private current: RowChange | null = null
+  /** Describes the current change to the ring. */
+  private readonly source = { of: () => this.current!.events, get: () => this.current!.old }
+
+  constructor(ring: ChangeRing) {
+    this.ring = ring
+  }
+
+  get isOverfull(): boolean {
+    return this.changes.length > changeLimits.entryChangesMax
+  }
+
+  add(change: RowChange): void {
+    this.changes.push(change)
+  }
+
+  clear(): void {
+    this.changes = []
+    this.current = null
+  }
+
+  record(revision: number, timeMs: number): void {
+    const { ring } = this
+    if (this.changes.length === 0) return
+    // As after any write with too many changes, watches learn that they have missed some.
+    if (this.isOverfull) ring.reset(revision)
+    else {
+      ring.startOperation(revision, timeMs, false, this.source)
+      for (const change of this.changes) {
+        this.current = change
+        ring.note(change.row, change.value, this.source)
+      }
+    }
+    this.clear()
+  }
+}
+
+/** Enough for the type and expiry of a key, and for all of a geo object. */
+const oldBytesMax = 64

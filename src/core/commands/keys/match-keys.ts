@@ -1,0 +1,68 @@
+import { assert } from '../../../base/lib/assert.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { limits, readLimits } from '../../keyspace/limits.ts'
+import { scanKeys } from '../../keyspace/scan.ts'
+import { type ListItem, type Plan, type Reply, read } from '../command.ts'
+import { readElementCursor, scanEnd, writeElementCursor } from '../shared/cursor.ts'
+import { Glob } from '../shared/glob.ts'
+import { checkPattern, pageLimits } from '../shared/paging.ts'
+import { ReplyBudget } from '../shared/replies.ts'
+
+/** The number of shards that are queried concurrently. */
+const shardsAtOnce = 8
+
+/**
+ * Reads all shards page by page, so that none is blocked for long. Nodes pass each other the cursor within a shard as a
+ * second argument.
+ */
+export const keys = read({
+  name: 'KEYS',
+  summary: 'Returns all keys that match a pattern; use SCAN if there are many',
+  usage: 'pattern',
+  rights: { kind: 'names', of: 'key' },
+  arity: { min: 1, max: 2 },
+  keys: 'shard-by-shard',
+  redis: { since: '1.0.0', group: 'generic', reply: 'array', arity: { min: 1, max: 1 } },
+  since: 3,
+  mayBeAtomic: false,
+  check([pattern, cursor]) {
+    checkPattern(pattern!)
+    if (cursor !== undefined) readElementCursor(cursor)
+  },
+  plan([pattern], shardCount) {
+    const budget = new ReplyBudget('ask for pages with SCAN', readLimits)
+    const found: ListItem[] = []
+    let nextShard = 0
+    const planFor = (open: readonly { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => ({
+      request: open,
+      next(replies): Plan | Reply {
+        const left: { shard: number; args: readonly Bytes[] }[] = []
+        for (const [i, reply] of replies.entries()) {
+          assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
+          for (const item of reply.items) budget.spend(item.key)
+          found.push(...reply.items)
+          if (toLatin1(reply.cursor) !== '0')
+            left.push({ shard: open[i]!.shard, args: [pattern!, reply.cursor] })
+        }
+        while (left.length < shardsAtOnce && nextShard < shardCount)
+          left.push({ shard: nextShard++, args: [pattern!, scanEnd] })
+        return left.length === 0 ? { kind: 'list', items: found } : planFor(left)
+      },
+    })
+    const first = Array.from({ length: Math.min(shardsAtOnce, shardCount) }, () => nextShard++)
+    return planFor(first.map(shard => ({ shard, args: [pattern!, scanEnd] })))
+  },
+  run(keyspace, [pattern, cursor = scanEnd]) {
+    const text = toLatin1(pattern!)
+    const glob = text === '*' ? null : new Glob(text)
+    const page = scanKeys(
+      keyspace.keys,
+      readElementCursor(cursor),
+      glob?.prefix ?? '',
+      pageLimits({ glob, count: limits.rowsVisitedMax }),
+      name => glob === null || glob.matches(name),
+    )
+    const items = page.items.map(key => ({ key }))
+    return { kind: 'list', items, cursor: page.after === null ? scanEnd : writeElementCursor(page.after) }
+  },
+})

@@ -1,0 +1,93 @@
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { rowInDatabase } from '../../keyspace/rows/database-rows.ts'
+import type { ChangeKind, EventSource } from '../../keyspace/watch/changes.ts'
+import type { Command } from '../command.ts'
+import { eventsOf } from '../redis/events.ts'
+import { sweep } from '../server/sweep.ts'
+
+/** Arrays that grew beyond this length are released before the next entry. */
+const retainedMax = 64
+
+/**
+ * Collects the Redis notification events of the current entry per key, for the change ring. Several operations of an
+ * entry may add events to the same key. The data is stored in columns to avoid allocations on the apply path.
+ */
+export class KeyEvents implements EventSource {
+  /** Header row keys, in the order in which they were written or deleted. */
+  private rows: string[] = []
+  private kinds: ChangeKind[] = []
+  /** Until its operation is applied, a change has the events that the command chose, or undefined. */
+  private events: (string | undefined)[] = []
+  private count = 0
+  /** Index of the current operation's first change. */
+  private operationStart = 0
+  private byRow: Map<string, string> | null = null
+
+  start(): void {
+    if (this.count > retainedMax) {
+      this.rows = []
+      this.kinds = []
+      this.events = []
+    }
+    this.count = this.operationStart = 0
+    this.byRow = null
+  }
+
+  note(row: string, kind: ChangeKind, events?: string): void {
+    this.events[this.count] = events
+    this.rows[this.count] = row
+    this.kinds[this.count++] = kind
+  }
+
+  /** Assigns events to the changes of the current operation, which succeeded. */
+  applied(command: Command, args: readonly Bytes[]): void {
+    const { rows, kinds, events, count } = this
+    let retained = this.operationStart
+    for (let i = retained; i < count; i++) {
+      const row = rows[i]!
+      const isOver = kinds[i] === 'expire' || command === sweep
+      const isRepeated = i + 1 < count && row === rows[i + 1]
+      // A sweep reports expired fields as `set`. If they were the last ones, the key's deletion comes just before.
+      if (command === sweep && (kinds[i] === 'set' || (isRepeated && kinds[i + 1] === 'set'))) {
+        rows[retained] = row
+        events[retained++] = kinds[i] === 'set' ? 'hexpired' : 'hexpired del'
+        if (kinds[i] !== 'set') i++
+        continue
+      }
+      // The operation wrote the same key again, so only the last change counts.
+      if (!isOver && isRepeated) continue
+      rows[retained] = row
+      events[retained++] = isOver
+        ? 'expired'
+        : (events[i] ?? eventsOf(command.events ?? '', args, rowInDatabase(row), kinds[i] === 'delete'))
+    }
+    this.count = this.operationStart = retained
+  }
+
+  /** The number of changes before the current operation. */
+  get position(): number {
+    return this.operationStart
+  }
+
+  /** Discards the changes of the current operation, which was rejected. A script's began at an earlier `position`. */
+  discard(position = this.operationStart): void {
+    this.count = this.operationStart = position
+  }
+
+  of(row: string): string {
+    if (this.count === 1) return this.rows[0] === row ? this.events[0]! : ''
+    this.byRow ??= this.gathered()
+    return this.byRow.get(row) ?? ''
+  }
+
+  private gathered(): Map<string, string> {
+    const byRow = new Map<string, string>()
+    for (let i = 0; i < this.count; i++) {
+      const row = this.rows[i]!
+      const [before = '', added] = [byRow.get(row), this.events[i]!]
+      // Inspecting the joined text would copy it each time, and a script may change one key 100,000 times.
+      byRow.set(row, before === '' || added === '' ? before + added : `${before} ${added}`)
+    }
+    return byRow
+  }
+}

@@ -1,0 +1,601 @@
+import { isError, type RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { assert, BrokenInvariant } from '../../../base/lib/assert.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
+import { indexIn } from '../../../base/lib/short-list.ts'
+import { DatabaseSizes } from '../../keyspace/eviction/size.ts'
+import type { MovementRing } from '../../keyspace/geo/movements.ts'
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { findOpenImage } from '../../keyspace/open-image.ts'
+import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
+import { type AwaitedLoad, allRows, type Image } from '../../keyspace/rows/image.ts'
+import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
+import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import { Overlay } from '../../keyspace/rows/overlay.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import {
+  prefixes,
+  readCount,
+  readNumber,
+  systemRows,
+  writeCount,
+  writeNumber,
+} from '../../keyspace/rows/rows.ts'
+import type { SessionCheck, SessionUsage, SessionUse } from '../../keyspace/sessions.ts'
+import { PartitionLoads } from '../../keyspace/streams/partition-loads.ts'
+import { lockOf, logStart, partitionLog } from '../../keyspace/streams/partitions.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import type { Locks } from '../../keyspace/transactions/locks.ts'
+import type { ChangeRing } from '../../keyspace/watch/changes.ts'
+import type { Command, CommandTable, Reply } from '../command.ts'
+import { EffectsApplier } from '../effects/applier.ts'
+import { WatchedChanges } from '../effects/watched-changes.ts'
+import type { Supervisor } from '../scripts/supervision.ts'
+import { clock } from '../server/clock.ts'
+import { sweep } from '../server/sweep.ts'
+import { verify } from '../server/verify.ts'
+import { decodeResult, encodeResult, isPlainSuccess } from '../shared/entry-result.ts'
+import { integerBytes } from '../shared/integer.ts'
+import { isLargeRequest, runAhead } from '../transactions/large-requests.ts'
+import { Participant } from '../transactions/participant.ts'
+import { countAhead } from './count-ahead.ts'
+import { decodeEntry, type Envelope, isEffectsEntry, isImageEntry } from './envelope.ts'
+import { countImage, decodeImageEntry, hasLoaded, isVacant } from './image-entry.ts'
+import { Withdrawal } from './inner-calls.ts'
+import { KeyEvents } from './key-events.ts'
+import { type Applied, bytesOfReply, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
+import { readSplit, type Split, splitLimits, writeSplit } from './split-batch.ts'
+
+export type { Applied }
+
+export type ReadResult =
+  | { readonly kind: 'reply'; readonly reply: Reply; readonly revision: number }
+  | { readonly kind: 'rejected'; readonly error: RoundhouseError; readonly revision: number }
+  /** The result depends on an expiry between the log clock and the wall clock. Commit a clock entry and read again. */
+  | { readonly kind: 'clock-wanted' }
+
+export interface ReadOptions {
+  readonly wallNowMs: number | null
+  readonly nowMs?: number
+  readonly database?: number | undefined
+  /** Whatever it throws ends the read. */
+  readonly supervisor?: Supervisor
+}
+
+/** Namespaces of the rows that determine when a sweep has work. */
+const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence, prefixes.prepared].map(
+  prefix => prefix.charCodeAt(0),
+)
+
+const partitionCode = prefixes.partition.charCodeAt(0)
+
+const noOperation = [null] as const
+
+/**
+ * The replicated state machine of one shard (Raft §2). It is deterministic: its only clock is the entries' timestamps,
+ * it has no outside randomness, and its only state is its rows.
+ *
+ * Invariants: an envelope is applied atomically and has a revision of its own, and the log clock never decreases. An
+ * envelope that this release does not understand throws and changes nothing. The replica must then stop, because skipping
+ * it would make the replica diverge. It must not checkpoint either, because its rows may hold the first part of a batch.
+ */
+export class StateMachine {
+  readonly sizes: DatabaseSizes
+  private readonly base: RowStore
+  private readonly rows: Overlay
+  /** Records key changes for watches, if not null. */
+  private readonly changes: ChangeRing | null
+  private readonly events = new KeyEvents()
+  private readonly operations: OperationRunner
+  private readonly effects: EffectsApplier
+  /** The rest of an entry that is applied in increments, and its changes so far. */
+  private paused: Pausable<readonly Applied[]> | null = null
+  /** The next entry waits for `countAhead`. */
+  private counting: Pausable<void> | null = null
+  private split: Split | null = null
+  /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
+  awaitedLoad: AwaitedLoad | null = null
+  private readonly watched: WatchedChanges
+  /** Records geo object changes for watches, if not null. */
+  private readonly movements: MovementRing | null
+  private readonly keyspace: Keyspace
+  private readonly table: CommandTable
+  private readonly participant: Participant
+  /** Raft index of the last entry applied. */
+  private lastIndex = 0
+  /** How far revisions are ahead of Raft indexes, because of batches and restores (keyspace/keys.ts). */
+  private raised = 0
+  private markedIndex = 0
+  private clockMs = 0
+  private isClockUnwritten = false
+  /**
+   * A database that is known to be marked as used in the rows, or 0. It stays valid when a snapshot replaces them, because
+   * a snapshot is a later state and no mark is ever removed.
+   */
+  private usedDatabase = 0
+  /** Cache for `nextExpiry`. Undefined after a write to one of `expiryCodes`. */
+  private knownExpiry: number | null | undefined
+  /** An upper bound on the sweeping that the writes applied so far can cause, in rows (shard/upkeep/sweep-debt.ts). */
+  rowsWritten = 0
+  private readonly beforeCommit = (row: string, value: RowValue | null) => this.noteWrite(row, value)
+
+  constructor(
+    rows: RowStore,
+    table: CommandTable,
+    changes: ChangeRing | null = null,
+    movements: MovementRing | null = null,
+  ) {
+    this.base = rows
+    this.sizes = new DatabaseSizes(rows)
+    this.rows = new Overlay(rows)
+    this.changes = changes
+    this.movements = movements
+    this.keyspace = new Keyspace(this.rows)
+    this.table = table
+    this.participant = new Participant(this.keyspace, this.rows, table, this.events)
+    this.operations = new OperationRunner(this.rows, table, this.events, this.participant)
+    this.watched = new WatchedChanges(rows, this.keyspace.flushes, changes, movements)
+    this.effects = new EffectsApplier({
+      base: rows,
+      rows: this.rows,
+      keyspace: this.keyspace,
+      watched: this.watched,
+      startWrite: (revision, timestampMs, term) => this.startEffects(revision, timestampMs, term),
+      noteRow: (row, value) => this.noteRow(row, value),
+    })
+    if (changes !== null)
+      this.keyspace.keys.onKey = (row, kind, events) => this.events.note(row, kind, events)
+    this.reload()
+  }
+
+  /** Discards cached state after a snapshot has replaced the rows. */
+  reload(): void {
+    this.paused = null
+    this.counting = null
+    this.awaitedLoad = null
+    this.watched.clear()
+    this.rows.discard()
+    this.rows.forgetGaps()
+    this.keyspace.sessions.store.clear()
+    const bytes = this.rows.get(systemRows.clock)
+    this.clockMs = bytes === undefined ? 0 : readNumber(bytes, 0)
+    this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
+    this.raised = readCount(this.rows, systemRows.raised)
+    this.split = readSplit(this.base)
+    this.knownExpiry = undefined
+    this.keyspace.flushes.reload()
+    this.keyspace.geoObjects.reload()
+    this.keyspace.partitions.changed.noteAll()
+    this.effects.reload()
+    this.sizes.reload()
+    this.participant.reload(this.revision)
+    this.changes?.reset(this.revision)
+    this.movements?.reset(this.revision)
+  }
+
+  /** The revision of the last applied write. It increases with each write and is never below the Raft index. */
+  get revision(): number {
+    return this.lastIndex + this.raised
+  }
+
+  get locks(): Locks {
+    return this.participant.locks
+  }
+
+  /** Raft index of the last VERIFY entry applied by this instance, or 0. */
+  get marked(): number {
+    return this.markedIndex
+  }
+
+  /** The highest timestamp applied, in ms since 1970, or 0. New entries are stamped with at least this. */
+  get logClockMs(): number {
+    return this.clockMs
+  }
+
+  /** See `Overlay.endOfGap`. */
+  endOfGap(from: string): string {
+    return this.rows.endOfGap(from)
+  }
+
+  /**
+   * Applies one entry, whose index must be above all earlier ones, and returns the result of its last write. Empty bytes
+   * are Raft's no-op. Throws UNSUPPORTED_ENTRY or CORRUPT.
+   */
+  apply(index: number, bytes: Bytes, term = 0): Applied {
+    let results = this.applyEntry(index, bytes, term)
+    while (this.isPartial || this.isSplit) results = this.applyEntry(index, bytes, term)
+    this.flush()
+    return results.at(-1)!
+  }
+
+  /**
+   * Like `apply`, but returns the result of each write, and defers the clock row to `writeClock` and the rows of sessions to
+   * `flush`. The rows must not be checkpointed until then. If `isPartial` is true afterward, it must be called again with
+   * the same entry. So it must if `isSplit` is true, and each call then returns the results of the writes that it has applied.
+   * With `isPrivate`, no earlier release will read the rows, so that batches of any feature level can be split.
+   */
+  applyEntry(index: number, bytes: Bytes, term: number, isPrivate = false): readonly Applied[] {
+    // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
+    if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
+    if (this.paused !== null) return this.resume(this.paused)
+    // The batch was committed, so only a forced recovery can have put another entry in its place.
+    if (this.split !== null && (this.split.index !== index || this.split.term !== term)) this.endSplit()
+    if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
+    if (isImageEntry(bytes)) return this.resume(this.applyImage(index, bytes, term))
+    const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
+    if (this.split === null) this.counting ??= countAhead(this.base, this.table, envelopes)
+    if (this.counting?.next().done === false) return []
+    this.counting = null
+    const only = envelopes.length === 1 ? envelopes[0] : null
+    this.effects.interrupt(only)
+    // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
+    if (only != null && this.isIncremental(only))
+      return this.resume(this.applyIncrementally(index, term, only))
+    const maySplit = only === null && (isPrivate || (envelopes[0]?.level ?? 1) >= featureLevels.boundedWrites)
+    // A roll-forward ends with an entry of its own, which may have the index and term of a batch that it has left out.
+    if (this.split !== null && envelopes.length <= this.split.writes) this.endSplit()
+    const rest = this.split === null ? envelopes : envelopes.slice(this.split.writes)
+    return this.applyWrites(index, term, rest, maySplit)
+  }
+
+  private applyWrites(
+    index: number,
+    term: number,
+    envelopes: readonly (Envelope | null)[],
+    maySplit: boolean,
+  ): Applied[] {
+    const results = new Array<Applied>(envelopes.length)
+    this.rows.readBytes = 0
+    let bytesMax = maySplit ? this.usedBytes + splitLimits.incrementBytesMax : 0
+    for (let i = 0; i < envelopes.length; i++) {
+      const result = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
+      results[i] = result
+      if (!maySplit || i + 1 === envelopes.length) continue
+      if (result.kind === 'replies') for (const reply of result.replies) bytesMax -= bytesOfReply(reply)
+      if (this.usedBytes < bytesMax) continue
+      this.split = { index, term, writes: (this.split?.writes ?? 0) + i + 1 }
+      writeSplit(this.base, this.split)
+      // This gives the shard the revision of the last write, and the remaining writes those that they would have had.
+      this.endEntry(index - 1, i + 1)
+      return results.slice(0, i + 1)
+    }
+    if (this.split !== null) this.endSplit()
+    this.endEntry(index, envelopes.length - 1)
+    return results
+  }
+
+  private get usedBytes(): number {
+    return (this.base.memtableBytes ?? 0) + this.rows.readBytes
+  }
+
+  /** The rows have only the first writes of the next entry (split-batch.ts). */
+  get isSplit(): boolean {
+    return this.split !== null
+  }
+
+  private endSplit(): void {
+    this.split = null
+    this.base.delete(systemRows.split)
+  }
+
+  private endEntry(index: number, furtherRevisions: number): void {
+    if (furtherRevisions > 0) {
+      // The next entry must start above the revisions of this one, also after a restart and in a snapshot.
+      this.raised += furtherRevisions
+      writeCount(this.base, systemRows.raised, this.raised)
+    }
+    this.lastIndex = index
+    this.isClockUnwritten = true
+  }
+
+  /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
+  get isPartial(): boolean {
+    return this.paused !== null || this.counting !== null
+  }
+
+  private resume(work: Pausable<readonly Applied[]>): readonly Applied[] {
+    this.paused = work
+    const next = work.next()
+    if (next.done !== true) return []
+    this.paused = null
+    return next.value
+  }
+
+  private *applyEffects(index: number, data: Bytes, term: number): Pausable<readonly Applied[]> {
+    const revisionMin = index + this.raised
+    const { results, revision } = yield* this.effects.apply({ index, term, data }, revisionMin)
+    this.endEntry(index, revision - revisionMin)
+    return results
+  }
+
+  /** Whether an entry for the image would load it, if it were applied at this time. */
+  accepts(image: Image, timestampMs: number): boolean {
+    return (
+      // The timestamps in a partition never decrease, and the log clock stamps the next record.
+      image.lastRecordMs <= Math.max(this.clockMs, timestampMs) &&
+      !image.streams.some(stream => this.keyspace.partitions.isGone(stream)) &&
+      // A second entry for a restore must not bring back keys that were deleted after the first.
+      !hasLoaded(this.base, image) &&
+      (image.kind !== 'keys' ||
+        findOpenImage(this.base, Math.max(this.clockMs, timestampMs))?.revision === image.revision) &&
+      isVacant(this.base)
+    )
+  }
+
+  /** The rows stay those of the previous entry until the load replaces them all, so a failed load can be repeated. */
+  private *applyImage(index: number, bytes: Bytes, term: number): Pausable<readonly Applied[]> {
+    const { timestampMs, image } = decodeImageEntry(bytes)
+    this.effects.interrupt(null)
+    if (image.kind === 'partitions') return yield* this.addPartitions(index, term, timestampMs, image)
+    // Replicas write their sessions at different times, but must all decide on the same rows.
+    this.flush()
+    if (!this.accepts(image, timestampMs)) {
+      this.applyWrite(index, index + this.raised, term, null)
+      this.endEntry(index, 0)
+      return []
+    }
+    // New collections and partitions are named after their revision, which must differ from all in the image.
+    const revision = Math.max(index + this.raised, image.revision + 1)
+    const rows = new MemoryRows()
+    for (const [key, value] of this.base.range(...allRows)) rows.put(key, value)
+    countImage(rows, image, Math.max(this.clockMs, timestampMs))
+    writeCount(rows, systemRows.raised, revision - index)
+    rows.put(systemRows.clock, clockRow(Math.max(this.clockMs, timestampMs), index))
+    this.awaitedLoad = { image, revision, rows }
+    yield
+    assert(this.awaitedLoad === null, 'an image entry continues before its load')
+    this.reload()
+    return []
+  }
+
+  /** Nothing refers to the new logs until the rows are written, so a failed load can be repeated. */
+  private *addPartitions(
+    index: number,
+    term: number,
+    timestampMs: number,
+    image: Image,
+  ): Pausable<readonly Applied[]> {
+    const revision = index + this.raised
+    const loads = new PartitionLoads(this.keyspace.keys)
+    // A prepared append has promised the partition's first offset.
+    const added = loads.awaited(image).filter(each => !this.locks.keys.has(lockOf(each)))
+    const logs = added
+      .filter(each => logStart(each) < each.end)
+      .map(each => ({
+        from: partitionLog(each, each.birth),
+        to: partitionLog(each, revision),
+        start: logStart(each),
+        end: each.end,
+      }))
+    this.awaitedLoad = { image, logs }
+    yield
+    assert(this.awaitedLoad === null, 'an image entry continues before its load')
+    const level = featureLevels.imageKinds
+    const nowMs = this.startWrite(revision, term, { timestampMs, session: null, operations: [], level })
+    for (const partition of added) loads.complete(partition)
+    this.commitWrite(revision, nowMs, false)
+    this.endEntry(index, 0)
+    return []
+  }
+
+  /** Whether the write is applied in increments, provided that it has an entry of its own. */
+  isIncremental({ operations, database = 0 }: Envelope): boolean {
+    return operations.length === 1 && database === 0 && isLargeRequest(operations[0]!, this.locks)
+  }
+
+  /** Does the same as `applyWrite`. */
+  private *applyIncrementally(index: number, term: number, envelope: Envelope): Pausable<readonly Applied[]> {
+    const { session, level = 1 } = envelope
+    const { command: name, args } = envelope.operations[0]!
+    const revision = index + this.raised
+    const nowMs = this.startWrite(revision, term, envelope)
+    const command = this.operations.commandOf(name)
+    const isNew = session === null || this.keyspace.sessions.check(session, nowMs, level).kind === 'new'
+    const standIn = isNew ? yield* runAhead(command, args, this.participant) : command
+    const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
+    // Running the piece may have used up an increment.
+    yield
+    yield* this.rows.commitIncrementally((row, value) => {
+      this.noteRow(row, value)
+      this.watched.add(row, value, this.events.of(row))
+    }, transactionLimits.incrementItemsMax)
+    this.watched.record(revision, nowMs)
+    this.clockMs = nowMs
+    this.endEntry(index, 0)
+    return [applied]
+  }
+
+  private startEffects(revision: number, timestampMs: number, term: number): void {
+    this.clockMs = Math.max(this.clockMs, timestampMs)
+    this.keyspace.startEntry(revision, this.clockMs, term, featureLevels.effects)
+    this.participant.start('entry')
+  }
+
+  /** What the session of a write would say to it at this time. It changes nothing. */
+  checkSession(session: SessionUse, nowMs: number): SessionCheck {
+    return this.keyspace.sessions.check(session, nowMs, featureLevels.effects)
+  }
+
+  /** Returns the time of the write. */
+  private startWrite(revision: number, term: number, envelope: Envelope | null): number {
+    const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
+    this.keyspace.startEntry(revision, nowMs, term, envelope?.level)
+    this.events.start()
+    this.participant.start(isSweepEnvelope(envelope) ? 'sweep' : 'entry')
+    return nowMs
+  }
+
+  private applyWrite(index: number, revision: number, term: number, envelope: Envelope | null): Applied {
+    const nowMs = this.startWrite(revision, term, envelope)
+    const isSweep = isSweepEnvelope(envelope)
+    const applied: Applied =
+      envelope === null
+        ? { kind: 'replies', replies: [], revision, isDuplicate: false }
+        : this.applyEnvelope(revision, envelope, this.commandsOf(index, envelope), nowMs)
+    this.commitWrite(revision, nowMs, isSweep)
+    return applied
+  }
+
+  private commitWrite(revision: number, nowMs: number, isSweep: boolean): void {
+    this.changes?.startOperation(revision, nowMs, isSweep, this.events)
+    this.movements?.startOperation(revision, nowMs, isSweep)
+    const { rowsWritten } = this
+    this.rows.commit(this.beforeCommit)
+    // Otherwise sweeps would cause further sweeps.
+    if (isSweep) this.rowsWritten = rowsWritten
+    this.clockMs = nowMs
+  }
+
+  writeClock(): void {
+    if (!this.isClockUnwritten) return
+    this.isClockUnwritten = false
+    // No command reads or writes this row, so it can bypass the overlay.
+    this.base.put(systemRows.clock, clockRow(this.clockMs, this.lastIndex))
+  }
+
+  /** Writes all state that is only in memory to the rows. */
+  flush(): void {
+    this.writeClock()
+    this.keyspace.sessions.store.flush()
+  }
+
+  /** The memory that `flush` moves to the rows. */
+  get unwrittenBytes(): number {
+    return this.keyspace.sessions.store.unwrittenBytes
+  }
+
+  private commandsOf(index: number, { operations }: Envelope): Command[] {
+    const commands = new Array<Command>(operations.length)
+    for (let i = 0; i < commands.length; i++) commands[i] = this.operations.commandOf(operations[i]!.command)
+    if (indexIn(commands, verify) !== -1) this.markedIndex = index
+    return commands
+  }
+
+  private applyEnvelope(revision: number, envelope: Envelope, commands: Command[], nowMs: number): Applied {
+    const { operations, session, isIndependent = false, level = 1, database = 0 } = envelope
+    const keyspace = this.keyspace.inDatabase(database)
+    if (session === null) return this.operations.run(keyspace, revision, commands, operations, isIndependent)
+    const check = this.keyspace.sessions.check(session, nowMs, level)
+    switch (check.kind) {
+      case 'rejected':
+        return { kind: 'rejected', error: check.error, operation: 0, revision, isDuplicate: false }
+      case 'repeated':
+        return { ...decodeResult(check.result), isDuplicate: true }
+      case 'new': {
+        const applied = this.operations.run(keyspace, revision, commands, operations, isIndependent)
+        if (!isFinal(applied)) return applied
+        const response = isPlainSuccess(applied)
+          ? revision
+          : encodeResult(applied, storedBytesMax(operations, this.table, level))
+        this.keyspace.sessions.keep(session, nowMs, level, response)
+        return applied
+      }
+    }
+  }
+
+  private noteWrite(row: string, value: RowValue | null): void {
+    this.noteRow(row, value)
+    if (value === null && this.keyspace.flushes.hides(this.base, row)) return
+    this.changes?.note(row, value, this.base)
+    this.movements?.note(row, value, this.base)
+  }
+
+  private noteRow(row: string, given: RowValue | null): void {
+    const value = given && bytesOf(given, true)
+    const namespace = namespaceOfRow(row)
+    const database = databaseOfRow(row)
+    // No command writes this row, so it can bypass the overlay.
+    if (database !== 0 && database !== this.usedDatabase) {
+      markDatabaseUsed(this.base, database)
+      this.usedDatabase = database
+    }
+    this.sizes.note(row, given)
+    // A large row counts as several, because a sweep also stops at `sweepBytesMax`.
+    if (value !== null) this.rowsWritten += 1 + (value.length >> 12)
+    if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
+    if (namespace === partitionCode) this.keyspace.partitions.changed.note(row)
+    if (row === systemRows.raised) this.raised = readNumber(value!, 0)
+    if (row === systemRows.openImage) this.knownExpiry = undefined
+    if (row === systemRows.flushed) {
+      this.keyspace.flushes.reload()
+      this.knownExpiry = undefined
+    }
+    this.participant.noteWrite(row, value)
+  }
+
+  /**
+   * Runs a read against the current state. `wallNowMs` is the leader's wall clock for a linearizable read (after
+   * ReadIndex is confirmed and applied), or null for a stale one. Data that has expired by `nowMs` is hidden even if
+   * the log clock is behind. Only a stale read has a `nowMs`, and it ignores locks.
+   */
+  read(
+    command: Command,
+    args: readonly Bytes[],
+    { wallNowMs, nowMs, database = 0, supervisor }: ReadOptions,
+  ): ReadResult {
+    assert(command.access === 'read', () => `${command.name} run as a read`)
+    assert(!this.isPartial, 'a read of a partly applied entry')
+    this.keyspace.startRead(this.revision, Math.max(this.clockMs, nowMs ?? 0), wallNowMs)
+    this.participant.start(wallNowMs === null || nowMs !== undefined ? 'stale read' : 'read')
+    const keyspace = this.keyspace.inDatabase(database)
+    if (supervisor !== undefined) this.operations.inner.supervise(keyspace, supervisor)
+    const result = this.runRead(keyspace, command, args)
+    return keyspace.clockWanted ? { kind: 'clock-wanted' } : result
+  }
+
+  private runRead(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
+    try {
+      const reply = command.run(keyspace, args, this.operations.inner)
+      this.participant.checkUnlocked()
+      return { kind: 'reply', reply, revision: this.revision }
+    } catch (error) {
+      if (error instanceof Withdrawal) return { kind: 'reply', reply: error.reply, revision: this.revision }
+      if (!isError(error)) throw error
+      return { kind: 'rejected', error: this.participant.met ?? error, revision: this.revision }
+    } finally {
+      this.operations.inner.budget = this.rows.meter = null
+    }
+  }
+
+  sessionUsage(level: number): SessionUsage {
+    return this.keyspace.sessions.usage(level)
+  }
+
+  /** Returns the log time at which a sweep next has work (0 for now), or null if nothing will expire. */
+  nextExpiry(): number | null {
+    if (this.knownExpiry !== undefined) return this.knownExpiry
+    const dueMs = this.keyspace.nextDueMs()
+    // The result may depend on buffered writes that will be discarded.
+    if (!this.isPartial) this.knownExpiry = dueMs
+    return dueMs
+  }
+}
+
+function clockRow(clockMs: number, index: number): Bytes {
+  const row = new Uint8Array(16)
+  writeNumber(row, 0, clockMs)
+  writeNumber(row, 8, index)
+  return row
+}
+
+const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.command === sweep.name
+
+/** The entry to propose when `nextExpiry()` has passed. */
+export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax, level = 1): Envelope {
+  const flags = [featureLevels.sweepsSkipLocked, featureLevels.damagedKeys].filter(since => level >= since)
+  const args = [rows, ...flags.map(() => 1)].map(each => integerBytes(each))
+  return { timestampMs, session: null, operations: [{ command: sweep.name, args }] }
+}
+
+/** The entry to propose when a read returns `clock-wanted`. */
+export function clockEnvelope(timestampMs: number): Envelope {
+  return { timestampMs, session: null, operations: [{ command: clock.name, args: [] }] }
+}
+
+/** The entry that makes replicas compute a digest of their rows for comparison. */
+export function verifyEnvelope(timestampMs: number, level = 1): Envelope {
+  const operations = [{ command: verify.name, args: [] }]
+  return { timestampMs, session: null, operations, level: level >= featureLevels.passingEntries ? level : 1 }
+}

@@ -1,0 +1,107 @@
+/**
+ * The arguments of SCRIPT.RUN, into which a node translates EVAL and EVALSHA.
+ *
+ * ```
+ *  a key that selects the shard | header | the body or its SHA-1 | KEYS… | ARGV…
+ *
+ *  header  flags 1 byte (see `flags`) · varint shards · varint number of KEYS · varint caller
+ *          [varint count · each grant: action 1 byte, verdict 1 byte, sized name]
+ * ```
+ */
+import { ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
+import { ByteWriter } from '../../../base/lib/byte-writer.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { ScriptInput } from './engine.ts'
+import { type Grants, scriptActions, verdicts } from './grants.ts'
+
+export interface ScriptRequest extends ScriptInput {
+  readonly routingKey: Bytes
+  readonly script: Bytes
+  /** `script` is the body, or a SHA-1. If the shard lacks it, the node looks for it unless it has already done so. */
+  readonly form: 'body' | 'sha' | 'unknown-sha'
+  /** Any write command fails. */
+  readonly isReadOnly: boolean
+  /** An error of the script rejects the whole entry, as ATOMIC requires. */
+  readonly isAllOrNothing: boolean
+  /** The request has not been sent before, and is not sent again once it is answered. It needs feature level 5. */
+  readonly isOnlyCopy?: boolean
+  /** The cluster is at feature level 10 (cursors.ts). A read cannot tell that by itself. */
+  readonly hasShortCursors?: boolean
+  readonly shardCount: number
+  /** A random number that identifies the call at its node (outcome.ts). */
+  readonly caller: number
+  /** Null if the caller may do everything. */
+  readonly grants: Grants | null
+}
+
+const flags = {
+  body: 1,
+  unknownSha: 2,
+  readOnly: 4,
+  allOrNothing: 8,
+  grants: 16,
+  completeGrants: 32,
+  onlyCopy: 64,
+  shortCursors: 128,
+} as const
+
+export function requestArgs(request: ScriptRequest): Bytes[] {
+  const { form, grants, keys } = request
+  const header = new ByteWriter()
+  header.byte(
+    (form === 'body' ? flags.body : form === 'unknown-sha' ? flags.unknownSha : 0) |
+      (request.isReadOnly ? flags.readOnly : 0) |
+      (request.isAllOrNothing ? flags.allOrNothing : 0) |
+      (request.isOnlyCopy === true ? flags.onlyCopy : 0) |
+      (request.hasShortCursors === true ? flags.shortCursors : 0) |
+      (grants === null ? 0 : flags.grants | (grants.isComplete ? flags.completeGrants : 0)),
+  )
+  header.varint(request.shardCount)
+  header.varint(keys.length)
+  header.varint(request.caller)
+  if (grants !== null) header.varint(grants.list.length)
+  for (const { action, verdict, name } of grants?.list ?? []) {
+    header.byte(scriptActions.indexOf(action))
+    header.byte(verdicts.indexOf(verdict))
+    header.sizedLatin1(name)
+  }
+  return [request.routingKey, header.finish(), request.script, ...keys, ...request.args]
+}
+
+export const isOnlyCopy = (args: readonly Bytes[]): boolean => (args[1]![0]! & flags.onlyCopy) !== 0
+
+/** Returns the arguments for sending a request again while its first copy may still arrive. */
+export function asFurtherCopy(args: readonly Bytes[]): readonly Bytes[] {
+  if (!isOnlyCopy(args)) return args
+  const header = Uint8Array.from(args[1]!)
+  header[0]! &= ~flags.onlyCopy
+  return args.with(1, header)
+}
+
+/** Throws Malformed. */
+export function readRequest(args: readonly Bytes[]): ScriptRequest {
+  const header = new ByteReader(args[1]!)
+  const bits = header.byte()
+  const has = (flag: number) => (bits & flag) !== 0
+  const [shardCount, keyCount, caller] = [header.varint(), header.varint(), header.varint()]
+  if (shardCount === 0 || 3 + keyCount > args.length) throw new Malformed('header of a script')
+  const list = Array.from({ length: has(flags.grants) ? header.count() : 0 }, () => {
+    const [action, verdict] = [scriptActions[header.byte()], verdicts[header.byte()]]
+    if (action === undefined || verdict === undefined) throw new Malformed('grant of a script')
+    return { action, verdict, name: toLatin1(header.sized()) }
+  })
+  header.end()
+  return {
+    routingKey: args[0]!,
+    script: args[2]!,
+    keys: args.slice(3, 3 + keyCount),
+    args: args.slice(3 + keyCount),
+    form: has(flags.body) ? 'body' : has(flags.unknownSha) ? 'unknown-sha' : 'sha',
+    isReadOnly: has(flags.readOnly),
+    isAllOrNothing: has(flags.allOrNothing),
+    hasShortCursors: has(flags.shortCursors),
+    shardCount,
+    caller,
+    grants: has(flags.grants) ? { list, isComplete: has(flags.completeGrants) } : null,
+  }
+}

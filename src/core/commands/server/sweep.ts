@@ -1,0 +1,23 @@
+import { assert } from '../../../base/lib/assert.ts'
+import { write } from '../command.ts'
+import { parseSafeInteger } from '../shared/integer.ts'
+
+/**
+ * Removes expired rows and the elements of deleted collections. The row limit is in the entry, so that replicas of
+ * different releases remove the same rows. From feature level 5, a second argument makes it pass over locked keys.
+ */
+export const sweep = write({
+  name: 'SWEEP',
+  summary: 'Removes expired rows',
+  usage: 'rows [skip-locked] [spare-shared]',
+  keys: 'none',
+  isInternal: true,
+  run(keyspace, [rows, skipLocked, spareShared]) {
+    const rowsMax = parseSafeInteger(rows!)
+    assert(rowsMax !== undefined && rowsMax > 0, 'SWEEP without a number of rows')
+    return {
+      kind: 'count',
+      count: keyspace.sweep(rowsMax, skipLocked !== undefined, spareShared !== undefined),
+    }
+  },
+})

@@ -1,0 +1,41 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Keys } from '../../keyspace/keys.ts'
+import type { Choice } from '../../keyspace/types/choice.ts'
+import { rejectOptions, rejectSyntax } from './errors.ts'
+import { int64Min, parseAmount } from './integer.ts'
+import { checkReplyElements } from './replies.ts'
+
+/** More choices than this cannot fit in a reply. */
+const choicesMax = 2 ** 20 + 1
+const pairsMax = (2n ** 63n - 1n) / 2n
+
+/** Checks `[count [word]]`. Throws NOT_INTEGER, SYNTAX. */
+export function checkChoice([count, option]: readonly Bytes[], word: string): void {
+  if (count !== undefined) readChoice(count)
+  if (option === undefined) return
+  if (toLatin1(option).toUpperCase() !== word) rejectSyntax(`expected ${word}`)
+  // Each choice takes two elements of the reply.
+  const amount = parseAmount(count!)
+  if (amount > pairsMax || amount < -pairsMax) rejectOptions('value is out of range')
+}
+
+/**
+ * Parses the count of SRANDMEMBER, HRANDFIELD and ZRANDMEMBER. A negative count allows repeats. Throws NOT_INTEGER,
+ * SYNTAX.
+ */
+export function readChoice(text: Bytes): Choice {
+  const amount = parseAmount(text)
+  if (amount === int64Min)
+    rejectOptions(`value is out of range, value must between ${-(2n ** 63n - 1n)} and ${2n ** 63n - 1n}`)
+  const count = amount < 0n ? -amount : amount
+  return { count: Number(count > choicesMax ? choicesMax : count), mayRepeat: amount < 0n }
+}
+
+/** Like `readChoice`, but rejects too many repeats from a collection of `size` before choosing them. Throws REPLY_TOO_LARGE. */
+export function readFittingChoice(text: Bytes, { level, limits }: Keys, size: () => number): Choice {
+  const choice = readChoice(text)
+  if (level >= featureLevels.orderedChoices && choice.mayRepeat && size() > 0)
+    checkReplyElements(choice.count, limits.replyBytesMax, 'ask for fewer')
+  return choice
+}

@@ -1,0 +1,32 @@
+import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import { rejectFloat } from './errors.ts'
+import { parseSmallInteger } from './integer.ts'
+
+/**
+ * Parses a score as C parses a decimal double, but without spaces, hexadecimal or NaN. A number that is too large or
+ * too small for a double is rejected instead of being rounded to inf or 0. Scores are formatted with the fewest digits
+ * that round-trip.
+ */
+export function parseScore(text: Bytes): number | undefined {
+  const small = parseSmallInteger(text)
+  if (small !== undefined) return small
+  const chars = toLatin1(text)
+  if (/^[+-]?inf(inity)?$/i.test(chars))
+    return chars.startsWith('-') ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY
+  if (!/^[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)(e[+-]?[0-9]+)?$/i.test(chars)) return undefined
+  const score = Number(chars)
+  const isNothing = score === 0 && /[1-9]/.test(chars.replace(/e.*$/i, ''))
+  return Number.isFinite(score) && !isNothing ? score : undefined
+}
+
+/** Throws NOT_FLOAT. */
+export function readScore(text: Bytes): number {
+  return parseScore(text) ?? rejectFloat(text)
+}
+
+/** Text that `parseScore` turns into the same score. */
+export function scoreText(score: number): string {
+  return Number.isFinite(score) ? String(score) : score > 0 ? 'inf' : '-inf'
+}
+
+export const scoreBytes = (score: number): Bytes => fromLatin1(scoreText(score))

@@ -1,0 +1,44 @@
+/**
+ * The reply of STREAM.READ: a list with one item per record, and the cursor `<start> <end>` of the partition on the replica
+ * that responds. If the offsets have gaps, each item's key is its offset.
+ */
+import { RoundhouseError } from '../../../base/errors.ts'
+import { fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import { Slices } from '../../../base/lib/slices.ts'
+import type { Records } from '../../keyspace/streams/partitions.ts'
+import type { ListItem, Reply } from '../command.ts'
+
+const recordsByReply = new WeakMap<Reply, Records>()
+
+/** The items are created on first use. A consumer on the same node takes the records from `recordsIn` and needs none. */
+export function recordsReply(found: Records): Reply {
+  let items: readonly ListItem[] | null = null
+  const reply: Reply = {
+    kind: 'list',
+    get items() {
+      items ??= itemsOf(found)
+      return items
+    },
+    cursor: fromLatin1(`${found.start} ${found.end}`),
+  }
+  recordsByReply.set(reply, found)
+  return reply
+}
+
+function itemsOf({ records, offsets }: Records): ListItem[] {
+  return records
+    .views()
+    .map((value, i) => (offsets === null ? { value } : { key: fromLatin1(String(offsets[i])), value }))
+}
+
+/** Throws UNSUPPORTED_ENTRY. */
+export function recordsIn(reply: Reply): Records {
+  const local = recordsByReply.get(reply)
+  if (local !== undefined) return local
+  if (reply.kind !== 'list' || reply.cursor === undefined)
+    throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
+  const { items, cursor } = reply
+  const [start = 0, end = 0] = toLatin1(cursor).split(' ').map(Number)
+  const offsets = items[0]?.key === undefined ? null : items.map(({ key }) => Number(toLatin1(key!)))
+  return { records: Slices.of(items.map(({ value }) => value!)), offsets, start, end }
+}

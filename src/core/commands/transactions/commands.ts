@@ -1,0 +1,100 @@
+/** The steps of transactions across shards. Only nodes send them; participant.ts implements them. */
+
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { toLatin1 } from '../../../base/lib/bytes.ts'
+import { runToEnd } from '../../../base/lib/pausable.ts'
+import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
+import { type Command, read, write } from '../command.ts'
+import {
+  decodeCommit,
+  decodeDraw,
+  decodeFinish,
+  decodeIds,
+  decodePrepare,
+  decodeRead,
+  encodeIds,
+  hasFlag,
+} from './messages.ts'
+import { participantOf } from './participant.ts'
+import { dumpKey, putKey } from './transfer.ts'
+
+const step = {
+  usage: 'request',
+  keys: 'none',
+  since: featureLevels.transactions,
+  isInternal: true,
+  isIdempotent: true,
+} as const
+
+export const prepare = write({
+  ...step,
+  name: 'TXN.PREPARE',
+  summary: 'Runs a piece of a transaction without applying it, and locks its keys',
+  freesOf: args => hasFlag(args, 'frees'),
+  run: (keyspace, args) => runToEnd(participantOf(keyspace).prepare(decodePrepare(args))),
+})
+
+export const commit = write({
+  ...step,
+  name: 'TXN.COMMIT',
+  summary: 'Applies the primary piece of a transaction and records that it has committed',
+  freesOf: args => hasFlag(args, 'frees'),
+  takesOf: args => hasFlag(args, 'takes'),
+  run: (keyspace, args) => runToEnd(participantOf(keyspace).commit(decodeCommit(args))),
+})
+
+/** Accepted on a full disk: the piece was admitted by PREPARE, and its locks must not outlast the outage. */
+export const finish = write({
+  ...step,
+  name: 'TXN.FINISH',
+  summary: 'Applies or drops a prepared piece, and releases its locks',
+  frees: true,
+  run: (keyspace, args) => runToEnd(participantOf(keyspace).finish(decodeFinish(args))),
+})
+
+export const resolve = write({
+  ...step,
+  name: 'TXN.RESOLVE',
+  summary: 'Returns the outcome of a transaction, and aborts it if it has none',
+  frees: true,
+  run: (keyspace, [id]) =>
+    participantOf(keyspace).resolve(toLatin1(id!).padEnd(transactionIdBytes).slice(0, transactionIdBytes)),
+})
+
+export const forget = write({
+  ...step,
+  name: 'TXN.FORGET',
+  summary: 'Removes the outcomes of finished transactions',
+  frees: true,
+  run: (keyspace, args) => participantOf(keyspace).forget(decodeIds(args)),
+})
+
+export const readPiece = read({
+  ...step,
+  name: 'TXN.READ',
+  summary: 'Runs a piece of a transaction without applying it or locking',
+  run: (keyspace, args) => participantOf(keyspace).read(decodeRead(args)),
+})
+
+export const draw = read({
+  ...step,
+  name: 'TXN.DRAW',
+  summary: 'Chooses the random elements for a piece of a transaction',
+  since: featureLevels.givenDraws,
+  mayBeAtomic: false,
+  run: (keyspace, args) => participantOf(keyspace).draw(decodeDraw(args)),
+})
+
+export const list = read({
+  ...step,
+  name: 'TXN.LIST',
+  summary: 'Returns the IDs of the prepared pieces',
+  usage: '',
+  run: keyspace => ({ kind: 'value', value: encodeIds(participantOf(keyspace).locks.holders.keys())[0]! }),
+})
+
+const steps: readonly Command[] = [prepare, commit, finish, resolve, forget, readPiece, draw, list]
+
+export const stepsByName: ReadonlyMap<string, Command> = new Map(steps.map(each => [each.name, each]))
+
+export const transactionCommands: readonly Command[] = [...steps, dumpKey, putKey]

@@ -1,0 +1,52 @@
+/**
+ * A request with a large piece would block each replica for up to a second, so the state machine applies it in increments
+ * (machine/machine.ts). Only the timing changes: it has the same result as without pauses, at every feature level.
+ */
+
+import { type Bytes, latin1Of } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import type { Locks } from '../../keyspace/transactions/locks.ts'
+import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
+import type { Command, Reply } from '../command.ts'
+import type { Operation } from '../machine/envelope.ts'
+import { commit, finish, prepare } from './commands.ts'
+import { decodeCommit, decodeFinish, decodePrepare } from './messages.ts'
+import type { Participant } from './participant.ts'
+
+export function isLargeRequest({ command, args }: Operation, locks: Locks): boolean {
+  const isFinish = command === finish.name
+  if (!isFinish && command !== prepare.name && command !== commit.name) return false
+  const request = args[0]
+  if (request === undefined || request.length < transactionIdBytes) return false
+  const bytes = isFinish
+    ? (locks.holders.get(latin1Of(request, 0, transactionIdBytes))?.writeBytes ?? 0)
+    : request.length
+  return bytes >= transactionLimits.largePieceBytes
+}
+
+/** Does the work of a large request. Returns a stand-in for its command, which only reports the reply or the error. */
+export function* runAhead(
+  command: Command,
+  args: readonly Bytes[],
+  participant: Participant,
+): Pausable<Command> {
+  try {
+    const reply = yield* workOf(command, args, participant)
+    return { ...command, run: () => reply }
+  } catch (error) {
+    return {
+      ...command,
+      run() {
+        throw error
+      },
+    }
+  }
+}
+
+function workOf({ name }: Command, args: readonly Bytes[], participant: Participant): Pausable<Reply> {
+  if (name === prepare.name) return participant.prepare(decodePrepare(args))
+  return name === commit.name
+    ? participant.commit(decodeCommit(args))
+    : participant.finish(decodeFinish(args))
+}

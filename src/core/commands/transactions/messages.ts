@@ -1,0 +1,286 @@
+/**
+ * The requests and responses of the internal transaction commands. A request is one argument: the transaction's ID, a
+ * byte of flags, and the fields in the order in which its interface lists them. Requests are in the Raft log.
+ */
+import { invalid, type RoundhouseError } from '../../../base/errors.ts'
+import { ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
+import { ByteWriter } from '../../../base/lib/byte-writer.ts'
+import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { SessionUse } from '../../keyspace/sessions.ts'
+import {
+  type KeyLocks,
+  type Participants,
+  readLocks,
+  readParticipants,
+  transactionArena,
+  transactionIdBytes,
+  writeLocks,
+  writeParticipants,
+} from '../../keyspace/transactions/rows.ts'
+import type { Reply } from '../command.ts'
+import { rejectionIn } from '../server/exec.ts'
+import { decodeReplies, type Piece, readNames, readPiece, writeNames, writePiece } from './piece.ts'
+
+export interface PieceRequest {
+  readonly id: string
+  /** The leader queues the request while a key is locked. Otherwise the request fails with CONFLICT. */
+  readonly mayWait: boolean
+  /** The piece only has to give its replies. Its writes are never applied. */
+  readonly isDry: boolean
+  /** The transaction only removes data, so a full disk does not reject it. */
+  readonly frees: boolean
+  /** The reply contains removed data, so the session stores it in full. */
+  readonly takes: boolean
+  readonly piece: Piece
+}
+
+export interface Prepare extends PieceRequest {
+  readonly primaryShard: number
+  readonly step: number
+  /** Keys to lock in addition to those that the piece accesses. */
+  readonly locks: KeyLocks
+  /**
+   * The session of a write that may have been sent shard by shard before the cluster had transactions. If it has been
+   * applied here, nothing is prepared and the response has revision 0.
+   */
+  readonly unless?: Pick<SessionUse, 'id' | 'sequence'> | undefined
+}
+
+export interface Commit extends PieceRequest {
+  readonly participants: Participants
+  /** The encoded replies that the piece must give, or empty if any will do. */
+  readonly expected: Bytes
+  /** Returned unchanged, so that the session has what a retry needs to rebuild the result. */
+  readonly note: Bytes
+}
+
+/** With `isDry`, only the last reply is returned. */
+export interface Read extends PieceRequest {
+  /** An earlier state of the shard: its revision and log clock. */
+  readonly sinceRevision: number
+  readonly sinceMs: number
+}
+
+/** `commit` applies the piece if it has this revision, and drops any other. `release` drops only this revision. */
+const verdicts = ['abort', 'commit', 'release'] as const
+
+export interface Finish {
+  readonly id: string
+  readonly verdict: (typeof verdicts)[number]
+  readonly revision: number
+}
+
+const sessionIdBytes = 16
+
+const flagBits = { mayWait: 1, isDry: 2, frees: 4, takes: 8 } as const
+
+/** Reads one flag of an encoded request. */
+export function hasFlag([request]: readonly Bytes[], flag: keyof typeof flagBits): boolean {
+  return ((request?.[transactionIdBytes] ?? 0) & flagBits[flag]) !== 0
+}
+
+function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest): ByteWriter {
+  const writer = new ByteWriter()
+  writer.latin1(id)
+  writer.byte(
+    (mayWait ? flagBits.mayWait : 0) |
+      (isDry ? flagBits.isDry : 0) |
+      (frees ? flagBits.frees : 0) |
+      (takes ? flagBits.takes : 0),
+  )
+  writePiece(writer, piece)
+  return writer
+}
+
+function readRequest(reader: ByteReader): PieceRequest {
+  const id = reader.latin1(transactionIdBytes)
+  const flags = reader.byte()
+  return {
+    id,
+    mayWait: (flags & flagBits.mayWait) !== 0,
+    isDry: (flags & flagBits.isDry) !== 0,
+    frees: (flags & flagBits.frees) !== 0,
+    takes: (flags & flagBits.takes) !== 0,
+    piece: readPiece(reader),
+  }
+}
+
+/** Throws INVALID_ARGUMENT. */
+function decode<Request>(args: readonly Bytes[], read: (reader: ByteReader) => Request): Request {
+  try {
+    const reader = new ByteReader(args[0] ?? emptyBytes)
+    const request = read(reader)
+    reader.end()
+    return request
+  } catch (error) {
+    if (!(error instanceof Malformed)) throw error
+    throw invalid('step of a transaction', 'a request as a coordinator encodes it')
+  }
+}
+
+export function encodePrepare(request: Prepare): Bytes[] {
+  const writer = writerOf(request)
+  writer.varint(request.primaryShard)
+  writer.varint(request.step)
+  writeLocks(writer, request.locks)
+  if (request.unless !== undefined) {
+    writer.raw(request.unless.id)
+    writer.varint(request.unless.sequence)
+  }
+  return [writer.finish(transactionArena)]
+}
+
+export function decodePrepare(args: readonly Bytes[]): Prepare {
+  return decode(args, reader => {
+    const { id, mayWait, isDry, frees, takes, piece } = readRequest(reader)
+    const primaryShard = reader.varint()
+    const step = reader.varint()
+    const locks = readLocks(reader)
+    const unless = reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() }
+    return { id, mayWait, isDry, frees, takes, piece, primaryShard, step, locks, unless }
+  })
+}
+
+export function encodeCommit(request: Commit): Bytes[] {
+  const writer = writerOf(request)
+  writeParticipants(writer, request.participants)
+  writer.sized(request.expected)
+  writer.sized(request.note)
+  return [writer.finish(transactionArena)]
+}
+
+export function decodeCommit(args: readonly Bytes[]): Commit {
+  return decode(args, reader =>
+    Object.assign(readRequest(reader), {
+      participants: readParticipants(reader),
+      expected: reader.sized(),
+      note: reader.sized(),
+    }),
+  )
+}
+
+export function encodeRead(request: Read): Bytes[] {
+  const writer = writerOf(request)
+  writer.varint(request.sinceRevision)
+  writer.varint(request.sinceMs)
+  return [writer.finish(transactionArena)]
+}
+
+export function decodeRead(args: readonly Bytes[]): Read {
+  return decode(args, reader =>
+    Object.assign(readRequest(reader), { sinceRevision: reader.varint(), sinceMs: reader.varint() }),
+  )
+}
+
+export function encodeDraw(piece: Piece): Bytes[] {
+  const writer = new ByteWriter()
+  writePiece(writer, piece)
+  return [writer.finish(transactionArena)]
+}
+
+export const decodeDraw = (args: readonly Bytes[]): Piece => decode(args, readPiece)
+
+export function encodeFinish({ id, verdict, revision }: Finish): Bytes[] {
+  const writer = new ByteWriter()
+  writer.latin1(id)
+  writer.byte(verdicts.indexOf(verdict))
+  writer.varint(revision)
+  return [writer.finish(transactionArena)]
+}
+
+export function decodeFinish(args: readonly Bytes[]): Finish {
+  return decode(args, reader => {
+    const id = reader.latin1(transactionIdBytes)
+    const verdict = verdicts[reader.byte()]
+    if (verdict === undefined) throw new Malformed('unknown verdict')
+    return { id, verdict, revision: reader.varint() }
+  })
+}
+
+export function encodeIds(ids: Iterable<string>): Bytes[] {
+  return [fromLatin1([...ids].join(''))]
+}
+
+export function decodeIds(args: readonly Bytes[]): string[] {
+  return decode(args, reader => {
+    const ids: string[] = []
+    while (!reader.isAtEnd) ids.push(reader.latin1(transactionIdBytes))
+    return ids
+  })
+}
+
+// --- Responses --------------------------------------------------------------------------------------------------------
+
+/** Builds a response of some integers followed by bytes. */
+export function responseOf(numbers: readonly number[], bytes: Bytes): Reply {
+  const writer = new ByteWriter(bytes.length + 8 * numbers.length)
+  for (const number of numbers) writer.varint(number)
+  writer.raw(bytes)
+  return { kind: 'value', value: writer.finish() }
+}
+
+/**
+ * Returns the first `count` integers and the bytes. A piece's rejection travels as a reply, which keeps its facts; it is
+ * returned in their place.
+ */
+export function readResponse(
+  reply: Reply,
+  count: number,
+): { readonly numbers: readonly number[]; readonly bytes: Bytes } | RoundhouseError {
+  if (reply.kind !== 'value') return rejectionIn(reply)!
+  const reader = new ByteReader(reply.value)
+  const numbers = new Array<number>(count)
+  for (let i = 0; i < count; i++) numbers[i] = reader.varint()
+  return { numbers, bytes: reader.raw(reader.remaining) }
+}
+
+/** The reply of TXN.DRAW has a list of names for each operation. */
+export function drawnReply(lists: readonly (readonly string[])[]): Reply {
+  const writer = new ByteWriter()
+  writer.varint(lists.length)
+  for (const names of lists) writeNames(writer, names)
+  return { kind: 'value', value: writer.finish() }
+}
+
+export function decodeDrawn(reply: Reply): string[][] {
+  return decode(reply.kind === 'value' ? [reply.value] : [], reader =>
+    Array.from({ length: reader.count() }, () => readNames(reader)),
+  )
+}
+
+const committedMark = 'committed '
+
+/** The reply of TXN.COMMIT. A retry under the same session receives that of the attempt that committed. */
+export interface Committed {
+  readonly id: string
+  readonly note: Bytes
+  /** The primary piece's encoded replies. Empty if they were expected, or if this is a duplicate without a session. */
+  readonly replies: Bytes
+}
+
+export function committedReply({ id, note, replies }: Committed): Reply {
+  return { kind: 'list', items: [{ key: note, value: replies }], cursor: fromLatin1(committedMark + id) }
+}
+
+/** Returns undefined if the session stored something else: the reply of a call on one shard, or only its success. */
+export function committedIn(reply: Reply): Committed | undefined {
+  if (reply.kind !== 'list' || reply.cursor === undefined || reply.items.length !== 1) return undefined
+  const cursor = toLatin1(reply.cursor)
+  if (!cursor.startsWith(committedMark) || cursor.length !== committedMark.length + transactionIdBytes)
+    return undefined
+  const { key = emptyBytes, value = emptyBytes } = reply.items[0]!
+  return { id: cursor.slice(committedMark.length), note: key, replies: value }
+}
+
+/**
+ * Returns the result of an interactive transaction from what its session stored, or throws its error. Any other reply is
+ * returned unchanged.
+ */
+export function unwrapCommitted(reply: Reply): Reply {
+  const committed = committedIn(reply)
+  if (committed === undefined) return reply
+  // Like any reply that is too long for a session, an omitted result becomes a plain success.
+  const [result = { kind: 'success', success: true }, error] = decodeReplies(committed.note)
+  if (error !== undefined) throw rejectionIn(error)!
+  return result
+}

@@ -1,0 +1,358 @@
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { ByteReader } from '../../../base/lib/byte-reader.ts'
+import { ByteWriter } from '../../../base/lib/byte-writer.ts'
+import { type Bytes, emptyBytes, equalBytes } from '../../../base/lib/bytes.ts'
+import { type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { readLimits } from '../../keyspace/limits.ts'
+import type { Overlay } from '../../keyspace/rows/overlay.ts'
+import { prefixes, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
+import { ExpiryWindow } from '../../keyspace/transactions/expiry-window.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { Locks } from '../../keyspace/transactions/locks.ts'
+import {
+  deadlineOf,
+  encodeOutcome,
+  encodePrepared,
+  type KeyLocks,
+  outcomeIn,
+  transactionArena,
+  writesIn,
+} from '../../keyspace/transactions/rows.ts'
+import { expiresWithin, Removals } from '../../keyspace/transactions/versions.ts'
+import type { CommandTable, Reply } from '../command.ts'
+import type { KeyEvents } from '../machine/key-events.ts'
+import { rejectedReply } from '../server/exec.ts'
+import { done } from '../shared/replies.ts'
+import {
+  type Commit,
+  committedReply,
+  drawnReply,
+  type Finish,
+  type Prepare,
+  type Read,
+  responseOf,
+} from './messages.ts'
+import {
+  addLock,
+  encodeReplies,
+  hasDrawn,
+  isRejection,
+  isWriting,
+  type Piece,
+  PieceRunner,
+  readPiece,
+  writePiece,
+} from './piece.ts'
+
+const participants = new WeakMap<Keyspace, Participant>()
+
+/** Returns the participant of the state machine that owns the keyspace. */
+export function participantOf(keyspace: Keyspace): Participant {
+  const participant = participants.get(keyspace)
+  if (participant !== undefined) return participant
+  throw invalid('step of a transaction', 'it alone, in database 0')
+}
+
+const headerCode = prefixes.header.charCodeAt(0)
+const preparedCode = prefixes.prepared.charCodeAt(0)
+
+/**
+ * A shard's side of two-phase commit. A transaction has one piece per shard, and one shard is its *primary shard*.
+ *
+ * 1. PREPARE, at each other shard, runs the piece without applying it, locks the keys that it accessed, and stores it.
+ * 2. COMMIT, at the primary shard, applies the primary piece and records the outcome. This entry is the commit point.
+ * 3. FINISH applies a stored piece, or drops it, and releases its locks.
+ *
+ * RESOLVE asks the primary shard for the outcome, and records an abort if there is none. Any node can therefore end a
+ * transaction, and the coordinator has no state that matters.
+ *
+ * Invariant: from PREPARE to FINISH, nothing changes a locked key and no linearizable read sees an exclusively locked
+ * one. The whole transaction therefore appears to happen at its commit point.
+ */
+export class Participant {
+  readonly locks = new Locks()
+  /** The LOCKED error that the current entry or read has met. It overrides whatever the command made of it. */
+  met: RoundhouseError | null = null
+  private readonly removals = new Removals()
+  private readonly keyspace: Keyspace
+  private readonly rows: Overlay
+  private readonly table: CommandTable
+  private readonly events: KeyEvents
+  private isEntry = false
+  private isSweep = false
+  private readonly checkAccess = (key: string) => {
+    if (!this.locks.keys.excludes(key, this.isEntry)) return
+    this.met = new RoundhouseError('LOCKED', { key, isExclusive: this.isEntry })
+    throw this.met
+  }
+
+  constructor(keyspace: Keyspace, rows: Overlay, table: CommandTable, events: KeyEvents) {
+    this.keyspace = keyspace
+    this.rows = rows
+    this.table = table
+    this.events = events
+    keyspace.keys.isLocked = key => this.locks.keys.has(key)
+    participants.set(keyspace, this)
+  }
+
+  // --- Calls from the state machine -------------------------------------------------------------------------------------
+
+  reload(revision: number): void {
+    this.locks.reload(this.rows)
+    this.removals.reset(revision)
+  }
+
+  /** Makes the next entry or read respect the locks. An entry waits for any lock, and a read for an exclusive one. */
+  start(access: 'entry' | 'sweep' | 'read' | 'stale read'): void {
+    this.isSweep = access === 'sweep'
+    this.isEntry = this.isSweep || access === 'entry'
+    this.met = null
+    this.keyspace.keys.onAccess = this.locks.size === 0 || access === 'stale read' ? null : this.checkAccess
+  }
+
+  /** Throws LOCKED if a locked key was accessed since `start`. */
+  checkUnlocked(): void {
+    if (this.met !== null) throw this.met
+  }
+
+  /** Follows a committed row. `value` is null for a deletion. */
+  noteWrite(row: string, value: Bytes | null): void {
+    const namespace = row.charCodeAt(0)
+    if (namespace === preparedCode) this.locks.note(row.slice(1), value)
+    else if (namespace === headerCode && (value === null || this.isSweep))
+      this.removals.note(row, this.keyspace.revision)
+    else if (row === systemRows.flushed && !this.isSweep) this.removals.reset(this.keyspace.revision)
+  }
+
+  // --- The protocol -----------------------------------------------------------------------------------------------------
+
+  /** Responds with the piece's revision and replies, or with its rejection. Throws LOCKED, CONFLICT, OVERLOADED. */
+  *prepare(request: Prepare): Pausable<Reply> {
+    const { id, primaryShard, step, isDry, unless } = request
+    if (unless !== undefined && this.hasApplied(unless)) return responseOf([0], emptyBytes)
+    const held = this.locks.holders.get(id)
+    if (held !== undefined && held.step > step) throw conflict('a later step has been prepared')
+    const isRepeated = held?.step === step
+    // A duplicate must give the replies of the piece that is stored, so it runs at the same time.
+    const storedMs = isRepeated && held.writeBytes > 0 ? this.storedPiece(id).timeMs : 0
+    const piece = this.timed(request.piece, storedMs)
+    for (const [key, isExclusive] of request.locks) this.locks.check(key, isExclusive, id)
+    const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece)
+    let replies: Bytes
+    try {
+      replies = yield* runner.runAll(piece)
+    } catch (error) {
+      return replyOf(error)
+    }
+    // The coordinator may already have reported the stored revision to the primary shard, so a duplicate must not change it.
+    if (isRepeated) return responseOf([held.revision], replies)
+    const locks = locksAfter(request, held?.locks, runner.locks)
+    this.checkCapacity(locks.size)
+    const { revision } = this.keyspace
+    const writes = isDry ? emptyBytes : this.writesOf(piece)
+    if (writes.length >= transactionLimits.largePieceBytes) yield
+    this.rows.put(prefixes.prepared + id, encodePrepared({ primaryShard, revision, step, locks, writes }))
+    return responseOf([revision], replies)
+  }
+
+  /** Throws LOCKED, CONFLICT and the piece's rejection. None of them decides the outcome. */
+  *commit(request: Commit): Pausable<Reply> {
+    const { id, note, expected, isDry, participants } = request
+    const outcome = outcomeIn(this.rows, id)
+    if (outcome?.isCommitted === true) return committedReply({ id, note, replies: emptyBytes })
+    // After the deadline an outcome may have been removed, and the log clock never goes back.
+    if (outcome !== undefined || this.isOver(id)) throw conflict('it was aborted')
+    const piece = this.timed(request.piece, 0)
+    const runner = this.guarded(isDry ? this.dryRunner() : this.runner(), id, isDry, piece)
+    const replies = yield* runner.runAll(piece)
+    if (expected.length > 0 && !equalBytes(replies, expected)) throw conflict('what it read has changed')
+    if (!isDry && [...runner.locks.values()].includes(true)) this.noteTransacted()
+    if (this.locks.holders.has(id)) this.rows.delete(prefixes.prepared + id)
+    this.rows.put(prefixes.outcome + id, encodeOutcome({ isCommitted: true, participants }))
+    return committedReply({ id, note, replies: expected.length > 0 ? emptyBytes : replies })
+  }
+
+  /**
+   * Cannot fail. The piece runs with its own time, seed and level, on keys that have not changed, so it does what it did
+   * in PREPARE. The one exception is an append to a stream that was deleted meanwhile, which is dropped with the stream.
+   */
+  *finish({ id, verdict, revision }: Finish): Pausable<Reply> {
+    const held = this.locks.holders.get(id)
+    if (held === undefined || (verdict === 'release' && held.revision !== revision)) return done
+    // A duplicate of PREPARE that arrives after FINISH has another revision, so it is never applied.
+    if (verdict === 'commit' && held.revision === revision && held.writeBytes > 0) {
+      const piece = this.storedPiece(id)
+      const runner = this.runner()
+      runner.isCommitted = true
+      for (const operation of piece.operations) {
+        runner.run(piece, operation)
+        if (runner.endsIncrement(operation)) yield
+      }
+      this.noteTransacted()
+    }
+    this.rows.delete(prefixes.prepared + id)
+    return done
+  }
+
+  /** Responds with the log clock, whether the outcome may have been removed, and the outcome. */
+  resolve(id: string): Reply {
+    const row = prefixes.outcome + id
+    const known = this.rows.get(row)
+    const outcome = known ?? encodeOutcome({ isCommitted: false, participants: new Map() })
+    const isOver = this.isOver(id)
+    // Recording the abort keeps a slow coordinator from committing after a participant has dropped its piece.
+    if (known === undefined && !isOver) this.rows.put(row, outcome)
+    return responseOf([this.keyspace.keys.logNowMs, known === undefined && isOver ? 1 : 0], outcome)
+  }
+
+  /** The caller has checked that no participant still needs these outcomes. */
+  forget(ids: readonly string[]): Reply {
+    for (const id of ids) if (this.isOver(id)) this.rows.delete(prefixes.outcome + id)
+    return done
+  }
+
+  /**
+   * Runs a piece without locking. Responds with its time, the log clock, whether any of its keys may have changed since
+   * the given state, and its replies; or with its rejection. Throws LOCKED, CONFLICT.
+   */
+  read(request: Read): Reply {
+    const { id, sinceRevision, sinceMs, isDry: isLastOnly } = request
+    const { rows } = this
+    const { logNowMs, nowMs } = this.keyspace.keys
+    const piece = this.timed(request.piece, 0)
+    const runner = this.guarded(this.dryRunner(), id, true, piece)
+    try {
+      const replies = isLastOnly
+        ? encodeReplies(piece.operations.map(operation => runner.run(piece, operation)).slice(-1))
+        : runToEnd(runner.runAll(piece, readLimits.replyBytesMax))
+      const isChanged = [...runner.locks.keys()].some(
+        key =>
+          this.removals.lastChange(rows, key) > sinceRevision || expiresWithin(rows, key, sinceMs, nowMs),
+      )
+      return responseOf([piece.timeMs, logNowMs, isChanged ? 1 : 0], replies)
+    } catch (error) {
+      return replyOf(error)
+    }
+  }
+
+  /** Responds with names for the draws that have none. It ignores locks, because no client sees them before a piece has checked them. */
+  draw(given: Piece): Reply {
+    const piece = { ...this.timed(given, 0), isIndependent: true }
+    const runner = this.dryRunner()
+    const lists = piece.operations.map(operation => {
+      const isOpen = this.table.get(operation.command)?.draws === true && !hasDrawn(operation)
+      const drawn = isOpen ? runner.draw(piece, operation) : []
+      if (operation !== piece.operations.at(-1))
+        runner.run(piece, isOpen ? { ...operation, drawn } : operation)
+      return drawn
+    })
+    return drawnReply(lists)
+  }
+
+  /** Returns the writes of a prepared piece that has some. */
+  private storedPiece(id: string): Piece {
+    return readPiece(new ByteReader(writesIn(this.rows.get(prefixes.prepared + id)!)))
+  }
+
+  private hasApplied(write: NonNullable<Prepare['unless']>): boolean {
+    const { sessions, keys, level } = this.keyspace
+    return sessions.check({ ...write, ackedBelow: 0 }, keys.logNowMs, level).kind === 'repeated'
+  }
+
+  private isOver(id: string): boolean {
+    return this.keyspace.keys.logNowMs > deadlineOf(id)
+  }
+
+  private timed(piece: Piece, storedMs: number): Piece {
+    const { seed, level, isIndependent, isTried = false, operations } = piece
+    return piece.timeMs === 0
+      ? { timeMs: storedMs || this.keyspace.nowMs, seed, level, isIndependent, isTried, operations }
+      : piece
+  }
+
+  private runner(): PieceRunner {
+    return new PieceRunner(this.keyspace, this.rows, this.table, this.events)
+  }
+
+  private dryRunner(): PieceRunner {
+    const { revision, nowMs } = this.keyspace
+    return PieceRunner.dry(this.rows, this.table, this.isEntry ? revision : revision + 1, nowMs)
+  }
+
+  /** Makes the runner respect the locks of other transactions and, if `piece` is given, the shard's clock. */
+  private guarded(runner: PieceRunner, id: string, isDry: boolean, piece: Piece | null): PieceRunner {
+    const { rows } = this
+    const { keys } = this.keyspace
+    const { logNowMs, nowMs } = keys
+    const timeMs = piece?.timeMs ?? logNowMs
+    const afterMs = Math.min(timeMs, logNowMs)
+    const untilMs = Math.max(timeMs, logNowMs)
+    const isExact = piece !== null && piece.level >= featureLevels.exactConflicts && afterMs < untilMs
+    const window = isExact ? new ExpiryWindow(afterMs, untilMs, rejectExpired) : null
+    runner.expiryObserver = window
+    runner.onLock = (key, isExclusive, isFirst) => {
+      this.locks.check(key, isExclusive && !isDry, id)
+      if (!isFirst || piece === null) return
+      // As for any read, an expiry must be committed before it is reported (keyspace/keys.ts).
+      if (expiresWithin(rows, key, logNowMs, nowMs)) keys.clockWanted = true
+      // Other clients see this key expire by the log clock. At its own time, the piece would disagree with them.
+      else if (expiresWithin(rows, key, afterMs, untilMs)) {
+        if (window === null) rejectExpired()
+        // A trial runs after its locks are taken, and no client has read an exclusively locked key since then.
+        const isUnseen = timeMs < logNowMs && this.locks.holders.get(id)?.locks.get(key) === true
+        if (!isUnseen) window.add(rows, key)
+      }
+    }
+    return runner
+  }
+
+  /** Encodes what FINISH runs. Guards have passed and conditions are met, so the operations can be independent. */
+  private writesOf(piece: Piece): Bytes {
+    const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
+    if (operations.length === 0) return emptyBytes
+    const writer = new ByteWriter()
+    const { timeMs, seed, level, isTried = false } = piece
+    writePiece(writer, { timeMs, seed, level, isIndependent: true, isTried, operations })
+    return writer.finish(transactionArena)
+  }
+
+  private checkCapacity(keys: number): void {
+    const { preparedMax, lockedKeysMax } = transactionLimits
+    if (this.locks.size >= preparedMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'prepared transactions in a shard', max: preparedMax })
+    if (this.locks.keys.size + keys > lockedKeysMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'locked keys in a shard', max: lockedKeysMax })
+  }
+
+  private noteTransacted(): void {
+    writeCount(this.rows, systemRows.transacted, this.keyspace.revision)
+  }
+}
+
+export function conflict(why: string): RoundhouseError {
+  return new RoundhouseError('CONFLICT', { why })
+}
+
+/** The locks of a piece: those of its earlier step, those that the request names, and those of the keys that it accessed. */
+function locksAfter(
+  { locks: named, isDry }: Prepare,
+  held: KeyLocks | undefined,
+  accessed: KeyLocks,
+): KeyLocks {
+  if (held === undefined && named.size === 0 && !isDry) return accessed
+  const locks = new Map(held)
+  for (const [key, isExclusive] of named) addLock(locks, key, isExclusive)
+  for (const [key, isExclusive] of accessed) addLock(locks, key, isExclusive && !isDry)
+  return locks
+}
+
+function rejectExpired(): never {
+  throw conflict('a key has expired')
+}
+
+function replyOf(error: unknown): Reply {
+  if (!isRejection(error) || error.code === 'UNSUPPORTED_ENTRY') throw error
+  return rejectedReply(error)
+}

@@ -1,0 +1,347 @@
+import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { ByteReader } from '../../../base/lib/byte-reader.ts'
+import { ByteWriter } from '../../../base/lib/byte-writer.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
+import { Prng } from '../../../base/lib/prng.ts'
+import { bySeed, type DrawMethod } from '../../keyspace/draw-method.ts'
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { limits, limitsOf } from '../../keyspace/limits.ts'
+import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { changedBytesMaxOf, WriteTooLarge } from '../../keyspace/rows/write-size.ts'
+import { lockOf } from '../../keyspace/streams/partitions.ts'
+import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
+import type { Command, CommandTable, Reply } from '../command.ts'
+import type { Operation } from '../machine/envelope.ts'
+import type { KeyEvents } from '../machine/key-events.ts'
+import { readReply, writeReply } from '../machine/reply-codec.ts'
+import { rejectedReply } from '../server/exec.ts'
+import { checkNoLimitError, errorReply } from '../server/limit-errors.ts'
+import { checkReplyElements, elementsOf } from '../shared/replies.ts'
+import type { ResolvedCall } from '../shared/resolved-call.ts'
+import { keysOf } from '../shared/scatter.ts'
+import { partitionOf } from '../shared/stream-arguments.ts'
+
+/**
+ * The part of a transaction that runs on one shard. It carries its own time, random seed and feature level, so it gives
+ * the same replies whenever and wherever it runs on the same values. It holds commands instead of rows, so that
+ * revisions, notifications and counters belong to the entry that applies it.
+ *
+ * ```
+ *  varint time · varint seed · flags(1) · [varint level] · varint count · each: varint position · sized command ·
+ *  varint count · each argument sized · [varint count · each drawn name sized]
+ *
+ *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial;
+ *         bit 3: the operations have drawn names
+ * ```
+ */
+export interface Piece {
+  /** In ms since 1970. With 0, the shard uses its own clock when it first runs the piece. */
+  readonly timeMs: number
+  readonly seed: number
+  /** It replaces the level of the entry, which may rise between PREPARE and FINISH. */
+  readonly level: number
+  /** A rejected operation does not fail the piece, unless it is a guard (server/exec.ts). */
+  readonly isIndependent: boolean
+  /** The piece repeats a trial, whose body has seen the error of each limit and has decided what it means. */
+  readonly isTried?: boolean
+  readonly operations: readonly PieceOperation[]
+}
+
+/** The arguments are those of the call: `Command.prepare` is applied with the piece's time. */
+export interface PieceOperation extends Operation {
+  /** The operation's index in the whole transaction. */
+  readonly position: number
+  /** The row names of the elements that one replica has drawn for it (node/transactions/draws.ts). */
+  readonly drawn?: readonly string[]
+}
+
+/** Whether the command needs `drawn` in a piece of this level. */
+export const isDraw = ({ draws }: Command, level: number): boolean =>
+  draws === true && level >= featureLevels.givenDraws
+
+/** Approximate. */
+export function bytesOfOperation({ args, drawn }: Omit<PieceOperation, 'position'>): number {
+  let bytes = 0
+  for (const { length } of args) bytes += length + 2
+  if (drawn !== undefined) for (const { length } of drawn) bytes += length + 2
+  return bytes
+}
+
+export const emptyPiece: Piece = {
+  timeMs: 0,
+  seed: 0,
+  level: featureLevels.transactions,
+  isIndependent: true,
+  operations: [],
+}
+
+const flagIndependent = 1
+const flagLevel = 2
+const flagTried = 4
+const flagDrawn = 8
+
+export function writePiece(
+  writer: ByteWriter,
+  { timeMs, seed, level, isIndependent, isTried, operations }: Piece,
+): void {
+  writer.varint(timeMs)
+  writer.varint(seed)
+  const levelFlags = level > featureLevels.transactions ? flagLevel | (isTried === true ? flagTried : 0) : 0
+  const hasNames = operations.some(hasDrawn)
+  writer.byte((isIndependent ? flagIndependent : 0) | levelFlags | (hasNames ? flagDrawn : 0))
+  if (levelFlags !== 0) writer.varint(level)
+  writer.varint(operations.length)
+  for (const { position, command, args, drawn } of operations) {
+    writer.varint(position)
+    writer.sizedLatin1(command)
+    writer.varint(args.length)
+    for (const arg of args) writer.sized(arg)
+    if (hasNames) writeNames(writer, drawn ?? [])
+  }
+}
+
+export const hasDrawn = ({ drawn }: PieceOperation): boolean => drawn !== undefined && drawn.length > 0
+
+export function writeNames(writer: ByteWriter, names: readonly string[]): void {
+  writer.varint(names.length)
+  for (const name of names) writer.sizedLatin1(name)
+}
+
+/** Throws Malformed. */
+export function readNames(reader: ByteReader): string[] {
+  return Array.from({ length: reader.count() }, () => toLatin1(reader.sized()))
+}
+
+/** Throws Malformed. */
+export function readPiece(reader: ByteReader): Piece {
+  const timeMs = reader.varint()
+  const seed = reader.varint()
+  const flags = reader.byte()
+  const level = (flags & flagLevel) === 0 ? featureLevels.transactions : reader.varint()
+  const operations = new Array<PieceOperation>(reader.count())
+  for (let at = 0; at < operations.length; at++) {
+    const position = reader.varint()
+    const command = reader.name()
+    const args = new Array<Bytes>(reader.count())
+    for (let i = 0; i < args.length; i++) args[i] = reader.sized()
+    operations[at] =
+      (flags & flagDrawn) === 0
+        ? { position, command, args }
+        : { position, command, args, drawn: readNames(reader) }
+  }
+  const isIndependent = (flags & flagIndependent) !== 0
+  return { timeMs, seed, level, isIndependent, isTried: (flags & flagTried) !== 0, operations }
+}
+
+/** The encoding is canonical, so two runs gave the same replies if these bytes are equal. */
+export function encodeReplies(replies: readonly Reply[]): Bytes {
+  const writer = new ByteWriter()
+  for (const reply of replies) writeReply(writer, reply)
+  return writer.finish()
+}
+
+export function decodeReplies(bytes: Bytes): Reply[] {
+  const reader = new ByteReader(bytes)
+  const replies: Reply[] = []
+  while (!reader.isAtEnd) replies.push(readReply(reader))
+  return replies
+}
+
+/** Guards are writes only because they must be in an entry. */
+export function isWriting({ access, isGuard }: Command): boolean {
+  return access === 'write' && isGuard !== true
+}
+
+/** Adds the locks that the declared keys of the operations need to `locks`. */
+export function addLocksOf(
+  operations: readonly Operation[],
+  table: CommandTable,
+  locks = new Map<string, boolean>(),
+): Map<string, boolean> {
+  for (const { command: name, args } of operations) {
+    const command = table.get(name)!
+    addLocksOfCall({ command, args, keys: keysOf(command, args) }, locks)
+  }
+  return locks
+}
+
+export function addLocksOfCall(
+  { command, args, keys }: Pick<ResolvedCall, 'command' | 'args' | 'keys'>,
+  locks: Map<string, boolean>,
+): void {
+  if (command.keys === 'first' && command.name.startsWith('STREAM.'))
+    addLock(locks, lockOf(partitionOf(args)), isWriting(command))
+  else for (const key of keys) addLock(locks, toLatin1(key), isWriting(command))
+}
+
+export function addLock(locks: Map<string, boolean>, key: string, isExclusive: boolean): void {
+  if (isExclusive || !locks.has(key)) locks.set(key, isExclusive)
+}
+
+/** True for the errors that ask for another attempt. They are never the result of a command, and no session stores them. */
+export function isContention(error: unknown): error is RoundhouseError<'LOCKED' | 'CONFLICT'> {
+  return isError(error, 'LOCKED') || isError(error, 'CONFLICT')
+}
+
+/** True for an error that is the result of a command. A storage error is local to one replica, which must stop. */
+export function isRejection(error: unknown): error is RoundhouseError {
+  return !isContention(error) && isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED'
+}
+
+/** Runs the operations of pieces on a keyspace and records the keys that they access. */
+export class PieceRunner {
+  /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
+  onLock: ((key: string, isExclusive: boolean, isFirst: boolean) => void) | null = null
+  expiryObserver: ExpiryObserver | null = null
+  /** The piece has passed the limit on its size when it was prepared, and must not fail now. */
+  isCommitted = false
+  private incrementArguments = 0
+  private readonly accessed = new Map<string, boolean>()
+  private readonly keyspace: Keyspace
+  private readonly rows: Overlay
+  private readonly table: CommandTable
+  private readonly events: KeyEvents | null
+
+  constructor(keyspace: Keyspace, rows: Overlay, table: CommandTable, events: KeyEvents | null) {
+    this.keyspace = keyspace
+    this.rows = rows
+    this.table = table
+    this.events = events
+  }
+
+  /**
+   * Returns a runner whose writes never reach `base`. No collection in `base` may have been created at `revision`,
+   * because the revision names the rows of new collections.
+   */
+  static dry(base: RowStore, table: CommandTable, revision: number, nowMs: number): PieceRunner {
+    const rows = new Overlay(base)
+    const keyspace = new Keyspace(rows)
+    keyspace.keys.arena = transactionArena
+    keyspace.startEntry(revision, nowMs, 0, featureLevels.transactions)
+    return new PieceRunner(keyspace, rows, table, null)
+  }
+
+  /** The locks that keep the replies so far valid. */
+  get locks(): KeyLocks {
+    return this.accessed
+  }
+
+  /** Returns the encoded replies. Throws the rejection that fails the piece, and what `onLock` throws. */
+  *runAll(piece: Piece, max: number = limits.replyBytesMax): Pausable<Bytes> {
+    const writer = new ByteWriter()
+    let elements = 0
+    for (const operation of piece.operations) {
+      const reply = this.run(piece, operation)
+      if (piece.level >= featureLevels.limitsRejectAll && piece.isTried !== true) checkNoLimitError(reply)
+      writeReply(writer, reply)
+      // The margin covers the framing of a reply that a single command may return.
+      if (writer.written > max + 512 * 1024)
+        throw new RoundhouseError('REPLY_TOO_LARGE', {
+          max,
+          hint: 'read less in one transaction',
+        })
+      elements += elementsOf(reply)
+      if (piece.level >= featureLevels.largestLimits)
+        checkReplyElements(elements, max, 'read less in one transaction')
+      if (this.endsIncrement(operation)) yield
+    }
+    return writer.finish()
+  }
+
+  /** Counts an operation that has run, and returns whether it is time for a pause. */
+  endsIncrement({ args }: Operation): boolean {
+    this.incrementArguments += args.length
+    if (this.incrementArguments < transactionLimits.incrementItemsMax) return false
+    this.incrementArguments = 0
+    return true
+  }
+
+  /** Samples the names for a draw, and changes nothing. The result differs between replicas, so no entry may call this. */
+  draw(piece: Omit<Piece, 'operations'>, operation: PieceOperation): readonly string[] {
+    let drawn: readonly string[] = []
+    const onDrawn = (names: readonly string[]) => {
+      drawn = names
+    }
+    const before = this.rows.savepoint()
+    try {
+      this.run(piece, operation, null, { kind: 'sample', onDrawn })
+      return drawn
+    } finally {
+      this.rows.rollBack(before)
+      this.rows.release(before)
+    }
+  }
+
+  run(
+    piece: Omit<Piece, 'operations'>,
+    operation: PieceOperation,
+    meter: RowMeter | null = null,
+    sampling: DrawMethod | null = null,
+  ): Reply {
+    const command = this.table.get(operation.command)
+    if (command === undefined)
+      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
+    const { keys } = this.keyspace
+    const { logNowMs, level, onAccess, drawMethod, limits: entryLimits } = keys
+    const isExclusive = isWriting(command)
+    // The timestamps of a partition's records must never decrease, and they are in no reply.
+    if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
+    keys.level = piece.level
+    keys.limits = limitsOf(piece.level)
+    keys.expiryObserver = this.expiryObserver
+    // Each operation has its own seed, so that omitting the reads does not change the writes.
+    const random = new Prng(piece.seed + operation.position)
+    keys.useRandom(random)
+    keys.drawMethod = isDraw(command, piece.level)
+      ? (sampling ?? { kind: 'given', rowNames: operation.drawn ?? [] })
+      : bySeed
+    keys.onAccess = key => this.access(key, isExclusive)
+    const savepoint = this.rows.savepoint()
+    this.rows.meter = meter
+    this.rows.bytesMax = this.isCommitted ? null : changedBytesMaxOf(piece.level)
+    try {
+      const args =
+        command.prepare?.(operation.args, { wallMs: piece.timeMs, random, level: piece.level }) ??
+        operation.args
+      const reply = command.run(this.keyspace, args)
+      if (!piece.isIndependent) checkCondition(reply, operation)
+      this.events?.applied(command, args)
+      return reply
+    } catch (error) {
+      if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error
+      // As the reply of one operation, it would let FINISH apply what PREPARE has rejected.
+      if (error instanceof WriteTooLarge) throw error
+      this.rows.rollBack(savepoint)
+      this.events?.discard()
+      return piece.level >= featureLevels.limitsRejectAll ? errorReply(error) : rejectedReply(error)
+    } finally {
+      // Otherwise the buffer would hold every version of a row that the piece rewrites, such as a packed collection.
+      this.rows.release(savepoint)
+      this.rows.meter = this.rows.bytesMax = null
+      keys.logNowMs = logNowMs
+      keys.level = level
+      keys.drawMethod = drawMethod
+      keys.limits = entryLimits
+      keys.expiryObserver = null
+      keys.onAccess = onAccess
+    }
+  }
+
+  private access(key: string, isExclusive: boolean): void {
+    const held = this.accessed.get(key)
+    if (held === true || held === isExclusive) return
+    this.onLock?.(key, isExclusive, held === undefined)
+    this.accessed.set(key, isExclusive)
+  }
+}
+
+/** In ATOMIC, an unmet condition such as that of SET NX fails the whole transaction. Throws CONDITION_NOT_MET. */
+export function checkCondition(reply: Reply, { position, command }: Omit<PieceOperation, 'args'>): void {
+  if (reply.kind === 'success' && !reply.success && reply.integer === undefined)
+    throw new RoundhouseError('CONDITION_NOT_MET', { operation: position + 1, command })
+}

@@ -1,0 +1,271 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
+import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
+import type { Position } from '../../geometry/cells.ts'
+import type { Keys } from '../keys.ts'
+import { numberKey, prefixes, readNumber, systemRows, writeNumber } from '../rows/rows.ts'
+import { lockOf, type PartitionId, type Partitions } from '../streams/partitions.ts'
+import { encodeRecords } from '../streams/record.ts'
+
+/**
+ * Geofences: areas whose events are appended to a stream by the same entry that moves an object, in the object's shard.
+ * The cluster metadata defines the fences, and each shard has a versioned copy of all of them. A copy is replaced as a
+ * whole and only by a newer version, so late or duplicate updates have no effect.
+ *
+ * ```
+ *  'c' fences       catalog version(8)
+ *  'h'              the fences, as JSON
+ *  'h' fence(8)     log clock(8) and revision(8) at which this shard received the fence, and, while its initial
+ *                   events are being written, the last object ID processed
+ * ```
+ *
+ * An event depends only on the old and new positions. An expired object's exit event carries the expiry time, although
+ * it is written by the next write to the object or by the sweep, whichever comes first.
+ */
+export interface Fence {
+  /** Never reused. */
+  readonly id: number
+  /** A latin1 string. */
+  readonly namespace: string
+  readonly name: string
+  readonly shape: Shape
+  readonly detect: readonly FenceEvent[]
+  /** Objects that are inside when the fence is created get an enter event. */
+  readonly isInitial: boolean
+  /** The partition for this shard's events. `key` is its routing key, as a latin1 string. */
+  readonly events: PartitionId & { readonly key: string }
+}
+
+export const fenceEvents = ['enter', 'exit', 'inside'] as const
+export type FenceEvent = (typeof fenceEvents)[number]
+
+export const fenceLimits = {
+  /** Events per entry. Enforced while entries are applied. */
+  eventsMax: 10_000,
+  /** Objects visited for initial events by the entry that installs a fence, and by each later sweep. */
+  initialObjectsMax: 1_000,
+} as const
+
+interface Known extends Fence {
+  readonly area: Area
+}
+
+interface Loaded {
+  readonly version: number
+  readonly all: readonly Known[]
+  readonly byNamespace: ReadonlyMap<string, readonly Known[]>
+}
+
+interface Creation {
+  readonly clockMs: number
+  readonly revision: number
+  /** The last object ID processed for initial events, or null when they are complete. */
+  readonly after: string | null
+}
+
+/** An object's state before the current entry. */
+export interface OldObject {
+  readonly position: Position
+  readonly expiresAtMs: number | null
+  readonly revision: number
+}
+
+const strictText = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+export class Fences {
+  private readonly keys: Keys
+  private readonly partitions: Partitions
+  /** Cache of the decoded fences, valid for one version. */
+  private known: Loaded = { version: 0, all: [], byNamespace: new Map() }
+  private entry = { revision: 0, events: 0 }
+
+  constructor(keys: Keys, partitions: Partitions) {
+    this.keys = keys
+    this.partitions = partitions
+  }
+
+  get version(): number {
+    const bytes = this.keys.rows.get(systemRows.fences)
+    return bytes === undefined ? 0 : readNumber(bytes, 0)
+  }
+
+  private of(namespace: string): readonly Known[] {
+    return this.load().byNamespace.get(namespace) ?? []
+  }
+
+  /** Caching by version is safe because a version always denotes the same fences on every replica. */
+  private load(): Loaded {
+    const { version } = this
+    if (this.known.version === version) return this.known
+    const bytes = this.keys.rows.get(prefixes.fence)
+    const fences = bytes === undefined ? [] : (JSON.parse(toUtf8(bytes)) as Fence[])
+    const all = fences.map(fence => ({ ...fence, area: areaOfShape(fence.shape) }))
+    const byNamespace = new Map<string, Known[]>()
+    for (const fence of all)
+      byNamespace.set(fence.namespace, [...(byNamespace.get(fence.namespace) ?? []), fence])
+    this.known = { version, all, byNamespace }
+    return this.known
+  }
+
+  /** Returns the fences of all namespaces, as of this shard's version. */
+  all(): readonly Fence[] {
+    return this.load().all
+  }
+
+  /** Installs the fences if `version` is newer than the current one. */
+  replace(version: number, fences: readonly Fence[]): void {
+    const { rows, logNowMs, revision } = this.keys
+    if (version <= this.version) return
+    const old = new Set(this.load().all.map(({ id }) => id))
+    const isKnown = ({ id }: Fence) => old.delete(id)
+    for (const { id, isInitial } of fences.filter(fence => !isKnown(fence)))
+      rows.put(creationRow(id), encodeCreation({ clockMs: logNowMs, revision, after: isInitial ? '' : null }))
+    for (const id of old) rows.delete(creationRow(id))
+    rows.put(prefixes.fence, fromUtf8(JSON.stringify(fences)))
+    const bytes = new Uint8Array(8)
+    writeNumber(bytes, 0, version)
+    rows.put(systemRows.fences, bytes)
+  }
+
+  // --- Object changes ------------------------------------------------------------------------------------------------
+
+  /**
+   * Emits the events for a change. `position` is null for a removal. Throws OVERLOADED if the entry has too many
+   * events.
+   */
+  changed(namespace: string, id: string, old: OldObject | undefined, position: Position | null): void {
+    const fences = this.of(namespace)
+    if (fences.length === 0) return
+    const { logNowMs } = this.keys
+    for (const fence of fences) {
+      const was = old !== undefined && fence.area.contains(old.position)
+      const is = position !== null && fence.area.contains(position)
+      if (!was && !is) continue
+      const isOver = old !== undefined && old.expiresAtMs !== null && old.expiresAtMs <= logNowMs
+      if (was) {
+        const creation = this.creationOf(fence)
+        // The object expired before the fence was created.
+        const isBefore = isOver && old.expiresAtMs! <= creation.clockMs
+        if (isBefore) {
+          if (is) this.emit(fence, 'enter', id, position, logNowMs)
+          continue
+        }
+        if (isUnreported(creation, id, old)) this.emit(fence, 'enter', id, old.position, creation.clockMs)
+        if (isOver) this.emit(fence, 'exit', id, old.position, old.expiresAtMs!)
+      }
+      const stays = was && !isOver
+      if (is) this.emit(fence, stays ? 'inside' : 'enter', id, position, logNowMs)
+      else if (stays) this.emit(fence, 'exit', id, position ?? old.position, logNowMs)
+    }
+  }
+
+  /** Whether a transaction has locked a partition that receives the events of these objects. */
+  isLocked(namespace: string): boolean {
+    return this.of(namespace).some(({ events }) => this.keys.isLocked(lockOf(events)))
+  }
+
+  /** True when the entry has used half of its event budget. Resumable work should then stop. */
+  get isAtLimit(): boolean {
+    return this.entry.revision === this.keys.revision && this.entry.events >= fenceLimits.eventsMax / 2
+  }
+
+  private emit(fence: Fence, event: FenceEvent, id: string, position: Position, at: number): void {
+    const { events, name, detect } = fence
+    // A stream can be deleted once no fence uses it, and this shard may learn of the fence's removal later.
+    if (!detect.includes(event) || this.partitions.isGone(events.stream)) return
+    const { revision } = this.keys
+    if (this.entry.revision !== revision) this.entry = { revision, events: 0 }
+    if (++this.entry.events > fenceLimits.eventsMax)
+      throw new RoundhouseError('OVERLOADED', {
+        what: 'events of fences in one entry',
+        max: fenceLimits.eventsMax,
+      })
+    const { latitude: lat, longitude: lon } = position
+    const value = fromUtf8(JSON.stringify({ fence: name, event, id: textOf(id), lat, lon, at }))
+    const record = { value, key: fromLatin1(id), headers: [], type: 0 }
+    this.partitions.append(events, fromLatin1(events.key), [encodeRecords([record])])
+  }
+
+  // --- Initial events ------------------------------------------------------------------------------------------------
+
+  private creationOf({ id }: Fence): Creation {
+    return decodeCreation(this.keys.rows.get(creationRow(id))!)
+  }
+
+  /** Returns the fences whose initial events are incomplete. */
+  unfinished(): readonly Fence[] {
+    return this.load().all.filter(fence => fence.isInitial && this.creationOf(fence).after !== null)
+  }
+
+  /** Emits initial events for the objects after the fence's cursor, in ID order. Returns the number visited. */
+  start(fence: Fence, objects: Iterable<OldObject & { readonly id: string }>, objectsMax: number): number {
+    const creation = this.creationOf(fence)
+    const { area } = this.load().all.find(({ id }) => id === fence.id)!
+    let visited = 0
+    let after: string | null = creation.after
+    for (const { id, ...object } of objects) {
+      if (visited === objectsMax || this.isAtLimit) {
+        this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after }))
+        return visited
+      }
+      visited++
+      after = id
+      const exists = object.expiresAtMs === null || object.expiresAtMs > creation.clockMs
+      if (exists && isUnreported(creation, id, object) && area.contains(object.position))
+        this.emit(fence, 'enter', id, object.position, creation.clockMs)
+    }
+    this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after: null }))
+    return visited
+  }
+
+  /** Returns the object ID after which `start` resumes. */
+  cursorOf(fence: Fence): string {
+    return this.creationOf(fence).after ?? ''
+  }
+}
+
+/** Formats a shape as arguments of GEO.FENCE.CREATE and GEO.WITHIN. */
+export function shapeWords(shape: Shape): readonly string[] {
+  switch (shape.kind) {
+    case 'box': {
+      const { latitudes, west, east } = shape
+      return ['BOX', ...[latitudes[0], west, latitudes[1], east].map(String)]
+    }
+    case 'circle':
+      return ['CIRCLE', ...[shape.latitude, shape.longitude, shape.meters].map(String)]
+    case 'polygon':
+      return [
+        'POLYGON',
+        ...shape.corners.flatMap(({ latitude, longitude }) => [String(latitude), String(longitude)]),
+      ]
+  }
+}
+
+/** True if the object predates the fence and its initial event has not been emitted yet. */
+function isUnreported({ after, revision }: Creation, id: string, object: OldObject): boolean {
+  return after !== null && id > after && object.revision <= revision
+}
+
+/** Returns the JSON form of an ID: a string if it is valid UTF-8, otherwise base64. */
+function textOf(id: string): string | { readonly base64: string } {
+  try {
+    return strictText.decode(fromLatin1(id))
+  } catch {
+    return { base64: btoa(id) }
+  }
+}
+
+const creationRow = (id: number) => prefixes.fence + numberKey(id)
+
+function encodeCreation({ clockMs, revision, after }: Creation): Bytes {
+  const bytes = new Uint8Array(after === null ? 16 : 17 + after.length)
+  writeNumber(bytes, 0, clockMs)
+  writeNumber(bytes, 8, revision)
+  if (after !== null) bytes.set(fromLatin1(after), 17)
+  return bytes
+}
+
+function decodeCreation(bytes: Bytes): Creation {
+  const after = bytes.length === 16 ? null : toLatin1(bytes.subarray(17))
+  return { clockMs: readNumber(bytes, 0), revision: readNumber(bytes, 8), after }
+}

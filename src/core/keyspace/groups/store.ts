@@ -1,0 +1,270 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import { equalBytes } from '../../../base/lib/bytes.ts'
+import type { Keys } from '../keys.ts'
+import { largeGroupLimits, limits } from '../limits.ts'
+import {
+  dueKey,
+  elementPrefixes,
+  emptyRow,
+  endOf,
+  numberKey,
+  prefixes,
+  readCount,
+  systemRows,
+  writeCount,
+} from '../rows/rows.ts'
+import { isGone, Partitions } from '../streams/partitions.ts'
+import type { Strategy } from './assignment.ts'
+import {
+  type Beat,
+  decodeBeat,
+  decodeGroup,
+  decodeMember,
+  decodeOffset,
+  encodeBeat,
+  encodeGroup,
+  encodeMember,
+  encodeOffset,
+  type GroupRow,
+  groupKeys,
+  isOffsetKey,
+  isOffsetRow,
+  type MemberRow,
+  type Members,
+  type OffsetRow,
+  type Partition,
+  partitionKey,
+  readPartitionKey,
+  throwFull,
+} from './rows.ts'
+
+/** Reads and writes the rows of consumer groups. Names are latin1 strings. */
+export class GroupStore {
+  private readonly keys: Keys
+
+  constructor(keys: Keys) {
+    this.keys = keys
+  }
+
+  get nowMs(): number {
+    return this.keys.logNowMs
+  }
+
+  /** Groups in this shard. */
+  get count(): number {
+    return readCount(this.keys.rows, systemRows.groups)
+  }
+
+  load(name: string): GroupRow | undefined {
+    const bytes = this.keys.rows.get(groupKeys.group(name))
+    return bytes && decodeGroup(bytes)
+  }
+
+  private get isLarge(): boolean {
+    return this.keys.level >= featureLevels.largeGroups
+  }
+
+  /** Throws GROUP_FULL, GROUPS_FULL. */
+  create(name: string, strategy: Strategy): GroupRow {
+    if (!this.isLarge && this.count >= limits.groupsMax) throwFull('groups in this shard', limits.groupsMax)
+    if (this.count >= largeGroupLimits.groupsMax) this.evictAbandoned()
+    writeCount(this.keys.rows, systemRows.groups, this.count + 1)
+    const row: GroupRow = {
+      incarnation: this.keys.birth(),
+      strategy,
+      generation: readCount(this.keys.rows, systemRows.groupGeneration),
+      filedMs: 0,
+      isGraced: false,
+      members: 0,
+      offsets: 0,
+      emptySinceMs: null,
+      streams: [],
+    }
+    this.setEmpty(name, row)
+    return row
+  }
+
+  /** Deletes the empty groups that are closest to their expiry. Groups that have no offsets to lose go first. */
+  private evictAbandoned(): void {
+    const { groupsMax, evictedGroups } = largeGroupLimits
+    const empty = [...this.all()].filter(([, row]) => row.emptySinceMs !== null)
+    if (empty.length === 0) throw new RoundhouseError('GROUPS_FULL', { max: groupsMax })
+    const expiryMs = ({ emptySinceMs, offsets }: GroupRow) =>
+      emptySinceMs! + (offsets > 0 ? limits.groupEmptyMs : limits.kafkaUnusedGroupMs)
+    // The sort is stable and the groups are in name order, so every replica chooses the same ones.
+    empty.sort(([, a], [, b]) => expiryMs(a) - expiryMs(b))
+    // If most groups are active, the few empty ones may only be restarting.
+    const count = Math.min(evictedGroups, Math.ceil(empty.length / 10))
+    for (const [name, row] of empty.slice(0, count)) this.drop(name, row)
+  }
+
+  /** Whether a key has rows in the group's generation (../damage.ts), which must then not become garbage. */
+  private isShared({ incarnation }: GroupRow): boolean {
+    // Offsets start with a zero byte, and can be too many to visit.
+    for (const prefix of elementPrefixes.map(each => each + incarnation))
+      for (const _ of this.keys.rows.range(
+        prefix[0] === prefixes.field ? `${prefix}\x01` : prefix,
+        endOf(prefix),
+      ))
+        return true
+    return false
+  }
+
+  /** Deletes the group and returns the number of rows removed. */
+  drop(name: string, row: GroupRow): number {
+    const { rows } = this.keys
+    const going = [groupKeys.group(name), dueKey(row.filedMs, 'group', name)]
+    if (rows.get(groupKeys.kafkaGroup(name)) !== undefined) going.push(groupKeys.kafkaGroup(name))
+    const { members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments } = groupKeys
+    for (const prefix of [members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments].map(of => of(name)))
+      for (const [key] of rows.range(prefix, endOf(prefix))) going.push(key)
+    const isShared = row.offsets > 0 && this.keys.sparesSharedRows && this.isShared(row)
+    const offsets = groupKeys.offsets(row.incarnation)
+    for (const [key] of isShared ? rows.range(offsets, `${offsets}\x01`) : [])
+      if (isOffsetRow(key)) going.push(key)
+    for (const key of going) rows.delete(key)
+    if (row.offsets > 0 && !isShared) rows.put(prefixes.garbage + row.incarnation, emptyRow)
+    writeCount(rows, systemRows.groups, this.count - 1)
+    const highest = readCount(rows, systemRows.groupGeneration)
+    if (row.generation > highest) writeCount(rows, systemRows.groupGeneration, row.generation)
+    return going.length
+  }
+
+  setEmpty(name: string, row: GroupRow): void {
+    row.emptySinceMs = this.nowMs
+    this.file(name, row, this.nowMs + limits.groupEmptyMs)
+  }
+
+  /** Schedules the group's next sweep, which must not be later than any member's deadline. */
+  file(name: string, row: GroupRow, dueMs: number): void {
+    if (row.filedMs !== 0) this.keys.rows.delete(dueKey(row.filedMs, 'group', name))
+    row.filedMs = dueMs
+    this.keys.rows.put(dueKey(dueMs, 'group', name), emptyRow)
+  }
+
+  save(name: string, row: GroupRow): void {
+    this.keys.rows.put(groupKeys.group(name), encodeGroup(row))
+  }
+
+  /** Yields all groups in name order. */
+  *all(): Iterable<readonly [name: string, row: GroupRow]> {
+    const { groups } = groupKeys
+    for (const [key, bytes] of this.keys.rows.range(groups, endOf(groups)))
+      yield [key.slice(groups.length), decodeGroup(bytes)]
+  }
+
+  member(name: string, id: string): MemberRow | undefined {
+    const bytes = this.keys.rows.get(groupKeys.members(name) + id)
+    return bytes && decodeMember(bytes)
+  }
+
+  removeMember(name: string, id: string): void {
+    this.keys.rows.delete(groupKeys.members(name) + id)
+    this.keys.rows.delete(groupKeys.beats(name) + id)
+  }
+
+  /** Returns the members in ID order. */
+  loadMembers(name: string): Members {
+    const prefix = groupKeys.members(name)
+    const members: Members = new Map()
+    for (const [key, bytes] of this.keys.rows.range(prefix, endOf(prefix)))
+      members.set(key.slice(prefix.length), decodeMember(bytes))
+    return members
+  }
+
+  saveMember(name: string, id: string, member: MemberRow): void {
+    const key = groupKeys.members(name) + id
+    const bytes = encodeMember(member)
+    const old = this.keys.rows.get(key)
+    if (old === undefined || !equalBytes(old, bytes)) this.keys.rows.put(key, bytes)
+  }
+
+  saveMembers(name: string, members: Members): void {
+    for (const [id, member] of members) this.saveMember(name, id, member)
+  }
+
+  beat(name: string, id: string, timeoutMs: number, lastMs = this.nowMs): void {
+    this.keys.rows.put(groupKeys.beats(name) + id, encodeBeat({ lastMs, timeoutMs }))
+  }
+
+  beatOf(name: string, id: string): Beat {
+    const bytes = this.keys.rows.get(groupKeys.beats(name) + id)
+    assert(bytes !== undefined, 'a member without a heartbeat')
+    return decodeBeat(bytes)
+  }
+
+  offsetOf(row: GroupRow, partition: Partition): OffsetRow | undefined {
+    const bytes = this.keys.rows.get(groupKeys.offsets(row.incarnation) + partitionKey(partition))
+    return bytes && decodeOffset(bytes)
+  }
+
+  putOffset(
+    row: GroupRow,
+    {
+      offset,
+      metadata,
+      leaderEpoch,
+      ...partition
+    }: Partition & Pick<OffsetRow, 'offset' | 'metadata' | 'leaderEpoch'>,
+    generation = row.generation,
+  ): void {
+    if (this.offsetOf(row, partition) === undefined) {
+      const { groupOffsetsMax } = this.isLarge ? largeGroupLimits : limits
+      if (this.isLarge && row.offsets >= groupOffsetsMax) this.removeOffsetsOfDeleted(row)
+      if (++row.offsets > groupOffsetsMax) throwFull('offsets of this group', groupOffsetsMax)
+    }
+    const hasEpoch = this.keys.level >= featureLevels.kafkaFields && isEpoch(leaderEpoch)
+    this.keys.rows.put(
+      groupKeys.offsets(row.incarnation) + partitionKey(partition),
+      encodeOffset({
+        offset,
+        metadata,
+        leaderEpoch: hasEpoch ? leaderEpoch : undefined,
+        generation,
+        committedMs: this.nowMs,
+      }),
+    )
+  }
+
+  /** The limit exceeds the partitions of a cluster, so the offsets of deleted streams always make up the difference. */
+  private removeOffsetsOfDeleted(row: GroupRow): void {
+    const gone = new Partitions(this.keys).gone()
+    for (const each of this.offsets(row, null)) if (isGone(gone, each.stream)) this.removeOffset(row, each)
+  }
+
+  removeOffset(row: GroupRow, partition: Partition): void {
+    if (this.offsetOf(row, partition) === undefined) return
+    this.keys.rows.delete(groupKeys.offsets(row.incarnation) + partitionKey(partition))
+    row.offsets--
+  }
+
+  /** Lists committed offsets by stream and partition, optionally for one stream. */
+  offsets(row: GroupRow, stream: number | null): (Partition & OffsetRow)[] {
+    const incarnation = groupKeys.offsets(row.incarnation)
+    const prefix = stream === null ? incarnation : incarnation + numberKey(stream)
+    const found: (Partition & OffsetRow)[] = []
+    for (const [key, bytes] of this.keys.rows.range(prefix, endOf(prefix))) {
+      const isOwn = isOffsetKey(key.slice(incarnation.length))
+      // An entry of an earlier feature level takes a damaged key's row for an offset if it can be read as one.
+      if (!isOwn && this.keys.level >= featureLevels.damagedKeys) continue
+      try {
+        found.push({ ...readPartitionKey(key, incarnation.length), ...decodeOffset(bytes) })
+      } catch (error) {
+        if (isOwn) throw error
+      }
+    }
+    return found
+  }
+
+  hasOffsets(row: GroupRow, stream: number): boolean {
+    const prefix = groupKeys.offsets(row.incarnation) + numberKey(stream)
+    for (const _ of this.keys.rows.range(prefix, endOf(prefix))) return true
+    return false
+  }
+}
+
+function isEpoch(value: unknown): value is number {
+  return Number.isInteger(value) && (value as number) >= 0 && (value as number) < 2 ** 31
+}

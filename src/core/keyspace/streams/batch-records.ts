@@ -1,0 +1,236 @@
+/**
+ * Converts between our records (record.ts) and those inside a batch, without decoding them to objects. A batch has
+ * Kafka's encoding, so that a compressed one passes from a Kafka producer to a Kafka consumer unchanged.
+ *
+ * ```
+ *  record  length  attributes:1  timestamp delta  offset delta  key  value  number of headers, each: name  value
+ * ```
+ *
+ * Numbers are zigzag varints. Byte strings start with their length, which is -1 for null.
+ */
+import { ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
+import { type Bytes, copyBytes, emptyBytes, plainBytes } from '../../../base/lib/bytes.ts'
+import { crc32Part } from '../../../base/lib/crc.ts'
+import { varintBytes, writeVarint } from '../../../base/lib/varint.ts'
+import { type RecordPositions, recordFlags, sumBytes } from './record-positions.ts'
+
+/** A record with a null key, a null value and no headers. */
+export const batchRecordBytesMin = 7
+
+type IsText = (bytes: Bytes, from: number, to: number) => boolean
+
+/** A cursor over the records of a batch. Its fields describe the current record. */
+export class BatchWalk {
+  timestampDelta = 0
+  /** Negative if the record has none. */
+  timestampMs = -1
+  offsetDelta = 0
+  headerCount = 0
+  /** -1 for null. */
+  keyBytes = -1
+  /** The record's size in our encoding. */
+  size = 0
+  /** Whether a number so far had more bytes than it needs. */
+  isPadded = false
+  private readonly input: Bytes
+  private readonly baseMs: number | null
+  private readonly isText: IsText | undefined
+  private at = 0
+  /** The end of the record that is being read, or else of the input. */
+  private end = 0
+  private flags = 0
+  private key = 0
+  private value = 0
+  private valueBytes = -1
+  private headers = 0
+
+  /** With `baseMs` null, the records get no timestamps. `isText` validates the names of headers. */
+  constructor(input: Bytes, baseMs: number | null, isText?: IsText) {
+    this.input = plainBytes(input)
+    this.baseMs = baseMs
+    this.isText = isText
+  }
+
+  get isAtEnd(): boolean {
+    return this.at === this.input.length
+  }
+
+  /** Reads and validates the next record. Throws Malformed. */
+  next(): void {
+    this.enter()
+    // The attributes are unused.
+    this.at++
+    this.timestampDelta = this.varint()
+    this.timestampMs = this.baseMs === null ? -1 : this.baseMs + this.timestampDelta
+    this.offsetDelta = this.varint()
+    this.keyBytes = this.length(-1)
+    this.key = this.pass(this.keyBytes)
+    this.valueBytes = this.length(-1)
+    this.value = this.pass(this.valueBytes)
+    const { timestampMs, keyBytes, valueBytes } = this
+    this.flags = valueBytes < 0 ? recordFlags.nullValue : valueBytes === 0 ? recordFlags.emptyValue : 0
+    this.size = sumBytes + 2 + this.measureHeaders() + Math.max(0, valueBytes)
+    if (this.at !== this.end) throw new Malformed('a record is longer than its fields')
+    if (timestampMs >= 0) this.add(recordFlags.producerTimestamp, varintBytes(timestampMs))
+    if (keyBytes >= 0) this.add(recordFlags.key, sizedBytes(keyBytes))
+    if ((this.flags & recordFlags.nullHeaders) !== 0) this.size += sizedBytes((this.headerCount + 7) >> 3)
+  }
+
+  /** Passes the next record without reading its fields. Throws Malformed. */
+  skip(): void {
+    this.enter()
+    this.at = this.end
+  }
+
+  /** Writes the same `size` bytes as `encodeRecord`, and returns the position after them. */
+  write(out: Uint8Array, from: number): number {
+    const { input, flags, timestampMs, key, keyBytes, value, headerCount } = this
+    let next = from + sumBytes
+    // The record's type.
+    out[next++] = 0
+    out[next++] = flags
+    if (timestampMs >= 0) next = writeVarint(out, next, timestampMs)
+    const nullBytes = (headerCount + 7) >> 3
+    const nullBits = (flags & recordFlags.nullHeaders) === 0 ? -1 : writeVarint(out, next, nullBytes)
+    if (nullBits >= 0) {
+      next = nullBits + nullBytes
+      out.fill(0, nullBits, next)
+    }
+    if (keyBytes >= 0) next = copyBytes(input, key, key + keyBytes, out, writeVarint(out, next, keyBytes))
+    next = writeVarint(out, next, headerCount)
+    this.at = this.headers
+    for (let i = 0; i < 2 * headerCount; i++) {
+      const bytes = this.length(-1)
+      if (bytes < 0) out[nullBits + (i >> 4)]! |= 1 << ((i >> 1) & 7)
+      next = copyBytes(input, this.pass(bytes), this.at, out, writeVarint(out, next, Math.max(0, bytes)))
+    }
+    next = copyBytes(input, value, value + Math.max(0, this.valueBytes), out, next)
+    const checksum = crc32Part(out, from + sumBytes, next) | 0
+    for (let byte = 0; byte < sumBytes; byte++) out[from + byte] = checksum >>> (8 * byte)
+    return next
+  }
+
+  private enter(): void {
+    this.end = this.input.length
+    const length = this.length(0)
+    this.end = this.at + length
+  }
+
+  private add(flag: number, bytes: number): void {
+    this.flags |= flag
+    this.size += bytes
+  }
+
+  /** Returns the size of the headers in our encoding, without their null bits. */
+  private measureHeaders(): number {
+    this.headerCount = this.length(0)
+    this.headers = this.at
+    let size = varintBytes(this.headerCount)
+    for (let left = this.headerCount; left > 0; left--) {
+      const nameBytes = this.length(0)
+      const name = this.pass(nameBytes)
+      if (this.isText?.(this.input, name, this.at) === false)
+        throw new Malformed('a header name is not UTF-8')
+      const valueBytes = this.length(-1)
+      this.pass(valueBytes)
+      if (valueBytes < 0) this.flags |= recordFlags.nullHeaders
+      size += sizedBytes(nameBytes) + sizedBytes(Math.max(0, valueBytes))
+    }
+    return size
+  }
+
+  /** Reads a length or a count, which cannot exceed the bytes that remain. */
+  private length(min: number): number {
+    const length = this.varint()
+    if (length < min || length > this.end - this.at)
+      throw new Malformed(`a record has an invalid length of ${length}`)
+    return length
+  }
+
+  /** Passes a byte string and returns its start. */
+  private pass(length: number): number {
+    const from = this.at
+    if (length > 0) this.at += length
+    return from
+  }
+
+  /** Exact up to 2^52, and rounded beyond. */
+  private varint(): number {
+    let value = 0
+    for (let scale = 1; scale < 2 ** 70 && this.at < this.end; scale *= 0x80) {
+      const byte = this.input[this.at++]!
+      value += (byte & 0x7f) * scale
+      if (byte >= 0x80) continue
+      if (byte === 0 && scale > 1) this.isPadded = true
+      return value % 2 === 0 ? value / 2 : -(value + 1) / 2
+    }
+    throw new Malformed('a record ends in the middle of a number')
+  }
+}
+
+const sizedBytes = (length: number) => varintBytes(length) + length
+
+/** The most bytes that a batch's records take as packed records, or with a prefix of `aheadBytes` each. */
+export function convertedBytesMax(batchBytes: number, count: number, aheadBytes = 0): number {
+  // A record gains a checksum and a full timestamp. A header takes at least two bytes of a batch, and one null bit.
+  return batchBytes + (batchBytes >> 4) + count * (16 + aheadBytes)
+}
+
+/** The most bytes that our records take in a batch. */
+export function batchedBytesMax(recordBytes: number, count: number): number {
+  // The sign bit can add a byte to a length, but only to one of 64 or more.
+  return recordBytes + (recordBytes >> 6) + count * 24
+}
+
+/** Shared, because records are converted one at a time. */
+const headerReader = new ByteReader(emptyBytes)
+
+/** Writes the record that `positions` has parsed in `source`, and returns the position after it. */
+export function writeBatchRecord(
+  out: Uint8Array,
+  from: number,
+  source: Bytes,
+  positions: RecordPositions,
+  timestampDelta: number,
+  offsetDelta: number,
+  isNull: boolean,
+): number {
+  const { key, keyEnd, value, valueEnd, headerCount, headers } = positions
+  let size = 1 + signedBytes(timestampDelta) + signedBytes(offsetDelta) + signedBytes(headerCount)
+  size += stringBytes(key < 0 ? 0 : keyEnd - key) + stringBytes(valueEnd - value)
+  headerReader.reset(source, headers)
+  for (let left = 2 * headerCount; left > 0; left--) {
+    const length = headerReader.varint()
+    headerReader.skip(length)
+    size += stringBytes(length)
+  }
+
+  let next = writeSigned(out, from, size)
+  out[next++] = 0
+  next = writeSigned(out, writeSigned(out, next, timestampDelta), offsetDelta)
+  next = key < 0 ? writeSigned(out, next, -1) : writeString(out, next, source, key, keyEnd)
+  next = isNull ? writeSigned(out, next, -1) : writeString(out, next, source, value, valueEnd)
+  next = writeSigned(out, next, headerCount)
+  headerReader.reset(source, headers)
+  for (let i = 0; i < 2 * headerCount; i++) {
+    const length = headerReader.varint()
+    headerReader.skip(length)
+    const isNullValue = i % 2 === 1 && positions.isNullHeader(source, i >> 1)
+    next = isNullValue
+      ? writeSigned(out, next, -1)
+      : writeString(out, next, source, headerReader.at - length, headerReader.at)
+  }
+  headerReader.reset(emptyBytes)
+  return next
+}
+
+const zigzag = (value: number) => (value < 0 ? -2 * value - 1 : 2 * value)
+const signedBytes = (value: number) => varintBytes(zigzag(value))
+const writeSigned = (out: Uint8Array, at: number, value: number) => writeVarint(out, at, zigzag(value))
+
+/** Null takes one byte, like an empty string. */
+const stringBytes = (length: number) => signedBytes(length) + length
+
+function writeString(out: Uint8Array, at: number, source: Bytes, from: number, to: number): number {
+  return copyBytes(source, from, to, out, writeSigned(out, at, to - from))
+}

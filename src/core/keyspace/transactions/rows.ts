@@ -1,0 +1,154 @@
+import { Arena } from '../../../base/lib/arena.ts'
+import { ByteReader } from '../../../base/lib/byte-reader.ts'
+import { ByteWriter } from '../../../base/lib/byte-writer.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { RowStore } from '../rows/row-store.ts'
+import { endOf, prefixes, readCount, systemRows } from '../rows/rows.ts'
+
+/**
+ * The rows of transactions across shards (commands/transactions/participant.ts has the protocol).
+ *
+ * ```
+ *  't' id(16)      a prepared piece: varint primary shard · varint revision · varint step · locks · sized writes
+ *  'u' id(16)      at the primary shard, the outcome: committed(1) · varint count · each: varint shard · varint revision
+ *  'c' transacted  the revision of the last entry that applied a piece with writes (8)
+ *
+ *  locks           varint count · each: exclusive(1) · sized key
+ * ```
+ *
+ * An ID is a latin1 string of 16 characters. It starts with the transaction's deadline in ms since 1970 (six bytes,
+ * big-endian), so outcomes are ordered by the time at which they may be removed.
+ */
+export const transactionIdBytes = 16
+
+/** Maps each key to whether its lock is exclusive. */
+export type KeyLocks = ReadonlyMap<string, boolean>
+
+export const noLocks: KeyLocks = new Map()
+
+/** Holds the requests, prepared pieces and dry runs of all shards, which become garbage within milliseconds. */
+export const transactionArena = new Arena()
+
+export interface PreparedPiece {
+  /** The shard that decides the outcome. */
+  readonly primaryShard: number
+  /** The revision of the entry that prepared the piece. It tells the piece from a late duplicate. */
+  readonly revision: number
+  /** A transaction may first lock keys (step 0) and then replace that row with its piece (step 1). */
+  readonly step: number
+  readonly locks: KeyLocks
+  /** The encoded operations that a commit applies (commands/transactions/piece.ts). Empty if there are none. */
+  readonly writes: Bytes
+}
+
+/** Maps each participating shard to the revision of its prepared piece. */
+export type Participants = ReadonlyMap<number, number>
+
+export interface Outcome {
+  readonly isCommitted: boolean
+  readonly participants: Participants
+}
+
+export function deadlineOf(id: string): number {
+  let ms = 0
+  for (let i = 0; i < 6; i++) ms = ms * 256 + id.charCodeAt(i)
+  return ms
+}
+
+export function encodePrepared({ primaryShard, revision, step, locks, writes }: PreparedPiece): Bytes {
+  const writer = new ByteWriter()
+  writer.varint(primaryShard)
+  writer.varint(revision)
+  writer.varint(step)
+  writeLocks(writer, locks)
+  writer.sized(writes)
+  return writer.finish(transactionArena)
+}
+
+export function decodePrepared(bytes: Bytes): PreparedPiece {
+  const reader = new ByteReader(bytes)
+  return {
+    primaryShard: reader.varint(),
+    revision: reader.varint(),
+    step: reader.varint(),
+    locks: readLocks(reader),
+    writes: reader.sized(),
+  }
+}
+
+/** Returns the `writes` of an encoded piece. */
+export function writesIn(prepared: Bytes): Bytes {
+  const reader = new ByteReader(prepared)
+  for (let field = 0; field < 3; field++) reader.varint()
+  for (let left = reader.count(); left > 0; left--) {
+    reader.byte()
+    reader.skip(reader.varint())
+  }
+  return reader.sized()
+}
+
+export function writeLocks(writer: ByteWriter, locks: KeyLocks): void {
+  writer.varint(locks.size)
+  for (const [key, isExclusive] of locks) {
+    writer.byte(isExclusive ? 1 : 0)
+    writer.sizedLatin1(key)
+  }
+}
+
+export function readLocks(reader: ByteReader): KeyLocks {
+  const count = reader.count()
+  if (count === 0) return noLocks
+  const locks = new Map<string, boolean>()
+  for (let i = 0; i < count; i++) {
+    const isExclusive = reader.byte() !== 0
+    locks.set(reader.latin1(reader.varint()), isExclusive)
+  }
+  return locks
+}
+
+export function encodeOutcome({ isCommitted, participants }: Outcome): Bytes {
+  const writer = new ByteWriter()
+  writer.byte(isCommitted ? 1 : 0)
+  writeParticipants(writer, participants)
+  return writer.finish()
+}
+
+export function decodeOutcome(bytes: Bytes): Outcome {
+  const reader = new ByteReader(bytes)
+  return { isCommitted: reader.byte() !== 0, participants: readParticipants(reader) }
+}
+
+export function writeParticipants(writer: ByteWriter, participants: Participants): void {
+  writer.varint(participants.size)
+  for (const [shard, revision] of participants) {
+    writer.varint(shard)
+    writer.varint(revision)
+  }
+}
+
+export function readParticipants(reader: ByteReader): Participants {
+  const participants = new Map<number, number>()
+  for (let left = reader.count(); left > 0; left--) participants.set(reader.varint(), reader.varint())
+  return participants
+}
+
+export function* preparedIn(rows: RowStore): Generator<readonly [id: string, piece: PreparedPiece]> {
+  for (const [row, bytes] of rows.range(prefixes.prepared, endOf(prefixes.prepared)))
+    yield [row.slice(1), decodePrepared(bytes)]
+}
+
+/** Yields the outcomes with IDs above `after`, earliest deadline first. */
+export function* outcomesIn(rows: RowStore, after = ''): Generator<readonly [id: string, outcome: Outcome]> {
+  for (const [row, bytes] of rows.range(`${prefixes.outcome}${after}\0`, endOf(prefixes.outcome)))
+    yield [row.slice(1), decodeOutcome(bytes)]
+}
+
+export function outcomeIn(rows: RowStore, id: string): Outcome | undefined {
+  const bytes = rows.get(prefixes.outcome + id)
+  return bytes && decodeOutcome(bytes)
+}
+
+/** The revision of the last entry that applied a piece with writes, or 0. */
+export function lastTransactedIn(rows: RowStore): number {
+  return readCount(rows, systemRows.transacted)
+}

@@ -1,0 +1,70 @@
+import { RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { CommandTable } from '../commands/command.ts'
+import { levelOf } from '../commands/machine/release.ts'
+import type { ClusterMetadata, NodeRecord } from './metadata.ts'
+
+/**
+ * The cluster's feature level defines what every member understands, and therefore what may be written to a log
+ * (feature-levels.ts). A node reads it from its local metadata. A stale copy can only understate it, because
+ * the level never falls and rises only when every member has registered support for it. A node without metadata throws
+ * NOT_READY wherever these checks would throw LEVEL_TOO_LOW.
+ */
+
+/** A node that registered before feature levels existed has level 1. */
+export const levelOfNode = ({ level }: Pick<NodeRecord, 'level'>) => level ?? 1
+
+/** The highest level that all nodes support, ignoring those that have left. */
+export function commonLevel(nodes: readonly Pick<NodeRecord, 'level' | 'state'>[]): number {
+  const levels = nodes.filter(({ state }) => state !== 'left').map(levelOfNode)
+  return levels.length === 0 ? 1 : Math.min(...levels)
+}
+
+/** Throws LEVEL_TOO_LOW if these operations need a higher feature level than the cluster has. */
+export function rejectAbove(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
+  operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],
+  table: CommandTable,
+): void {
+  const needed = levelOf(operations, table)
+  const level = metadata?.level ?? 1
+  if (needed <= level) return
+  const newest = operations.find(each => levelOf([each], table) === needed)
+  rejectLevel(metadata, newest?.command ?? `a transaction of ${operations.length} commands`, needed)
+}
+
+/** Throws LEVEL_TOO_LOW if the cluster has no databases other than 0 yet. */
+export function rejectEarlyDatabase(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
+  database: number,
+): void {
+  if (database !== 0 && (metadata?.level ?? 1) < featureLevels.databases)
+    rejectLevel(metadata, `database ${database}`, featureLevels.databases)
+}
+
+/** Throws LEVEL_TOO_LOW if the cluster's feature level is below `needed`. `description` is the subject of the message. */
+export function requireLevel(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
+  description: string,
+  needed: number,
+): void {
+  if ((metadata?.level ?? 1) < needed) rejectLevel(metadata, description, needed)
+}
+
+function rejectLevel(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
+  command: string,
+  needed: number,
+): never {
+  // LEVEL_TOO_LOW would be a guess, and callers take it as final or fall back to an older command.
+  if (metadata === null) throw new RoundhouseError('NOT_READY', { why: 'it has not joined a cluster yet' })
+  const { level, nodes } = metadata
+  const behind = nodes.filter(node => node.state !== 'left' && levelOfNode(node) < needed)
+  throw new RoundhouseError('LEVEL_TOO_LOW', {
+    command,
+    needed,
+    level,
+    behind: behind.map(node => `${node.nodeId} (${levelOfNode(node)})`).join(', '),
+  })
+}

@@ -1,0 +1,188 @@
+/**
+ * Computes the target placement of shards as a pure function of the members and the current placement. Replicas within
+ * the bounds stay. The rest is fixed with the fewest moves, and each shard prefers nodes in its ring order. (A plain
+ * ring walk that ignores the current placement strands shards under a tight bound, and moves up to 1.5 × the minimum.)
+ *
+ * Replicas are placed in five steps, and leaders after that:
+ *   keep     retain the current replicas on eligible nodes, at most k per shard
+ *   fill     add the missing replicas
+ *   relieve  if sizes are given, move bytes off nodes that hold too many (sizes.ts, relief.ts)
+ *   balance  move replicas off nodes above their upper bound and onto nodes below their lower bound
+ *   spread   distribute each shard over more zones where the bounds allow it
+ *
+ * Invariants: each shard has k = min(replication factor, eligible nodes) distinct nodes, and every node is within its
+ * bounds. The result depends only on the input, and passing it back as `today` changes nothing. The zone rule
+ * (zones.ts) takes priority over equal load: each shard has enough replicas in different zones to choose its voters by
+ * that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone, a join copies exactly the
+ * new node's share; with zones, further moves may be needed. Pins (pins.ts) and sizes take priority over the bounds,
+ * but not over the zone rule. The search by size is bounded, so repeating it may find further moves.
+ */
+
+import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
+import { assert } from '../../base/lib/assert.ts'
+import { chooseLeaders } from './leaders.ts'
+import { type Pin, pinsInEffect } from './pins.ts'
+import type { Overload } from './relief.ts'
+import { ReplicaTable } from './replica-table.ts'
+import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'
+import { ByteLoads, type PlacementSizes } from './sizes.ts'
+import { zoneLimitsFor } from './zones.ts'
+
+export interface PlacementMember {
+  readonly nodeId: string
+  /** Nodes in one zone may fail together. Nodes without a zone share the zone ''. */
+  readonly zone: string
+  /** The node's relative share of the data. Positive, and usually 1. */
+  readonly weight: number
+  /** False for nodes that are leaving, drained or considered dead. They are assigned no replicas. */
+  readonly isEligible: boolean
+}
+
+export interface ShardPlacement {
+  /** Distinct node ids. The first `voterCount` hold voters, the rest learners. */
+  readonly replicas: readonly string[]
+  /** One of the voters; null only in a shard without replicas. */
+  readonly leader: string | null
+  /** Set if a pin chose the leader. Otherwise, any replica may vote in its place. */
+  readonly isLeaderPinned?: true
+  /** Set if the shard moves to relieve a node, either of this replica or by making space for another. */
+  readonly overload?: Overload<string>
+}
+
+export interface Placement {
+  /** Voters per shard: `votersFor(replicationFactor, eligible members)`. */
+  readonly voterCount: number
+  /** Indexed by shard. */
+  readonly shards: readonly ShardPlacement[]
+}
+
+export interface PlacementInput {
+  /** In any order, with distinct ids. */
+  readonly members: readonly PlacementMember[]
+  readonly shardCount: number
+  readonly replicationFactor: number
+  /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
+  readonly today: readonly ShardPlacement[]
+  /** If a shard's pins conflict, its first leader pin takes priority, and then the earlier ones. */
+  readonly pins?: readonly Pin[]
+  /** If absent, only the number of replicas is balanced. */
+  readonly sizes?: PlacementSizes | undefined
+  /** Skips the last three steps, for a placement that is known to be their result. */
+  readonly isSettled?: boolean
+  readonly hash64: Hash64
+  readonly vNodeCount?: number
+}
+
+export const membersMax = 1000
+
+/** The largest odd number ≤ min(replicationFactor, members). One more voter would add no fault tolerance. */
+export function votersFor(replicationFactor: number, members: number): number {
+  const replicas = Math.min(replicationFactor, members)
+  return replicas === 0 ? 0 : replicas - ((replicas + 1) % 2)
+}
+
+/** Returns the target placement, or the current one if no member is eligible. */
+export function computePlacement(input: PlacementInput): Placement {
+  const { shardCount, replicationFactor, today } = input
+  assert(
+    isShardCount(shardCount),
+    `shard count ${shardCount} is not a power of two from 1 to ${shardCountMax}`,
+  )
+  assert(
+    Number.isInteger(replicationFactor) && replicationFactor >= 1,
+    `replication factor ${replicationFactor}`,
+  )
+  assert(today.length <= shardCount, `the current placement has ${today.length} shards of ${shardCount}`)
+  assert(input.members.length <= membersMax, `${input.members.length} members, at most ${membersMax}`)
+
+  const nodes = input.members.filter(member => member.isEligible).sort(byNodeId)
+  assert(
+    nodes.every((node, i) => i === 0 || nodes[i - 1]!.nodeId !== node.nodeId),
+    'duplicate node id among the members',
+  )
+  const voterCount = votersFor(replicationFactor, nodes.length)
+  const shardsToday = Array.from({ length: shardCount }, (_, shard) => today[shard] ?? unplaced)
+  if (nodes.length === 0) return { voterCount, shards: shardsToday }
+
+  const ring = new Ring(nodes, input.vNodeCount ?? vNodeCountDefault, input.hash64)
+  const indexOf = new Map(nodes.map((node, index) => [node.nodeId, index]))
+  const indexesOf = (shard: ShardPlacement) => [
+    ...new Set(shard.replicas.flatMap(nodeId => indexOf.get(nodeId) ?? [])),
+  ]
+
+  const zones = nodes.map(node => node.zone)
+  const replicas = Math.min(replicationFactor, nodes.length)
+  const pinned = pinsInEffect(input.pins ?? [], { indexOf, zones, shardCount, replicas, voterCount })
+
+  const loads = input.sizes === undefined ? null : loadsFor(nodes, replicationFactor, input.sizes)
+  assert(loads === null || loads.shardBytes.length === shardCount, 'the sizes are not those of these shards')
+
+  const table = new ReplicaTable({
+    zones,
+    weights: loads?.weights ?? nodes.map(node => node.weight),
+    loads,
+    replicas,
+    voterCount,
+    ring,
+    today: shardsToday.map(indexesOf),
+    pinned: pinned.replicas,
+  })
+  table.keep()
+  table.fill()
+  if (input.isSettled !== true) table.settle()
+
+  const shards = chooseLeaders({
+    weights: nodes.map(node => node.weight),
+    replicas: table.replicas,
+    voterCount,
+    // A second node stays a learner until a third joins. Making it the sole voter of some shards would add no safety,
+    // and would cost a configuration change per shard that the third node makes redundant.
+    keepsVoters: voterCount === 1 && nodes.length < replicationFactor,
+    today: shardsToday.map(shard => (shard.leader === null ? -1 : (indexOf.get(shard.leader) ?? -1))),
+    pinned: pinned.leaders,
+  })
+  return {
+    voterCount,
+    shards: shards.map(({ replicas, leader }, shard) => {
+      const overload = table.relief?.overloads.get(shard)
+      return {
+        replicas: replicas.map(index => nodes[index]!.nodeId),
+        leader: nodes[leader]!.nodeId,
+        ...(pinned.leaders.has(shard) && { isLeaderPinned: true }),
+        ...(overload && { overload: { node: nodes[overload.node]!.nodeId, fill: overload.fill } }),
+      }
+    }),
+  }
+}
+
+/** The bytes that each eligible node holds in `shards`, divided by its fair share of them. */
+export function fillsOf(
+  input: Pick<PlacementInput, 'members' | 'replicationFactor'>,
+  sizes: PlacementSizes,
+  shards: readonly ShardPlacement[],
+): Map<string, number> {
+  const nodes = input.members.filter(member => member.isEligible).sort(byNodeId)
+  const { shareBytes } = loadsFor(nodes, input.replicationFactor, sizes)
+  const bytes = new Map<string, number>()
+  for (const [shard, { replicas }] of shards.entries())
+    for (const node of replicas) bytes.set(node, (bytes.get(node) ?? 0) + sizes.shardBytes[shard]!)
+  return new Map(nodes.map(({ nodeId }, i) => [nodeId, (bytes.get(nodeId) ?? 0) / shareBytes[i]!]))
+}
+
+function loadsFor(
+  nodes: readonly PlacementMember[],
+  replicationFactor: number,
+  sizes: PlacementSizes,
+): ByteLoads {
+  const replicas = Math.min(replicationFactor, nodes.length)
+  const zones = nodes.map(node => node.zone)
+  const limits = zoneLimitsFor(zones, sizes.shardBytes.length, replicas, votersFor(replicas, replicas))
+  return new ByteLoads({ sizes, nodes, replicas, limits })
+}
+
+const unplaced: ShardPlacement = { replicas: [], leader: null }
+
+/** Compares by code units, so that the order does not depend on the locale. */
+function byNodeId(a: PlacementMember, b: PlacementMember): number {
+  return a.nodeId < b.nodeId ? -1 : a.nodeId > b.nodeId ? 1 : 0
+}

@@ -1,7 +1,0 @@
-import { CallError } from '../client/core/call-error.ts'
-import { hasCode } from '../errors.ts'
-
-/** Whether a cluster's rules have rejected a call. */
-export const isDenied = (error: unknown) =>
-  hasCode(error, 'DENIED') ||
-  (error instanceof CallError && ['DENIED', 'PERMISSION_DENIED'].includes(error.code))

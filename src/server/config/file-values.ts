@@ -1,0 +1,176 @@
+/** Maps the entries of a settings file to settings, and reports errors and warnings. */
+import { basename } from 'node:path'
+import { nearest } from '../../base/lib/nearest.ts'
+import { type FileValue, locationOf, printable, type SettingsFile } from './file.ts'
+import type { Form } from './forms.ts'
+import {
+  entries,
+  fallbackText,
+  keysOf,
+  type Origin,
+  type Setting,
+  type SettingName,
+  table,
+  variablesOf,
+} from './table.ts'
+
+/** A value and its origin. The lower rank takes precedence. `value` is undefined if it was invalid. */
+export interface Found {
+  readonly value: unknown
+  readonly origin: Origin
+  readonly rank: number
+}
+
+const byKey = new Map(entries.flatMap(([name, setting]) => keysOf(setting).map(key => [key, name] as const)))
+const byVariable = new Map(
+  entries.flatMap(([name, setting]) => variablesOf(setting).map(variable => [variable, name] as const)),
+)
+/** Variables of the systems that Roundhouse replaces. They are accepted and ignored. */
+const idleVariables = ['SEED_NODE_ID']
+
+/**
+ * A `.env` file is shared with Compose and other programs, so unknown names in it are ignored, as they are in the
+ * environment. Any other file belongs to Roundhouse alone.
+ */
+const isShared = (file: SettingsFile) => basename(file.path) === '.env'
+
+function nameOf(file: SettingsFile, key: string): SettingName | undefined {
+  if (file.format !== 'env') return byKey.get(key.toLowerCase().replaceAll('-', '_'))
+  return byVariable.get(isShared(file) ? key : key.toUpperCase())
+}
+
+/**
+ * Returns the settings in a file and appends its errors to `wrong`. An invalid value is an error even if a flag or
+ * variable overrides it (`isHidden`), unless the file is shared.
+ */
+export function valuesIn(
+  file: SettingsFile | null,
+  wrong: string[],
+  rank = 0,
+  isHidden: (name: SettingName) => boolean = () => false,
+): ReadonlyMap<SettingName, Found> {
+  const found = new Map<SettingName, Found>()
+  if (file === null) return found
+  wrong.push(...file.problems.filter(each => !isForeignLine(file, each)))
+  const isEnv = file.format === 'env'
+  for (const { key, value, line } of file.entries) {
+    const name = nameOf(file, key)
+    const location = locationOf(file.path, line)
+    const origin: Origin = { kind: 'file', path: file.path, line, name: key }
+    if (name === undefined) {
+      if (!isShared(file) && !idleVariables.includes(key))
+        wrong.push(`${location}: ${unknownText(key, isEnv)}`)
+      continue
+    }
+    if (value.kind === 'nothing') continue
+    if (name === 'configFile' && !isShared(file)) {
+      wrong.push(`${location}: ${key}: a configuration file cannot include another one`)
+      continue
+    }
+    const before = found.get(name)
+    if (before !== undefined) {
+      const first = before.origin.name
+      // Two aliases of a setting in one file are an error, but variables have a precedence. The parser reports
+      // duplicate keys.
+      if (!isEnv && first !== key)
+        wrong.push(`${location}: ${key} and ${first} are the same setting: use only one`)
+      const variables = variablesOf(table[name])
+      const rankOfVariable = (each: string) => variables.indexOf(each.toUpperCase())
+      if (!isEnv || rankOfVariable(first) < rankOfVariable(key)) continue
+    }
+    const parsed = parse(name, value)
+    if (parsed === undefined) {
+      if (isShared(file) && (table[name].isSafeByDefault === true || isHidden(name))) continue
+      wrong.push(`${location}: ${invalidValueText(name, key, value)}`)
+    }
+    found.set(name, { value: parsed, origin, rank })
+  }
+  return found
+}
+
+/** An unparsable line is assumed to belong to another program if it mentions none of our variables. */
+function isForeignLine(file: SettingsFile, problem: string): boolean {
+  const line = file.unreadLines.get(problem)
+  return (
+    isShared(file) && line !== undefined && !(line.match(/\w+/g) ?? []).some(word => byVariable.has(word))
+  )
+}
+
+function parse(name: SettingName, value: FileValue): unknown {
+  const { form } = table[name] as Setting<unknown>
+  const text = textOf(value, form)
+  return text === undefined ? undefined : form.parse(text)
+}
+
+function invalidValueText(name: SettingName, key: string, value: FileValue): string {
+  const { form } = table[name] as Setting<unknown>
+  return `${key}: ${describe(value, form)} is not ${form.accepted}`
+}
+
+/** The string for the form to parse, or undefined if the value has the wrong type. */
+function textOf(value: FileValue, form: Form<unknown>): string | undefined {
+  switch (value.kind) {
+    case 'text':
+      return value.text
+    case 'number':
+      return ['integer', 'size', 'duration'].includes(form.name) ? value.text : undefined
+    case 'boolean':
+      return form.name === 'boolean' ? value.text : undefined
+    case 'list':
+      return form.name === 'list' ? value.items.join(',') : undefined
+    default:
+      return undefined
+  }
+}
+
+function describe(value: FileValue, form: Form<unknown>): string {
+  switch (value.kind) {
+    case 'text':
+      return JSON.stringify(printable(value.text))
+    case 'number':
+    case 'boolean':
+      return `the ${value.kind} ${value.text}${form.name === 'string' ? ', without quotes,' : ''}`
+    case 'list':
+      return 'a list'
+    default:
+      return value.kind === 'other' ? value.description : 'an empty value'
+  }
+}
+
+function unknownText(key: string, isEnv: boolean): string {
+  const known = [...(isEnv ? byVariable : byKey).keys()]
+  const word = isEnv ? key.toUpperCase() : key.toLowerCase().replaceAll('-', '_')
+  const suggestion = nearest(word, known)
+  return `unknown setting ${printable(key, 64)}${suggestion === null ? '' : `: did you mean ${suggestion}?`}`
+}
+
+/** Warns about a file without settings, which may have been emptied by accident or saved too early. */
+export function emptyNote(file: SettingsFile | null): string[] {
+  if (file === null || isShared(file) || file.problems.length > 0) return []
+  return file.entries.some(({ value }) => value.kind !== 'nothing')
+    ? []
+    : [`${file.path}: the file contains no settings`]
+}
+
+/**
+ * Warnings for lines of a shared `.env` that startup ignores: probable misspellings, and values meant for another
+ * program.
+ */
+export function notesOn(file: SettingsFile | null): string[] {
+  if (file === null || !isShared(file)) return []
+  return file.entries.flatMap(({ key, value, line }) => {
+    const location = locationOf(file.path, line)
+    const name = byVariable.get(key)
+    if (name !== undefined) {
+      const setting = table[name] as Setting<unknown>
+      const isLeftOut =
+        setting.isSafeByDefault === true && value.kind !== 'nothing' && parse(name, value) === undefined
+      return isLeftOut
+        ? [`${location}: ${invalidValueText(name, key, value)}; using the default, ${fallbackText(setting)}`]
+        : []
+    }
+    const isForeignLine = byVariable.has(key.replace(/_?[0-9]+$/, '')) || idleVariables.includes(key)
+    const suggestion = isForeignLine ? null : nearest(key.toUpperCase(), [...byVariable.keys()])
+    return suggestion === null ? [] : [`${location}: ${key} is not a setting: did you mean ${suggestion}?`]
+  })
+}

@@ -1,0 +1,383 @@
+/**
+ * A file of checksummed records, the lowest layer of the segmented log. `segment.ts` adds the index, and
+ * `segmented-log.ts` manages the set of files.
+ *
+ *     0       8         12     16           24             28          32
+ *     | magic | version | salt | baseOffset | preallocated | crc 0..28 |   header, little-endian (baseOffset a float64)
+ *     | length u32 | crc u32 | data …                                  |   record, one after another, no padding
+ *     | length u32 + 2^31 | crc u32 | width u32 | data …                |   record with a width; its length includes it
+ *
+ * A record's *offset* is its sequence number, starting at `baseOffset`. Its *position* is its first byte in the file.
+ * A record can take several offsets, its *width*, if its data is a compressed batch. Its own offset is then the first of them.
+ * The CRC-32 covers the data and is seeded with the salt and the offset, so a record from an earlier file of the same
+ * name (another salt) or from elsewhere in the file (another offset) fails the check.
+ *
+ * `preallocateBytes` zero-fills the file to that size, so that later syncs do not have to extend it.
+ */
+
+import { RoundhouseError } from '../../base/errors.ts'
+import { assert, BrokenInvariant } from '../../base/lib/assert.ts'
+import { type Bytes, emptyBytes } from '../../base/lib/bytes.ts'
+import { crc32, crc32Part } from '../../base/lib/crc.ts'
+import { Slices } from '../../base/lib/slices.ts'
+import type { Disk, File } from './ports.ts'
+import { checksumOfNone, RecordBlock, recordHeaderBytes, widthBytes, widthFlag } from './record-block.ts'
+
+export const storeHeaderBytes = 32
+/** Larger than any value or batch that Roundhouse accepts. A greater length in a file is corruption. */
+export const recordBytesMax = 64 * 1024 * 1024
+
+const magic = new Uint8Array([0x52, 0x48, 0x53, 0x54, 0x4f, 0x52, 0x45, 0x0a]) // "RHSTORE\n"
+const version = 1
+/** The size of the first read of a record of unknown length. Most records fit. */
+const firstReadBytes = 4096
+const scanBytes = 1024 * 1024
+const zeroes = new Uint8Array(scanBytes)
+
+/** The byte position and the offset of a record. */
+export interface StoreLocation {
+  readonly position: number
+  readonly offset: number
+}
+
+type Visit = (location: StoreLocation, data: Bytes, width: number) => void
+
+export interface StoreCreateOptions {
+  /** An unsigned 32-bit random number, new for every file. */
+  readonly salt: number
+  readonly baseOffset: number
+  readonly preallocateBytes?: number
+}
+
+export interface StoreRecoverOptions {
+  /** Where the scan starts: a known record boundary. Defaults to the first record. */
+  readonly from?: StoreLocation
+  /** Bytes before this position were synced. Damage there is data loss and is never truncated. */
+  readonly durablePosition?: number
+  /** Called for every valid record, in order. */
+  readonly visit?: Visit
+}
+
+/** Writes zeroes into `file` from `from` to `to`. */
+export function zeroFill(file: File, from: number, to: number): void {
+  for (let position = from; position < to; position += zeroes.length) {
+    file.write(position, zeroes.subarray(0, Math.min(zeroes.length, to - position)))
+  }
+}
+
+export class Store {
+  readonly path: string
+  readonly baseOffset: number
+  /** Identifies this instance of the file. Its index must carry the same salt. */
+  readonly salt: number
+  private readonly file: File
+  /** The fixed size of the file, or 0 if it grows with its records. */
+  private readonly preallocated: number
+  /** Where the next record goes. After `open`, null until `recover` or `resume` is called. */
+  private end: StoreLocation | null
+
+  private constructor(
+    file: File,
+    salt: number,
+    baseOffset: number,
+    preallocated: number,
+    end: StoreLocation | null,
+  ) {
+    this.file = file
+    this.path = file.path
+    this.salt = salt
+    this.baseOffset = baseOffset
+    this.preallocated = preallocated
+    this.end = end
+  }
+
+  /** Creates an empty store. The name is durable after `disk.syncDirectory`, and the header after `sync`. */
+  static create(disk: Disk, path: string, options: StoreCreateOptions): Store {
+    const { salt, baseOffset, preallocateBytes = 0 } = options
+    assert(Number.isSafeInteger(baseOffset) && baseOffset >= 0, `store ${path}: base offset ${baseOffset}`)
+    const file = disk.open(path, { create: true })
+    try {
+      file.truncate(0)
+      if (preallocateBytes > 0) zeroFill(file, 0, Math.max(preallocateBytes, storeHeaderBytes))
+      file.write(0, encodeHeader(salt >>> 0, baseOffset, preallocateBytes > 0))
+    } catch (error) {
+      file.close()
+      throw error
+    }
+    const preallocated = preallocateBytes > 0 ? file.size() : 0
+    return new Store(file, salt >>> 0, baseOffset, preallocated, {
+      position: storeHeaderBytes,
+      offset: baseOffset,
+    })
+  }
+
+  /** Opens a store for reading. Call `recover` (scans) or `resume` (the end is known) before the first append. */
+  static open(disk: Disk, path: string): Store {
+    const file = disk.open(path)
+    try {
+      const header = file.read(0, storeHeaderBytes)
+      const { salt, baseOffset, preallocated } = decodeHeader(path, header)
+      return new Store(file, salt, baseOffset, preallocated ? file.size() : 0, null)
+    } catch (error) {
+      file.close()
+      throw error
+    }
+  }
+
+  /** Where the next record goes: `position` is the size in use, and `offset` is the next record's offset. */
+  get endLocation(): StoreLocation {
+    assert(this.end !== null, `store ${this.path}: neither recovered nor resumed`)
+    return this.end
+  }
+
+  /** Sets the end without a scan, for example from a sealed segment's index. */
+  resume(end: StoreLocation): void {
+    assert(
+      end.position >= storeHeaderBytes && end.offset >= this.baseOffset,
+      `store ${this.path}: end before start`,
+    )
+    this.end = end
+  }
+
+  /** Appends one record and returns its position. It is not durable until `sync`. */
+  append(data: Bytes): number {
+    return this.appendBlock(RecordBlock.of([data]))
+  }
+
+  /** Appends `block` in one write and returns its position. A failed write does not move the end. */
+  appendBlock(block: RecordBlock): number {
+    const { position, offset } = this.endLocation
+    for (let i = 0; i < block.count; i++)
+      if (block.dataBytesOf(i) > recordBytesMax)
+        throw new BrokenInvariant(`store ${this.path}: a record of ${block.dataBytesOf(i)} bytes`)
+    const encoded = block.finish(index => this.seed(offset + block.offsetOf(index), block.widthOf(index) > 1))
+    if (encoded.length > 0) this.file.write(position, encoded)
+    this.end = { position: position + encoded.length, offset: offset + block.width }
+    return position
+  }
+
+  /**
+   * Returns the data of record `offset` at `position`. Passing `recordBytes`, its length including the header, saves a
+   * second read for long records. Throws CORRUPT if the bytes there are not that record.
+   */
+  read(position: number, offset: number, recordBytes = firstReadBytes): Bytes {
+    const first = this.file.read(position, Math.max(recordBytes, recordHeaderBytes))
+    const length = this.lengthAt(first, 0)
+    if (length === null) throw this.corrupt({ position, offset }, 'invalid record length')
+    const end = recordHeaderBytes + length
+    const bytes = first.length >= end ? first : this.file.read(position, end)
+    const data = this.validAt(bytes, 0, offset)
+    if (data === null) throw this.corrupt({ position, offset }, 'checksum mismatch')
+    return data
+  }
+
+  /**
+   * Returns the data of the records from `from` up to `to`, in one disk read. Throws CORRUPT at the first invalid
+   * record, or if they do not end at `to`.
+   */
+  readRange(from: StoreLocation, to: StoreLocation): Slices {
+    const bytes = this.file.read(from.position, to.position - from.position)
+    const records = new Slices()
+    let { offset } = from
+    let at = 0
+    while (from.position + at < to.position) {
+      const end = this.validEnd(bytes, at, offset)
+      if (end === null)
+        throw this.corrupt({ position: from.position + at, offset }, 'invalid length or checksum')
+      records.add(bytes, dataAt(bytes, at), end)
+      offset += widthAt(bytes, at)
+      at = end
+    }
+    if (offset !== to.offset) throw this.corrupt(from, 'the offset index does not match the records')
+    return records
+  }
+
+  /**
+   * Finds the last valid record, truncates the torn tail of unsynced writes after it, and sets the end. Returns the
+   * number of bytes removed. An invalid record before `durablePosition` throws CORRUPT, and nothing is truncated.
+   */
+  recover(options: StoreRecoverOptions = {}): number {
+    const from = options.from ?? { position: storeHeaderBytes, offset: this.baseOffset }
+    const end = this.scan(from, options.visit)
+    const { durablePosition = 0 } = options
+    if (end.position < durablePosition) {
+      throw this.corrupt(end, `invalid record before the synced position ${durablePosition}`)
+    }
+    this.end = end
+    return this.truncateAt(end.position)
+  }
+
+  /** Visits the valid records from `from` up to the offset `to`, and returns where they end. Changes nothing. */
+  scan(from: StoreLocation, visit?: Visit, to = Number.MAX_SAFE_INTEGER): StoreLocation {
+    const size = this.file.size()
+    let { position, offset } = from
+    let window: Bytes = emptyBytes
+    let windowStart = position
+    while (offset < to) {
+      let at = position - windowStart
+      let length = this.lengthAt(window, at)
+      if (length === null || at + recordHeaderBytes + length > window.length) {
+        const wanted = Math.max(scanBytes, recordHeaderBytes + (length ?? 0))
+        window = this.file.read(position, Math.min(wanted, Math.max(size - position, 0)))
+        windowStart = position
+        at = 0
+        length = this.lengthAt(window, 0)
+        if (
+          length !== null &&
+          recordHeaderBytes + length > window.length &&
+          position + recordHeaderBytes + length <= size
+        ) {
+          window = this.file.read(position, recordHeaderBytes + length)
+        }
+      }
+      const data = length === null ? null : this.validAt(window, at, offset)
+      if (data === null) return { position, offset }
+      const width = widthAt(window, at)
+      visit?.({ position, offset }, data, width)
+      position += recordHeaderBytes + length!
+      offset += width
+    }
+    return { position, offset }
+  }
+
+  /** Durably removes the records from `end` on. `end` must be a record boundary. */
+  truncate(end: StoreLocation): void {
+    assert(end.position >= storeHeaderBytes, `store ${this.path}: truncation inside the header`)
+    assert(
+      end.position <= this.endLocation.position && end.offset <= this.endLocation.offset,
+      `store ${this.path}: truncation at ${end.position} past the end ${this.endLocation.position}`,
+    )
+    this.end = end
+    this.truncateAt(end.position)
+  }
+
+  /** Truncates the file at the end. Durable after the next sync. Not valid for preallocated files. */
+  truncateUnsynced(): void {
+    assert(this.preallocated === 0, `store ${this.path}: unsynced truncation of a preallocated file`)
+    this.file.truncate(this.endLocation.position)
+  }
+
+  /** Bytes in the file, used or not. */
+  get fileBytes(): number {
+    return this.file.size()
+  }
+
+  sync(): void {
+    this.file.sync()
+  }
+
+  /**
+   * Makes all earlier appends durable, off the main thread. Appends may continue meanwhile, but only one sync may run
+   * at a time. A failure is fatal.
+   */
+  syncAsync(done: (error: Error | null) => void): void {
+    this.file.commit(this.endLocation.position, [], done)
+  }
+
+  close(): void {
+    this.file.close()
+  }
+
+  /**
+   * Truncates and syncs immediately. If a crash undid the truncation, a removed record could follow a newly appended
+   * one and still be valid for its salt and offset.
+   */
+  private truncateAt(position: number): number {
+    const size = this.file.size()
+    if (position >= size) return 0
+    if (this.preallocated === 0) {
+      this.file.truncate(position)
+    } else {
+      const used = this.usedEnd(position, size)
+      if (used <= position) return 0
+      zeroFill(this.file, position, used)
+      this.file.sync()
+      return used - position
+    }
+    this.file.sync()
+    return size - position
+  }
+
+  /** Returns the position after the last nonzero byte, or `position` if only zeroes follow it. */
+  private usedEnd(position: number, size: number): number {
+    for (let to = size; to > position; to -= scanBytes) {
+      const from = Math.max(position, to - scanBytes)
+      const bytes = this.file.read(from, to - from)
+      for (let i = bytes.length - 1; i >= 0; i--) if (bytes[i] !== 0) return from + i + 1
+    }
+    return position
+  }
+
+  /** The length after the header of the record at `at`, or null if its header is incomplete or invalid. */
+  private lengthAt(bytes: Bytes, at: number): number | null {
+    if (at + recordHeaderBytes > bytes.length) return null
+    const length = readUint32(bytes, at) & ~widthFlag
+    return length <= recordBytesMax + widthBytes ? length : null
+  }
+
+  /** The data of record `offset`, or null unless it is complete and valid at `at`. */
+  private validAt(bytes: Bytes, at: number, offset: number): Bytes | null {
+    const end = this.validEnd(bytes, at, offset)
+    return end === null ? null : bytes.subarray(dataAt(bytes, at), end)
+  }
+
+  /** Like `validAt`, but returns the position after the record. */
+  private validEnd(bytes: Bytes, at: number, offset: number): number | null {
+    const length = this.lengthAt(bytes, at)
+    if (length === null || at + recordHeaderBytes + length > bytes.length) return null
+    const end = at + recordHeaderBytes + length
+    const seed = this.seed(offset, hasWidth(bytes, at))
+    const checksum = crc32Part(bytes, at + recordHeaderBytes, end, seed) || checksumOfNone
+    return readUint32(bytes, at + 4) === checksum ? end : null
+  }
+
+  /** Different seeds give different checksums for the same data, so a misplaced record or a flipped flag fails the check. */
+  private seed(offset: number, hasWidth: boolean): number {
+    const high = Math.floor(offset / 2 ** 32)
+    return (this.salt ^ (offset >>> 0) ^ Math.imul(high, 0x9e3779b1) ^ (hasWidth ? -1 : 0)) >>> 0
+  }
+
+  private corrupt(location: StoreLocation, what: string): RoundhouseError<'CORRUPT'> {
+    const where = `${this.path} at ${location.position}, record ${location.offset}`
+    return new RoundhouseError('CORRUPT', { where, what })
+  }
+}
+
+const hasWidth = (bytes: Bytes, at: number) => bytes[at + 3]! >= widthFlag >>> 24
+const widthAt = (bytes: Bytes, at: number) =>
+  hasWidth(bytes, at) ? readUint32(bytes, at + recordHeaderBytes) : 1
+const dataAt = (bytes: Bytes, at: number) => at + recordHeaderBytes + (hasWidth(bytes, at) ? widthBytes : 0)
+
+function readUint32(bytes: Bytes, at: number): number {
+  return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
+}
+
+function encodeHeader(salt: number, baseOffset: number, preallocated: boolean): Bytes {
+  const header = new Uint8Array(storeHeaderBytes)
+  const view = new DataView(header.buffer)
+  header.set(magic)
+  view.setUint32(8, version, true)
+  view.setUint32(12, salt, true)
+  view.setFloat64(16, baseOffset, true)
+  view.setUint32(24, preallocated ? 1 : 0, true)
+  view.setUint32(28, crc32(header.subarray(0, 28)), true)
+  return header
+}
+
+function decodeHeader(
+  path: string,
+  header: Bytes,
+): { salt: number; baseOffset: number; preallocated: boolean } {
+  const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: `${path} at 0, header`, what })
+  if (header.length < storeHeaderBytes) throw corrupt(`only ${header.length} bytes`)
+  const view = new DataView(header.buffer, header.byteOffset, header.length)
+  if (magic.some((byte, i) => header[i] !== byte)) throw corrupt('not a store file: wrong magic number')
+  if (view.getUint32(28, true) !== crc32(header.subarray(0, 28))) throw corrupt('checksum mismatch')
+  const found = view.getUint32(8, true)
+  if (found !== version) throw corrupt(`unsupported format ${found}, expected ${version}`)
+  return {
+    salt: view.getUint32(12, true),
+    baseOffset: view.getFloat64(16, true),
+    preallocated: view.getUint32(24, true) === 1,
+  }
+}

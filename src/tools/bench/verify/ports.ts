@@ -1,0 +1,38 @@
+import type { Random } from '../../../base/lib/prng.ts'
+import type { Value } from '../linearizability/operation.ts'
+import type { Recorder } from '../linearizability/recorder.ts'
+import type { Caller, Store } from './calls.ts'
+import type { Ledger, Series, SeriesKind } from './ledger.ts'
+
+export interface WorkloadOptions {
+  readonly store: Store
+  readonly recorder: Recorder
+  readonly random: Random
+  /** Monotonic time and wall-clock time, in ms. */
+  readonly now: () => number
+  readonly wall: () => number
+  readonly after: (ms: number) => Promise<void>
+  readonly shardCount: number
+  readonly clients: number
+  /** Number of registers, counters and lists in use at a time. It must be at least 4. */
+  readonly keys: number
+  /** Target operations per second across all clients, as long as responses keep up. Null runs a closed loop. */
+  readonly rate: number | null
+  /** The workload stops after this many calls. */
+  readonly callsMax: number
+  /** Time limit for retrying a call. */
+  readonly tryMsMax: number
+  /** The prefix of all keys. */
+  readonly prefix: string
+}
+
+/** What the clients of a workload share. `Workload` implements it. */
+export interface WorkloadState {
+  readonly settings: WorkloadOptions
+  readonly ledger: Ledger
+  series(kind: SeriesKind): Series
+  hot(): Series
+  seen(key: string, value?: Value): Value
+  acknowledged(key: string): void
+  caller(pick?: () => string): Caller
+}

@@ -1,0 +1,285 @@
+/**
+ * `bench --verify` runs a recorded workload against any cluster and checks it. It injects no faults: to test a kill -9
+ * or a network partition, cause one during the run. Its keys have a unique prefix and are deleted at the end.
+ *
+ *   load → read back through every node → delete the keys → check the history → verdict
+ */
+import { randomBytes } from 'node:crypto'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { CommandRequest } from '../../../base/gen/clusterpb/cluster.ts'
+import type { MapResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
+import { pause } from '../../../base/lib/clock.ts'
+import { Prng } from '../../../base/lib/prng.ts'
+import { Recorder } from '../linearizability/recorder.ts'
+import { windowText } from '../linearizability/window-text.ts'
+import type { BenchProgress, RunVerify, VerifyCluster, VerifyPlan, VerifyResult } from '../ports.ts'
+import { readEverything } from './final-reads.ts'
+import { HistoryFile } from './history-file.ts'
+import type { Kind, Outcome } from './ledger.ts'
+import { type Verification, verifyHistory } from './verdict.ts'
+import { Workload } from './workload.ts'
+
+/** Checking a history of this many calls takes 300 MiB, in addition to the ledger. */
+const callsMax = 500_000
+const tryMsMax = 15_000
+const firstCallMs = 7_000
+const checkMsMax = 120_000
+/** Interval between membership refreshes. */
+const mapEveryMs = 1_000
+const tickMs = 200
+/** Keys per DEL, and number of concurrent DELs. */
+const clearKeys = 100
+const clearConcurrency = 16
+
+export const runVerify: RunVerify = async (plan, cluster, onProgress, signal) => {
+  const liveNodes = new LiveNodes(cluster, await cluster.map())
+  const prefix = `verify:${randomBytes(4).toString('hex')}:`
+  await tryFirst(cluster, liveNodes, prefix)
+  const path = plan.historyPath ?? join(mkdtempSync(join(tmpdir(), 'roundhouse-verify-')), 'history.jsonl')
+  const isOurs = plan.historyPath === null
+  const history = new HistoryFile(path)
+  let isWanted = !isOurs
+  try {
+    const loaded = await load(plan, cluster, liveNodes, prefix, history, onProgress, signal)
+    history.close()
+    const verification = await verifyHistory(path, loaded.workload.ledger, loaded.finalReads, {
+      timeoutMs: checkMsMax,
+      onProgress: done => onProgress({ phase: 'check', label, done, operationsPerSecond: null }),
+    })
+    isWanted ||= verification.verdict !== 'linearizable'
+    return resultOf(plan, prefix, loaded, verification, isWanted ? path : null)
+  } catch (error) {
+    isWanted = true
+    throw error
+  } finally {
+    history.close()
+    if (!isWanted) rmSync(dirname(path), { recursive: true, force: true })
+  }
+}
+
+const label = 'verify'
+
+interface Loaded {
+  readonly workload: Workload
+  readonly durationS: number
+  readonly endedBy: VerifyResult['endedBy']
+  readonly finalReads: Awaited<ReturnType<typeof readEverything>>
+  readonly nodesRead: readonly string[]
+  readonly keysLeft: number
+}
+
+async function load(
+  plan: VerifyPlan,
+  cluster: VerifyCluster,
+  liveNodes: LiveNodes,
+  prefix: string,
+  history: HistoryFile,
+  onProgress: (progress: BenchProgress) => void,
+  signal: AbortSignal,
+): Promise<Loaded> {
+  const startMs = performance.now()
+  const now = () => performance.now() - startMs
+  const random = new Prng(randomBytes(4).readUInt32LE())
+  const { shardCount } = liveNodes.map
+  const store = {
+    pick: () => liveNodes.pick(random.next()),
+    addresses: () => liveNodes.addresses(),
+    run: cluster.run.bind(cluster),
+  }
+  const recorder = new Recorder({
+    model: 'kv',
+    about: `bench --verify, ${plan.clients} clients, keys ${prefix}…`,
+    now,
+    write: line => history.write(line),
+  })
+  const { clients, keys, rate, durationMs } = plan
+  const workload = new Workload({
+    store,
+    recorder,
+    random: random.fork(),
+    now,
+    wall: Date.now,
+    shardCount,
+    prefix,
+    clients,
+    keys,
+    rate,
+    callsMax,
+    tryMsMax,
+    after: ms => new Promise(resolve => setTimeout(resolve, ms)),
+  })
+  const meter = new Meter(onProgress)
+  const isCleaning = !plan.keepsKeys
+  try {
+    workload.start()
+    const ticks = setInterval(() => meter.tick('load', now() / durationMs, workload.callCount), tickMs)
+    try {
+      await Promise.race([pause(durationMs, signal), workload.ended])
+    } finally {
+      clearInterval(ticks)
+    }
+    const endedBy = workload.isFull ? 'the number of calls' : signal.aborted ? 'signal' : 'time'
+    const durationS = now() / 1_000
+    await workload.stop()
+    await liveNodes.refresh()
+    const nodes = liveNodes.nodes()
+    const finalReads = await readEverything(workload, nodes, (done, count) =>
+      meter.tick('read again', done, count),
+    )
+    const keysLeft = isCleaning ? await clear(workload, meter) : 0
+    return { workload, durationS, endedBy, finalReads, nodesRead: nodes.map(each => each.id), keysLeft }
+  } catch (error) {
+    if (isCleaning) await clear(workload, meter)
+    throw error
+  } finally {
+    liveNodes.close()
+  }
+}
+
+/**
+ * Tries one write on any node, to detect missing permissions or nodes before the load. Rejects with the last node's
+ * error.
+ */
+async function tryFirst({ run }: VerifyCluster, liveNodes: LiveNodes, prefix: string): Promise<void> {
+  const request = CommandRequest.fromPartial({ command: 'DEL', key: `${prefix}first` })
+  let last: unknown = new Error('the cluster has no live nodes')
+  for (const address of liveNodes.addresses()) {
+    try {
+      await run(address, request, firstCallMs)
+      return
+    } catch (error) {
+      last = error
+    }
+  }
+  throw last
+}
+
+/** Deletes all keys and returns the number that may remain. */
+async function clear(workload: Workload, meter: Meter): Promise<number> {
+  const keys = [...workload.keys()]
+  let next = 0
+  let done = 0
+  let left = 0
+  const work = async () => {
+    while (next < keys.length) {
+      const [first, ...rest] = keys.slice(next, next + clearKeys)
+      next += 1 + rest.length
+      const result = await workload.caller().write('DEL', first!, rest, { totalMs: tryMsMax })
+      if (result.kind !== 'reply') left += 1 + rest.length
+      done += 1 + rest.length
+      meter.tick('clean-up', done / keys.length, done)
+    }
+  }
+  await Promise.all(Array.from({ length: clearConcurrency }, work))
+  return left
+}
+
+// --- Nodes ----------------------------------------------------------------------------------------------------------
+
+/** The cluster's live nodes, refreshed periodically because membership can change. */
+class LiveNodes {
+  map: MapResponse
+  private readonly cluster: VerifyCluster
+  private readonly timer: NodeJS.Timeout
+  private isRefreshing = false
+
+  constructor(cluster: VerifyCluster, map: MapResponse) {
+    this.cluster = cluster
+    this.map = map
+    this.timer = setInterval(() => {
+      if (!this.isRefreshing) void this.refresh()
+    }, mapEveryMs)
+    this.timer.unref()
+  }
+
+  nodes(): { readonly id: string; readonly address: string }[] {
+    return this.map.nodes
+      .filter(node => node.clientAddress !== '' && node.state === 'alive')
+      .map(node => ({ id: node.nodeId, address: node.clientAddress }))
+  }
+
+  addresses(): string[] {
+    return this.nodes().map(each => each.address)
+  }
+
+  /** `draw` is a random number in [0, 1). */
+  pick(draw: number): string {
+    const all = this.addresses()
+    const among = all.length > 0 ? all : this.map.nodes.map(node => node.clientAddress)
+    return among[Math.floor(draw * among.length)]!
+  }
+
+  /** Keeps the previous map if no node responds. */
+  async refresh(): Promise<void> {
+    this.isRefreshing = true
+    try {
+      this.map = await this.cluster.map()
+    } catch {
+    } finally {
+      this.isRefreshing = false
+    }
+  }
+
+  close(): void {
+    clearInterval(this.timer)
+  }
+}
+
+/** Converts running counts to rates for progress reports. */
+class Meter {
+  private readonly onProgress: (progress: BenchProgress) => void
+  private phase: BenchProgress['phase'] = 'load'
+  private count = 0
+  private rate = 0
+  private atMs = performance.now()
+
+  constructor(onProgress: (progress: BenchProgress) => void) {
+    this.onProgress = onProgress
+  }
+
+  tick(phase: BenchProgress['phase'], done: number, count: number): void {
+    const nowMs = performance.now()
+    if (phase !== this.phase) Object.assign(this, { phase, count: 0, rate: 0, atMs: nowMs })
+    if (nowMs - this.atMs >= tickMs / 2) {
+      this.rate = ((count - this.count) * 1_000) / (nowMs - this.atMs)
+      this.count = count
+      this.atMs = nowMs
+    }
+    this.onProgress({ phase, label, done: Math.min(1, done), operationsPerSecond: this.rate })
+  }
+}
+
+function resultOf(
+  plan: VerifyPlan,
+  prefix: string,
+  loaded: Loaded,
+  verification: Verification,
+  historyPath: string | null,
+): VerifyResult {
+  const { workload, durationS, endedBy, finalReads, nodesRead, keysLeft } = loaded
+  const { ledger } = workload
+  const { verdict, operations, keys, window, violations, inconclusiveReasons } = verification
+  return {
+    verdict,
+    prefix,
+    durationS,
+    endedBy,
+    mistakes: violations,
+    doubts: inconclusiveReasons,
+    nodesRead,
+    keysLeft,
+    historyPath,
+    operations: Object.fromEntries(ledger.counts) as Record<Kind, Record<Outcome, number>>,
+    retried: ledger.retried,
+    troubles: Object.fromEntries([...ledger.failures].sort(([, a], [, b]) => b - a)),
+    longestGapMs: Math.round(workload.gaps.anywhereMs),
+    longestCallMs: Math.round(workload.longestCallMs),
+    found: ledger.verdicts,
+    keysRead: finalReads.keys,
+    checkedOperations: operations,
+    checkedKeys: keys,
+    window: window === null ? [] : windowText(window, plan.columns),
+  }
+}

@@ -1,0 +1,434 @@
+/** `import URL` with --follow, --finish or --compare, for any source. */
+
+import { setMaxListeners } from 'node:events'
+import { keyDifferences } from '../../../backup/import/compare.ts'
+import { isDenied } from '../../../backup/import/denied.ts'
+import {
+  isSameSource,
+  ledgerFor,
+  otherServerError,
+  unfinishedText,
+  urlOf,
+} from '../../../backup/import/follow/continuation.ts'
+import type { Destination } from '../../../backup/import/follow/copy-keys.ts'
+import { Follower, type LeftOut } from '../../../backup/import/follow/follower.ts'
+import { isReserved, Ledger, ledgerDatabase } from '../../../backup/import/follow/ledger.ts'
+import type { VanishedRule } from '../../../backup/import/follow/vanished.ts'
+import { RedisKeys } from '../../../backup/import/redis/keys.ts'
+import { selectedKeys, selectedSource } from '../../../backup/import/selected.ts'
+import type { Difference, KeyReader, Retry, Source } from '../../../backup/import/source.ts'
+import { type Choice, Filter } from '../../../backup/restore/filter.ts'
+import type { Existing } from '../../../backup/restore/key-writer.ts'
+import { jsonOf } from '../../../base/api/json/bytes.ts'
+import { slotCount } from '../../../base/api/slot.ts'
+import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { pause } from '../../../base/lib/clock.ts'
+import { amount, listText } from '../../../base/lib/plural.ts'
+import { splitAddress } from '../../../base/net/address.ts'
+import type { Page } from '../../../client/commands/reply.ts'
+import { CallError } from '../../../client/core/call-error.ts'
+import { fetchStatus } from '../core/calls.ts'
+import { type Nodes, withNodes } from '../core/connection.ts'
+import { countText, isJson, printJson, printResult, quoted } from '../core/print.ts'
+import { shellError } from '../core/remote-error.ts'
+import { exitCodeOf, exitCodes, type Input, type Shell, UsageError } from '../core/shell.ts'
+import { evictionGuardOf, guardedTarget } from './evictions.ts'
+import { requestFinish, serveFinish } from './import-finish.ts'
+import { Lag, statusText } from './import-status.ts'
+import { type Unmatched, unmatchedText } from './matches.ts'
+import { choiceOf } from './selection.ts'
+import { keepHeapSmall } from './small-heap.ts'
+import { targetOf } from './write-target.ts'
+
+/** The default of --timeout. */
+export const stepMs = 60_000
+const statusEveryMs = { terminal: 250, pipe: 5_000 }
+const retryPauseMs = 500
+/** The errors, besides denials, with which the destination rejects some keys and accepts others. */
+const rejections: Readonly<Record<string, string>> = {
+  LEVEL_TOO_LOW: "that the destination's feature level does not support",
+  TOO_LARGE: 'that exceed a limit of the destination',
+}
+
+export const mayNotWrite = "that the destination's user may not write"
+
+/** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
+export function rejectionOf(error: unknown): string | null {
+  // The errors of a source are not those of a call.
+  if (error instanceof CallError) return isDenied(error) ? mayNotWrite : (rejections[error.code] ?? null)
+  if (hasCode(error, 'REPLY_TOO_LARGE')) return 'that do not fit in one reply of the source'
+  return hasCode(error, 'DAMAGED_KEY') ? 'that are damaged in the source' : null
+}
+
+export interface SourceContext {
+  /** The destination. */
+  readonly nodes: Nodes
+  /** Aborts when the command is interrupted. With --follow it drains instead, unless its caller is gone. */
+  readonly signal: AbortSignal
+  readonly filter: Filter
+  ledgerOf(name: string): Ledger
+  log(line: string): void
+}
+
+interface Selection {
+  readonly filter: Filter
+  /** Call it after the source was read. */
+  unmatched(): Promise<Unmatched[]>
+  skipKeys(): void
+}
+
+/** Returns the exit status. Without --follow or --compare, it copies once. `continued` is the name from --continue. */
+export async function followOrCompare(
+  input: Input,
+  shell: Shell,
+  sourceOf: (context: SourceContext) => Promise<Source>,
+  continued: string | null = null,
+): Promise<number> {
+  const isComparing = input.options.compare === true
+  const isFinishing = input.options.finish === true
+  const [mode, ...others] = isComparing
+    ? ['--compare', 'follow', 'finish', 'overwrite', 'vanished', 'continue']
+    : isFinishing
+      ? ['--finish', 'follow']
+      : ['this import, which resumes by itself']
+  for (const flag of ['from-line', 'from-cursor', ...others].filter(flag => input.options[flag]))
+    throw new UsageError([`--${flag} does not apply to ${mode}`])
+  const choice = choiceOf(input)
+  const filter = new Filter(choice)
+  const signal =
+    input.options.follow === true ? (shell.abandoned ?? new AbortController().signal) : shell.signal
+  // The connection to each database listens.
+  setMaxListeners(0, signal)
+  const log = (line: string) => shell.stderr.write(`${shell.stderr.isTerminal ? '\r\x1b[K' : ''}${line}\n`)
+  const work = async (nodes: Nodes) => {
+    // A comparison needs no ledger.
+    const client = await (isComparing ? nodes : await nodes.inDatabase(ledgerDatabase)).connected()
+    // Imports of different selections are independent.
+    const ledgerOf = (name: string) => new Ledger(client, name + suffixOf(choice))
+    const source = await sourceOf({ nodes, signal, filter, ledgerOf, log })
+    if (source.clusterId !== null && source.clusterId === (await fetchStatus(nodes)).clusterId)
+      throw new RoundhouseError('IMPORT', {
+        source: source.name,
+        why: 'the source is the destination; select the destination with --node',
+      })
+    const unmatched = async (): Promise<Unmatched[]> => {
+      // The result of the copy does not depend on these calls.
+      const names =
+        choice.streams.length === 0 ? [] : await source.streamNames?.().catch(() => choice.streams)
+      for (const name of names ?? []) choice.matches.onStream(name)
+      if (choice.hasKeys && filter.hasAllKeys && (await source.hasGeoObjects?.().catch(() => true)))
+        choice.matches.skipKeys()
+      const text = source.whyEmpty?.() ?? null
+      return text === null ? choice.matches.unmatched() : [{ text, isError: false }]
+    }
+    const selection = { filter, unmatched, skipKeys: () => choice.matches.skipKeys() }
+    if (isComparing) return await compare(source, selection, nodes, input, shell, log)
+    const reject = (why: string) => new RoundhouseError('IMPORT', { source: source.name, why })
+    const own = ledgerOf(continued ?? source.name)
+    const isStarted = await own.get('owner').then(Boolean, error => {
+      if (!isDenied(error)) throw error
+      throw reject(
+        `the destination's user needs read and write on key@${ledgerDatabase}:roundhouse:import:*, where the import keeps its state`,
+      )
+    })
+    if (continued !== null && !isStarted)
+      throw reject(`there is no import of ${urlOf(own)} with this --database and selection to continue`)
+    if (isFinishing) {
+      // This needs no access to the source if the URL is that of the first run.
+      const ledger = isStarted ? own : await ledgerFor(source, own).catch(() => own)
+      const result = await requestFinish(ledger, source.name, nodes.timeoutMs, signal)
+      return printOutcome(JSON.parse(result), input, shell)
+    }
+    const ledger = continued === null ? await ledgerFor(source, own) : own
+    const isSame = continued !== null || (await isSameSource(source, ledger))
+    if (!isSame && input.options.vanished === undefined && (await ledger.state()) === 'interrupted')
+      throw otherServerError(source, ledger)
+    if (input.options.overwrite !== true) await requireUnused(source, filter, ledger, nodes)
+    if (ledger !== own) log(`continuing the import of ${urlOf(ledger)}, which has read the same processes`)
+    return await follow(source, isSame, selection, ledger, nodes, input, shell, log)
+  }
+  return await withNodes(input, { ...shell, signal }, work, stepMs)
+}
+
+function suffixOf({ hasKeys, prefixes, excluded = [], streams, as }: Choice): string {
+  const lists = [prefixes, excluded, streams].map(list => list.toSorted())
+  return hasKeys || lists.flat().length > 0 ? ` ${JSON.stringify([...lists, as, hasKeys])}` : ''
+}
+
+/** Reads a cluster's keys with the Redis protocol, from a node that responds. */
+export function keysOf(nodes: Nodes, signal = nodes.signal): KeyReader {
+  const { authorization, certificates } = nodes.security
+  const basic = Buffer.from(authorization?.slice('Basic '.length) ?? '', 'base64').toString()
+  const [, user = null, password = null] = /^([^:]*):(.*)$/s.exec(basic) ?? []
+  const master = {
+    endpoint: async () => {
+      await nodes.run('PING', [])
+      return { ...splitAddress(nodes.address!), database: 0, user, password, tls: certificates() }
+    },
+    slots: [[0, slotCount - 1]] as const,
+    hasExpiryTimes: true,
+    hasFieldExpiries: true,
+  }
+  return new RedisKeys([master], each => each, signal)
+}
+
+/** The caller must close its `keys`. */
+export function destinationOf(nodes: Nodes, ledger: Ledger | null, existing: Existing): Destination {
+  const evictions = evictionGuardOf(nodes)
+  const confirm = async () => {
+    for (const database of (await ledger?.databases()) ?? []) await evictions.admit(database)
+    await evictions.confirm()
+  }
+  const targetIn = async (database: number) => {
+    const client = await (await nodes.inDatabase(database)).connected()
+    const { load, staging } = guardedTarget(targetOf(nodes, client, true), evictions, database)
+    return { load, staging: staging!, client }
+  }
+  return { ledger, existing, keys: keysOf(nodes), targetOf: targetIn, confirm }
+}
+
+/** Returns the number of keys that the import could replace. A user without DBSIZE sees only the keys that it may read. */
+async function keysIn(database: number, filter: Filter, nodes: Nodes): Promise<number> {
+  const client = await (await nodes.inDatabase(database)).connected()
+  const size = await client.dbsize().catch(error => (isDenied(error) ? null : Promise.reject(error)))
+  if (size === 0 || (size !== null && filter.hasAllKeys && database !== ledgerDatabase)) return size
+  let [count, cursor] = [0, '0']
+  do {
+    const page = (await client.run('SCAN', cursor, 'COUNT', 5_000)) as Page<Buffer>
+    for (const name of page.items as Buffer[])
+      if (!isReserved(database, name) && filter.original(name, database) !== null) count++
+    cursor = page.cursor
+  } while (cursor !== '0')
+  return count
+}
+
+/** Throws IMPORT if the destination has data, unless an interrupted import of this source is being resumed. */
+async function requireUnused(source: Source, filter: Filter, ledger: Ledger, nodes: Nodes): Promise<void> {
+  const state = await ledger.state()
+  if (state === 'interrupted') return
+  const data = (await source.otherData?.()) ?? []
+  for (const database of source.databases) {
+    const keys = await keysIn(database, filter, nodes).catch(error =>
+      isDenied(error) ? 0 : Promise.reject(error),
+    )
+    if (keys > 0) data.push(`${amount(keys, 'key')} in database ${database}`)
+  }
+  if (data.length === 0) return
+  const why =
+    state === 'drained'
+      ? 'this import was completed, and clients may have written to the destination since; to resume it and replace their changes, use --overwrite'
+      : `the destination has ${listText(data)}; empty it, or use --overwrite to replace what has the same name and keep the rest${await unfinishedText(ledger)}`
+  throw new RoundhouseError('IMPORT', { source: source.name, why })
+}
+
+/** Returns the message of a temporary error, and null for any other. */
+function temporaryOf(thrown: unknown, signal: AbortSignal, hasWorked = false): string | null {
+  const error = shellError(thrown, signal)
+  // Passwords, rules and certificates that have worked are probably being changed.
+  const isChanging = hasWorked && hasCode(error, 'DENIED', 'UNAUTHENTICATED', 'TLS')
+  return hasCode(error) && (isChanging || exitCodeOf(error) === exitCodes.tryAgain) ? error.message : null
+}
+
+async function follow(
+  source: Source,
+  isSame: boolean,
+  { filter, unmatched, skipKeys }: Selection,
+  ledger: Ledger,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+  log: (line: string) => void,
+): Promise<number> {
+  // The data of a completed import belongs to the application. Deleting it takes proof that this is the same source, and
+  // also the flag, since the source may have been emptied and reused.
+  const { vanished } = input.options
+  const isReleased = !(isSame && vanished === 'delete') && (await ledger.state()) === 'drained'
+  // This precedes the claim, after which the import no longer counts as completed.
+  if (isReleased || vanished === 'keep') await source.release?.()
+  // An import that has copied nothing starts over, so that it sees again what its selection matches.
+  const resumes = filter.isAll || (await ledger.state()) === 'interrupted'
+  const stored = await ledger.claim(isReleased ? source.databases : [])
+  const position = resumes ? stored : null
+  if (position !== null) skipKeys()
+  if (isReleased) log('the data of the completed import stays, also what the source no longer has')
+  const [finish, ended] = [new AbortController(), new AbortController()]
+  const stop = AbortSignal.any([shell.signal, finish.signal])
+  const destination = destinationOf(nodes, ledger, 'replace')
+  const follower = new Follower(selectedSource(source, filter), destination, {
+    stop: input.options.follow === true ? stop : AbortSignal.abort(),
+    abort: nodes.signal,
+    retryMs: nodes.timeoutMs,
+    vanished: (vanished ?? 'stop') as VanishedRule,
+    temporary: (error, hasCopied) => temporaryOf(error, nodes.signal, hasCopied),
+    rejection: rejectionOf,
+    log,
+  })
+  // A call would otherwise be retried for --timeout, and could be applied long after the import seems to have ended.
+  nodes.signal.addEventListener('abort', () => nodes.close())
+  const serving = serveFinish(ledger, () => finish.abort(), ended.signal)
+  const lag = new Lag()
+  let shown = { phase: '', atMs: 0 }
+  let isWarningDue = input.options.follow === true
+  const timer = setInterval(() => {
+    keepHeapSmall()
+    if (nodes.signal.aborted) return
+    // The operator must learn this before the switch.
+    if (isWarningDue && follower.progress.behindMs !== null && !stop.aborted) {
+      isWarningDue = false
+      void unmatched().then(all => all.length > 0 && log(unmatchedText(all).trimEnd()))
+    }
+    const phase = stop.aborted ? 'draining' : lag.phaseAt(performance.now(), follower.progress.behindMs)
+    if (phase !== shown.phase && phase === 'draining') log('copying the rest; a second signal aborts')
+    // A line that wraps could not be redrawn.
+    if (shell.stderr.isTerminal) shell.stderr.write(`\r\x1b[K\x1b[?7l${statusText(phase, follower)}\x1b[?7h`)
+    else if (phase !== shown.phase || performance.now() >= shown.atMs + statusEveryMs.pipe)
+      log(statusText(phase, follower))
+    else return
+    shown = { phase, atMs: performance.now() }
+  }, statusEveryMs.terminal)
+  // If this fails, `--finish` fails too, which is safe.
+  const publish = (outcome: Outcome) =>
+    ledger
+      .requireOwner()
+      .then(() => ledger.set('result', JSON.stringify(outcome)))
+      .catch(() => {})
+  try {
+    await follower.run(position).finally(async () => {
+      clearInterval(timer)
+      ended.abort()
+      destination.keys.close()
+      if (shell.stderr.isTerminal) shell.stderr.write('\r\x1b[K')
+      await serving
+    })
+  } catch (thrown) {
+    if (nodes.signal.aborted) {
+      const cause = shell.abandoned?.aborted ? 'has lost its terminal or launcher' : 'was interrupted'
+      log(`the import ${cause}, and is NOT complete; run the same command to resume`)
+      throw nodes.signal.reason
+    }
+    const error = shellError(thrown, nodes.signal)
+    if (finish.signal.aborted)
+      await publish({ failure: String((error as Error).message), status: exitCodeOf(error) })
+    throw thrown
+  }
+  const outcome = outcomeOf(follower, source, await unmatched())
+  if (finish.signal.aborted) await publish(outcome)
+  else if (shell.env.npm_lifecycle_event === 'npx' && shell.signal.aborted)
+    log('npx may now exit with status 130, whatever the result; use --finish for a reliable status')
+  return printOutcome(outcome, input, shell)
+}
+
+type Outcome =
+  | { readonly failure: string; readonly status: number }
+  | { readonly json: { readonly complete: boolean }; readonly text: string; readonly notes: string }
+
+export const leftOutJson = (leftOut: ReadonlyMap<string, LeftOut>) =>
+  Array.from(leftOut, ([why, { keys, example }]) => ({ why, keys, example: jsonOf(example) }))
+
+export const leftOutText = (leftOut: ReadonlyMap<string, LeftOut>, indent = '') =>
+  Array.from(
+    leftOut,
+    ([why, { keys, example }]) =>
+      `${indent}not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
+  ).join('')
+
+function outcomeOf(follower: Follower, source: Source, unmatched: readonly Unmatched[]): Outcome {
+  const leftOut = follower.leftOutByReason()
+  const { notes = [], failures = [] } = source.remarks?.() ?? {}
+  const complete = leftOut.size + failures.length === 0 && !unmatched.some(({ isError }) => isError)
+  const { written, deleted } = follower.progress
+  const json = {
+    complete,
+    written,
+    deleted,
+    left_out: leftOutJson(leftOut),
+    not_imported: [...failures, ...notes],
+    ...(unmatched.length > 0 && { unmatched: unmatched.map(({ text }) => text) }),
+  }
+  const counts = `${amount(written, 'write')} and ${amount(deleted, 'deletion')} of keys`
+  const text = `${complete ? 'up to date' : 'incomplete'} after ${counts}`
+  return {
+    json,
+    text,
+    notes:
+      leftOutText(leftOut) +
+      json.not_imported.map(each => `not imported: ${each}\n`).join('') +
+      unmatchedText(unmatched),
+  }
+}
+
+function printOutcome(outcome: Outcome, input: Input, shell: Shell): number {
+  if ('failure' in outcome)
+    throw new RemoteError(
+      outcome.status === exitCodes.tryAgain ? 'NOT_READY' : 'IMPORT',
+      `the import has failed: ${outcome.failure}`,
+    )
+  printResult(input, shell, outcome.json, outcome.text)
+  shell.stderr.write(outcome.notes)
+  return outcome.json.complete ? exitCodes.done : exitCodes.failed
+}
+
+/** Prints one line per difference, and a summary. */
+async function compare(
+  source: Source,
+  { filter, unmatched }: Selection,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+  log: (line: string) => void,
+): Promise<number> {
+  const closed = new AbortController()
+  const signal = AbortSignal.any([shell.signal, closed.signal])
+  const counts = { keys: 0, differences: 0 }
+  const print = async (differences: AsyncIterable<Difference> | readonly Difference[]) => {
+    for await (const { name, ...difference } of differences) {
+      counts.differences++
+      const { how, kind, database, detail } = difference
+      const where = database ? ` in database ${database}` : ''
+      if (isJson(input)) printJson(shell.stdout, { ...difference, name: jsonOf(name) })
+      else shell.stdout.write(`${how} ${kind} ${quoted(name)}${where}${detail ? `: ${detail}` : ''}\n`)
+      await shell.stdout.drained?.()
+    }
+  }
+  const retry: Retry = async work => {
+    for (let untilMs: number | undefined; ; await pause(retryPauseMs, signal))
+      try {
+        return await work()
+      } catch (error) {
+        const message = signal.aborted ? null : temporaryOf(error, signal)
+        if (message === null || performance.now() > (untilMs ?? Number.POSITIVE_INFINITY)) throw error
+        if (untilMs === undefined) log(`retrying: ${message}`)
+        untilMs ??= performance.now() + nodes.timeoutMs
+      }
+  }
+  try {
+    await nodes.connected()
+    // Only a wrong address is reported at once.
+    const opened = await source
+      .open(signal)
+      .catch(error =>
+        hasCode(error, 'UNREACHABLE') ? Promise.reject(error) : retry(() => source.open(signal)),
+      )
+    const [from, to] = [selectedKeys(opened, filter), keysOf(nodes, signal)]
+    for (const database of source.databases)
+      await print(keyDifferences(from, to, database, retry, keys => (counts.keys += keys)))
+    await retry(async () => await from.confirm?.())
+    await print(source.otherDifferences?.() ?? [])
+    from.close()
+  } finally {
+    closed.abort()
+  }
+  const failures = source.remarks?.().failures ?? []
+  for (const text of failures) shell.stderr.write(`not compared: ${text}\n`)
+  const misses = await unmatched()
+  shell.stderr.write(unmatchedText(misses))
+  const hasStreams =
+    misses.length > 0 && (await source.streamNames?.())?.some(name => filter.stream(name) !== null)
+  // A comparison of nothing confirms nothing.
+  const hasMissed =
+    misses.some(({ isError }) => isError) || (misses.length > 0 && counts.keys === 0 && !hasStreams)
+  const verdict = hasMissed ? 'check the selection' : 'no differences'
+  const found = counts.differences === 0 ? verdict : amount(counts.differences, 'difference')
+  printResult(input, shell, counts, `compared ${amount(counts.keys, 'key')}: ${found}`)
+  return counts.differences + failures.length === 0 && !hasMissed ? exitCodes.done : exitCodes.failed
+}

@@ -1,0 +1,300 @@
+/** `import redis://HOST`: copies the keys of a running Redis, with their types and expiry times. */
+
+import { Follower, type LeftOut } from '../../../backup/import/follow/follower.ts'
+import type { RedisEndpoint } from '../../../backup/import/redis/connection.ts'
+import { ScanOnce } from '../../../backup/import/redis/scan-once.ts'
+import { doubtIn } from '../../../backup/import/redis/servers.ts'
+import { RedisSource } from '../../../backup/import/redis/source.ts'
+import { selectedSource } from '../../../backup/import/selected.ts'
+import { Filter } from '../../../backup/restore/filter.ts'
+import type { KeyOutcome } from '../../../backup/restore/key-writer.ts'
+import { databaseCount } from '../../../base/api/databases.ts'
+import { hasCode } from '../../../base/errors.ts'
+import { secondsText } from '../../../base/lib/units.ts'
+import { type Nodes, parseDatabase } from '../core/connection.ts'
+import { countText, printResult } from '../core/print.ts'
+import { ProgressBar } from '../core/progress.ts'
+import { shellError } from '../core/remote-error.ts'
+import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
+import { sourceTlsOf } from '../core/tls.ts'
+import {
+  destinationOf,
+  followOrCompare,
+  leftOutJson,
+  leftOutText,
+  mayNotWrite,
+  rejectionOf,
+} from './import-follow.ts'
+import { reportMatches } from './matches.ts'
+import { choiceOf, type Selected } from './selection.ts'
+
+const scheme = /^(redis|valkey)(s?):\/\//i
+const portDefault = 6379
+/** After this many rejected calls without an accepted key, the destination is taken to reject all keys. */
+const rejectionsMax = 2_000
+
+export const isRedisUrl = (source: string | undefined): source is string =>
+  source !== undefined && scheme.test(source)
+
+type Counts = Record<KeyOutcome, number>
+
+interface RedisImport {
+  readonly counts: Counts
+  readonly leftOut: ReadonlyMap<string, LeftOut>
+  /** Key counts of the source's other databases. */
+  readonly others: ReadonlyMap<number, number>
+}
+
+/** The import of one database of the source. */
+interface Imported {
+  readonly database: number
+  readonly source: RedisImport
+}
+
+/** An import of all databases skips one for these reasons, and copies the others. */
+const skippable: readonly string[] = ['LEVEL_TOO_LOW', 'DENIED']
+
+export function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
+  const endpoint = endpointOf(url, input, shell)
+  return importServer(endpoint, isAllDatabases(url, input), nodes, input, shell)
+}
+
+/** Throws UsageError. */
+function keyChoiceOf(input: Input): Selected {
+  if (input.options.stream !== undefined)
+    throw new UsageError(['--stream does not apply to Redis, whose streams are keys; use --prefix'])
+  return choiceOf(input)
+}
+
+const isAllDatabases = (url: string, { options }: Input) =>
+  options.database === undefined && !/\d/.test(new URL(url).pathname)
+
+export function followOrCompareRedis(url: string, input: Input, shell: Shell): Promise<number> {
+  const endpoint = endpointOf(url, input, shell)
+  keyChoiceOf(input)
+  const into = parseDatabase(String(input.options.database ?? 0), '--database')
+  const source = new RedisSource(endpoint, isAllDatabases(url, input) ? null : into)
+  const named = input.options.continue
+  if (named !== undefined && !isRedisUrl(String(named)))
+    throw new UsageError(['--continue: expected the URL of the earlier import, such as redis://HOST:6379'])
+  const continued = named === undefined ? null : source.nameAt(endpointOf(String(named), input, shell))
+  const checked = async () => {
+    if (input.options.follow === true) await source.check()
+    return source
+  }
+  return followOrCompare(input, shell, checked, continued)
+}
+
+/**
+ * Returns the exit status, which is 1 if some keys could not be imported. With `isAll`, every database is imported into the
+ * one with the same number. The cursors of the databases after 0 have the form `DATABASE/CURSOR`.
+ */
+export async function importServer(
+  endpoint: RedisEndpoint,
+  isAll: boolean,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+): Promise<number> {
+  const { database: into, 'from-cursor': given } = input.options
+  const choice = keyChoiceOf(input)
+  const filter = new Filter(choice)
+  if (given !== undefined) choice.matches.skipKeys()
+  const isFile = endpoint.local !== undefined
+  const from = given === undefined ? null : String(given)
+  const resumed = isAll ? /^(\d+)\/(.+)$/.exec(from ?? '') : null
+  const copy = (database: number, cursor: string | null) =>
+    importDatabase(
+      { ...endpoint, database },
+      database,
+      cursor === 'start' ? null : cursor,
+      `${database}/`,
+      filter,
+      nodes,
+      input,
+      shell,
+    )
+  const start = resumed === null ? endpoint.database : parseDatabase(resumed[1]!, '--from-cursor')
+  const first =
+    resumed === null
+      ? await importDatabase(
+          endpoint,
+          parseDatabase(String(into ?? 0), '--database'),
+          from,
+          '',
+          filter,
+          nodes,
+          input,
+          shell,
+        )
+      : await copy(start, resumed[2]!)
+  const more: Imported[] = []
+  const skipped = new Map<number, string>()
+  for (const database of isAll ? [...first.others.keys()].filter(each => each > start) : []) {
+    if (database >= databaseCount) {
+      const url = isFile
+        ? `load the file into a Redis and import redis://HOST/${database}`
+        : 'import this URL'
+      skipped.set(database, `the last database is ${databaseCount - 1}; ${url} with --database`)
+      continue
+    }
+    try {
+      const source = await copy(database, null)
+      const { keys, kept } = source.counts
+      if (keys + kept === 0 && source.leftOut.size === 1 && source.leftOut.has(mayNotWrite))
+        skipped.set(database, "the destination's user may not write any of these keys")
+      else more.push({ database, source })
+    } catch (error) {
+      const cause = shellError(error, shell.signal)
+      if (!hasCode(cause) || !skippable.includes(cause.code)) throw error
+      skipped.set(database, cause.message)
+    }
+  }
+  if (isFile && !isAll)
+    for (const database of first.others.keys()) skipped.set(database, '--database copies only database 0')
+  report({ database: start, source: first }, more, skipped, endpoint, input, shell)
+  if (!isAll && into === undefined && endpoint.database !== 0 && endpoint.database < databaseCount)
+    shell.stderr.write(
+      `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
+    )
+  const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
+  // A skipped database of a server is no failure: scripts for earlier releases import it with a second command, or do not want it.
+  const status = isComplete && !(isFile && skipped.size > 0) ? exitCodes.done : exitCodes.failed
+  return reportMatches(choice.matches, shell.stderr, status)
+}
+
+/** `cursorPrefix` precedes the cursor that is printed after an interruption. */
+async function importDatabase(
+  endpoint: RedisEndpoint,
+  into: number,
+  from: string | null,
+  cursorPrefix: string,
+  filter: Filter,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+): Promise<RedisImport> {
+  const destination = destinationOf(nodes, null, input.options.overwrite === true ? 'replace' : 'new')
+  await destination.targetOf(into)
+  const progress = new ProgressBar(shell.stderr, 'import', 'keys')
+  const startedMs = performance.now()
+  let first: number | null = null
+  const source = new ScanOnce(endpoint, into, (done, total) => {
+    first ??= done
+    if (!shell.stderr.isTerminal) return
+    const perSecond = ((done - first) * 1_000) / (performance.now() - startedMs)
+    const left = perSecond > 0 ? `, ${secondsText((total - done) / perSecond)} left` : ''
+    progress.show({ done, total, detail: `${Math.round(perSecond)}/s${left}` })
+  })
+  let rejections = 0
+  // After any other error, the caller resumes with the cursor.
+  const follower: Follower = new Follower(selectedSource(source, filter), destination, {
+    stop: source.ended.signal,
+    abort: shell.signal,
+    retryMs: 0,
+    temporary: () => null,
+    rejection: error => {
+      const { written, kept } = follower.progress
+      return written + kept === 0 && ++rejections > rejectionsMax ? null : rejectionOf(error)
+    },
+  })
+  try {
+    await follower.run(from)
+  } catch (error) {
+    progress.stop()
+    const next = source.isResumable ? (follower.backlog.complete?.position ?? null) : null
+    const cursor = cursorPrefix === '' ? next : cursorPrefix + (next ?? 'start')
+    // A cursor is valid only for one process, and the temporary server of an RDB file exits with this command.
+    if (cursor !== null && endpoint.local === undefined)
+      shell.stderr.write(
+        `Everything before cursor ${cursor} is written. Resume with --from-cursor ${cursor}\n`,
+      )
+    throw shell.signal.aborted ? interrupted(shell.signal) : error
+  } finally {
+    destination.keys.close()
+  }
+  progress.stop()
+  // It may be the last copy of a lost master's data, so it is not rejected.
+  const doubt = cursorPrefix === '' ? doubtIn(source.servers[0]!.info) : null
+  if (doubt !== null)
+    shell.stderr.write(`warning: the keys may be outdated or incomplete, because the source ${doubt}\n`)
+  const { written: keys, kept, expired } = follower.progress
+  return {
+    counts: { keys, kept, expired },
+    leftOut: follower.leftOutByReason(),
+    others: source.servers[0]!.others,
+  }
+}
+
+/** The first line has the total. In JSON that is `total`, because the released top-level counts cover only the first database. */
+function report(
+  { database: firstDatabase, source: first }: Imported,
+  more: readonly Imported[],
+  skipped: ReadonlyMap<number, string>,
+  endpoint: RedisEndpoint,
+  input: Input,
+  shell: Shell,
+): void {
+  const sumOf = (outcome: keyof Counts) =>
+    more.reduce((sum, { source }) => sum + source.counts[outcome], first.counts[outcome])
+  const total = { keys: sumOf('keys'), kept: sumOf('kept'), expired: sumOf('expired') }
+  const json = {
+    ...jsonOfImport(first),
+    total,
+    other_databases: Array.from(first.others, ([database, keys]) => ({ database, keys })),
+    ...(more.length === 0
+      ? {}
+      : { imported_databases: more.map(({ database, source }) => ({ database, ...jsonOfImport(source) })) }),
+  }
+  printResult(input, shell, json, `imported: ${countsText(total)}`)
+  if (more.length > 0)
+    shell.stderr.write(`  imported into database ${firstDatabase}: ${countsText(first.counts)}\n`)
+  shell.stderr.write(leftOutText(first.leftOut))
+  for (const [database, keys] of first.others) {
+    const url = endpoint.local === undefined ? `: redis://${endpoint.host}:${endpoint.port}/${database}` : ''
+    shell.stderr.write(`database ${database} has ${countText(keys, 'key')}${url}\n`)
+    const source = more.find(each => each.database === database)?.source
+    if (source !== undefined)
+      shell.stderr.write(
+        `  imported into database ${database}: ${countsText(source.counts)}\n${leftOutText(source.leftOut, '  ')}`,
+      )
+    if (skipped.has(database)) shell.stderr.write(`  not imported: ${skipped.get(database)}\n`)
+  }
+}
+
+const jsonOfImport = ({ counts, leftOut }: RedisImport) => ({ ...counts, left_out: leftOutJson(leftOut) })
+
+function countsText({ keys, kept: retained, expired }: Counts): string {
+  const existed = retained === 1 ? 'already existed and was kept' : 'already existed and were kept'
+  const retainedText = retained > 0 ? `; ${countText(retained, 'key')} ${existed}` : ''
+  return `${countText(keys, 'key')}${retainedText}${expired > 0 ? `; ${expired} had expired` : ''}`
+}
+
+/** Throws UsageError. The message omits the URL, which may contain a password. */
+export function endpointOf(text: string, input: Input, { env }: Pick<Shell, 'env'>): RedisEndpoint {
+  const tls = sourceTlsOf(input)
+  const isSecure = scheme.exec(text)![2] !== ''
+  try {
+    const url = new URL(text)
+    const [user, password] = [url.username, url.password].map(decodeURIComponent) as [string, string]
+    const given = password || env.ROUNDHOUSE_FROM_PASSWORD || env.REDISCLI_AUTH || ''
+    // As in redis-cli, redis://SECRET@HOST gives only a password.
+    const isPassword = given === '' && user !== ''
+    const database = /^\/?(\d{0,5})$/.exec(url.pathname)
+    if (database === null || url.search !== '' || url.hash !== '' || url.hostname === '')
+      throw new TypeError()
+    return {
+      host: url.hostname.replace(/^\[(.*)\]$/, '$1'),
+      port: url.port === '' ? portDefault : Number(url.port),
+      database: Number(database[1]),
+      user: isPassword ? null : user || env.ROUNDHOUSE_FROM_USER || null,
+      password: isPassword ? user : given || null,
+      tls: tls ?? (isSecure ? { chainPem: null, keyPem: null, caPem: null } : null),
+    }
+  } catch {
+    throw new UsageError([
+      'invalid Redis URL: expected redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS; percent-encode ' +
+        'special characters in the password (%40 for @), or set ROUNDHOUSE_FROM_PASSWORD',
+    ])
+  }
+}

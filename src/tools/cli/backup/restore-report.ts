@@ -1,0 +1,123 @@
+import type { Manifest } from '../../../backup/format/manifest.ts'
+import type { Filter } from '../../../backup/restore/filter.ts'
+import { type Restored, regainsRetention } from '../../../backup/restore/restore.ts'
+import { jsonOf } from '../../../base/api/json/bytes.ts'
+import { quote } from '../../../base/lib/bytes.ts'
+import { formatDuration, formatSize } from '../../../base/lib/units.ts'
+import { countText } from '../core/print.ts'
+
+interface Outcome {
+  readonly report: Restored
+  readonly manifest: Manifest
+  readonly filter: Filter
+  readonly isDryRun: boolean
+}
+
+const namesPerLineMax = 10
+
+export function reportJson({ report, isDryRun }: Outcome): object {
+  const {
+    loaded,
+    merged,
+    replacedStreams,
+    keptStreams,
+    keptKeys,
+    usesImages,
+    imagesLevel: _,
+    ...counts
+  } = report
+  return {
+    ...counts,
+    geo_objects: counts.places,
+    replaced_streams: replacedStreams,
+    kept_streams: keptStreams,
+    kept_keys: [...keptKeys.byType].flatMap(([type, keys]) =>
+      keys.map(({ database, name }) => ({ database, key: jsonOf(name), type })),
+    ),
+    shards_loaded: loaded,
+    shards_merged: merged,
+    checked: usesImages && !isDryRun,
+    dry_run: isDryRun,
+  }
+}
+
+export function reportText(outcome: Outcome): string {
+  const { report, isDryRun } = outcome
+  const { keys, places, records, streams, groups, expired, kept, replaced } = report
+  const ifAny = (count: number, text: string) => (count === 0 ? [] : [text])
+  const data = [
+    countText(keys, 'key'),
+    ...ifAny(places, countText(places, 'geo object')),
+    countText(records, 'record'),
+  ]
+  const lines = [
+    [
+      `${isDryRun ? 'would restore' : 'restored'}: ${data.join(', ')}`,
+      ...ifAny(kept, `${isDryRun ? 'would keep' : 'kept'} ${kept} that already existed`),
+      ...ifAny(replaced, `${isDryRun ? 'would replace' : 'replaced'} ${replaced} that already existed`),
+      ...ifAny(expired, `${expired} had expired`),
+    ].join('; '),
+    ...keptLines(outcome),
+    ...ifAny(streams, `streams: ${streams}, with the offsets of ${countText(groups, 'group')}`),
+    ...report.replacedStreams.map(
+      name => `${isDryRun ? 'would replace' : 'replaced'} the existing stream ${name}`,
+    ),
+    ...report.keptStreams.map(name => `${isDryRun ? 'would keep' : 'kept'} the existing stream ${name}`),
+    ...report.skipped.map(({ what, why }) => `not as in the backup: ${what}: ${why}`),
+  ]
+  if (isDryRun) return lines.join('\n')
+  lines.push(
+    report.usesImages
+      ? 'checked: counts and checksums match the backup'
+      : `not checked: below feature level ${report.imagesLevel}, the data is written with commands`,
+  )
+  return [...lines, ...retentionLines(outcome), ...limitLines(outcome)].join('\n')
+}
+
+function keptLines({ report: { keptKeys, kept }, isDryRun }: Outcome): string[] {
+  if (keptKeys.byType.size === 0) return []
+  let unnamed = kept
+  const lines = [...keptKeys.byType].map(([type, keys]) => {
+    const names = keys
+      .toSorted((a, b) => a.database - b.database || a.name.compare(b.name))
+      .slice(0, namesPerLineMax)
+      .map(({ database, name }) => quote(name) + (database === 0 ? '' : ` in database ${database}`))
+    unnamed -= names.length
+    return `  ${type}: ${names.join(', ')}`
+  })
+  return [
+    `left out: what the backup has in these keys, which ${isDryRun ? 'would keep' : 'have kept'} their current contents`,
+    ...lines.sort(),
+    ...(unnamed > 0 ? [`  and ${unnamed} more; --output json names up to 1,000 keys of each type`] : []),
+    '  A queue or an index whose keys are partly old and partly new may not work. To get all of it back, restore it into an',
+    '  empty database with --database N --into-database M.',
+  ]
+}
+
+function retentionLines({ report, manifest, filter }: Outcome): string[] {
+  const commands = manifest.streams.flatMap(stream => {
+    const { retention_ms: ms, retention_bytes: bytes } = stream
+    const name = filter.stream(stream.name)
+    const isOff = (ms !== null || bytes !== null) && !(filter.isAll && regainsRetention(stream, manifest))
+    if (name === null || !isOff || report.keptStreams.includes(name)) return []
+    const age = ms === null ? '' : ` --retention ${formatDuration(ms)}`
+    return [
+      `  npx roundhouse stream change ${name}${age}${bytes === null ? '' : ` --retention-bytes ${bytes}`}`,
+    ]
+  })
+  return commands.length === 0
+    ? []
+    : ['These streams keep all records until you restore their retention settings:', ...commands]
+}
+
+function limitLines({ manifest: { database_limits: limits = [] }, filter }: Outcome): string[] {
+  const commands = limits
+    .filter(({ database }) => filter.hasKeysIn(database))
+    .map(
+      ({ database, max_bytes, eviction }) =>
+        `  npx roundhouse database change ${filter.databaseFor(database)} --max-size ${formatSize(max_bytes)} --eviction ${eviction}`,
+    )
+  return commands.length === 0
+    ? []
+    : ['A restore sets no size limits. To set those of the backup:', ...commands]
+}

@@ -1,0 +1,48 @@
+import type { RestoreTarget } from '../../../backup/restore/restore.ts'
+import { AdminClient, RestoreRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
+import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import type { Client } from '../../../client/client.ts'
+import { CallError } from '../../../client/core/call-error.ts'
+import { compressCopied } from '../../../cluster/node/streams/compress.ts'
+import type { Nodes } from '../core/connection.ts'
+import { evictionsIn } from './evictions.ts'
+import { installTargetOf } from './install-target.ts'
+import { streamsTargetOf } from './streams-target.ts'
+import { targetOf } from './write-target.ts'
+
+/** `isServing` means that clients can read the keys while they are written. */
+export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, isServing: boolean): RestoreTarget {
+  const clientOf = async (database: number) =>
+    database === 0 ? client : (await nodes.inDatabase(database)).connected()
+  return {
+    ...targetOf(nodes, client, isServing),
+    images: installTargetOf(nodes),
+    staged: streamsTargetOf(nodes, client),
+    evictionsOf: evictionsIn(nodes),
+    compress: compressCopied,
+    featureLevel: async () => (await nodes.admin('status', {})).featureLevel,
+    auditStream: async () => (await nodes.call('read', StreamsClient, each => each.list, {})).auditStream,
+    keyCount: async () => {
+      const others = await client.run('DATABASE.SIZES').catch((error: unknown) => {
+        // A cluster with a node of an earlier release has only database 0.
+        if (error instanceof CallError && error.code === 'UNKNOWN_COMMAND') return []
+        throw error
+      })
+      const counts = (others as [Buffer, Buffer][]).map(([, keys]) => Number(String(keys)))
+      return counts.reduce((sum, keys) => sum + keys, Number(await client.run('DBSIZE')))
+    },
+    hasGeoObjects: async () => ((await client.run('GEO.LIST')) as unknown[]).length > 0,
+    hasKeysWith: async (prefix, database) => {
+      for await (const _ of (await clientOf(database)).scan({
+        match: `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`,
+      }))
+        return true
+      return false
+    },
+    isUnwritten: async name => (await client.streams.describe(name)).parts.every(({ end }) => end === 0),
+    readNote: async () => (await nodes.admin('restore', RestoreRequest.create())).note,
+    writeNote: async ({ text: note, replaced: replacedStreams, ...rest }) => {
+      await nodes.call('write', AdminClient, admin => admin.restore, { ...rest, note, replacedStreams })
+    },
+  }
+}

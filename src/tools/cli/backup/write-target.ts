@@ -1,0 +1,151 @@
+/** The cluster as a target of `import`, and of a restore by commands. */
+import { isDeepStrictEqual } from 'node:util'
+import type { CommandTarget } from '../../../backup/restore/by-commands.ts'
+import { outcomesOf, type Staging } from '../../../backup/restore/key-writer.ts'
+import type { TimedRecord } from '../../../backup/restore/write-back.ts'
+import { headerInputs } from '../../../base/api/json/record.ts'
+import { compressionField } from '../../../base/api/streams/compression.ts'
+import { partitionerField } from '../../../base/api/streams/partitioner.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { ConsumeRequest, LogClient, Record } from '../../../base/gen/log/v1/log.ts'
+import { CreateStreamRequest, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { emptyBytes, equalBytes } from '../../../base/lib/bytes.ts'
+import type { Client } from '../../../client/client.ts'
+import type { AtomicCommand } from '../../../client/commands/atomic.ts'
+import { CallError } from '../../../client/core/call-error.ts'
+import type { Nodes } from '../core/connection.ts'
+
+/** With `isStaged`, clients never see a part of a large key. */
+export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false): CommandTarget {
+  const clientOf = async (database: number) =>
+    database === 0 ? client : (await nodes.inDatabase(database)).connected()
+  const rangeOf = async (stream: string, partition: number) => {
+    const { parts } = await client.streams.describe(stream)
+    const { start, end, error } = parts[partition]!
+    if (start === null || end === null) throw new RoundhouseError('NOT_READY', { why: error ?? stream })
+    return { start, end }
+  }
+  const requireRecord: CommandTarget['requireRecord'] = async (stream, partition, offset, given) => {
+    const request = ConsumeRequest.fromPartial({
+      stream,
+      partition,
+      offset: BigInt(offset),
+      linearizable: true,
+    })
+    try {
+      const { record } = await nodes.call('read', LogClient, log => log.consume, request)
+      // A copy never has a later timestamp than the original, and a record of a producer has that of its append.
+      const isSame =
+        record?.offset === BigInt(offset) &&
+        record.timestampMs <= given.timestampMs &&
+        equalBytes(record.value, given.value) &&
+        equalBytes(record.key ?? emptyBytes, given.key ?? emptyBytes)
+      if (isSame) return
+    } catch (error) {
+      if (!hasCode(error, 'RESTORING', 'OFFSET_OUT_OF_RANGE')) throw error
+      // While clients are held, no producer can write either.
+      if (error.code === 'RESTORING' && (await rangeOf(stream, partition)).end > offset) return
+    }
+    throw new RoundhouseError('OFFSET_TAKEN', { stream, partition, offset })
+  }
+  return {
+    requireRecord,
+    ...(isStaged ? { staging: stagingOf(client) } : {}),
+    inDatabase: async database => targetOf(nodes, await clientOf(database), isStaged),
+    run: (command, args) => client.run(command, ...args),
+    load: async keys => outcomesOf(String(await client.run('KEY.LOAD', ...keys.flat()))),
+    streams: async () => {
+      const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
+      return new Map(streams.map(({ name, id }) => [name, Number(id)]))
+    },
+    createStream: async ({
+      name,
+      partitions,
+      partitioner,
+      compression,
+      kafkaConfigs = {},
+      compactAfterMs,
+      leastId,
+    }) => {
+      const request = CreateStreamRequest.fromPartial({
+        name,
+        partitions,
+        leastId: BigInt(leastId),
+        ifMissing: true,
+        kafkaConfigs,
+        ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
+        ...partitionerField(partitioner),
+        ...compressionField(compression),
+      })
+      const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
+      // An earlier attempt may have created it, but so may a client.
+      const isSame =
+        stream!.partitions === partitions &&
+        stream!.compactAfterMs === request.compactAfterMs &&
+        (stream!.retentionMs ?? stream!.retentionBytes) === undefined &&
+        isDeepStrictEqual(partitionerField(stream!.partitioner), partitionerField(partitioner)) &&
+        Object.entries(kafkaConfigs).every(([config, value]) => stream!.kafkaConfigs[config] === value)
+      if (!isSame) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
+      return Number(stream!.id)
+    },
+    restoreRetention: async ({ name, retention_ms: retentionMs, retention_bytes: retentionBytes }) => {
+      await client.streams.change(name, { retentionMs, retentionBytes })
+    },
+    deleteStream: name => client.streams.delete(name),
+    rangeOf,
+    copy: async (name, partition, offset, records, sparseOffsets) => {
+      const offsets = (sparseOffsets ?? []).map(BigInt)
+      const request = { name, partition, offset: BigInt(offset), records: records.map(recordOf), offsets }
+      try {
+        await nodes.call('write', StreamsClient, streams => streams.copy, request)
+      } catch (error) {
+        // If the first attempt was applied and its response was lost, the retry finds the records already there.
+        if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
+        await requireRecord(
+          name,
+          partition,
+          sparseOffsets?.at(-1) ?? offset + records.length - 1,
+          records.at(-1)!,
+        )
+      }
+    },
+    produce: (stream, partition, record) => {
+      const pairs = headerInputs(record)
+      return client.produce(stream, { ...record, headers: pairs }, partition === null ? {} : { partition })
+    },
+    truncate: async (stream, partition, before) => {
+      await client.streams.truncate(stream, { partition, before })
+    },
+  }
+}
+
+/** Staging is for keys that clients may read while they are being written. */
+function stagingOf(client: Client<Buffer>): Staging {
+  return {
+    has: async key => Number(await client.run('EXISTS', key)) === 1,
+    publish: async (staged, key, expiresAtMs, existing) => {
+      const expiry = expiresAtMs === null ? ['PERSIST', staged] : ['PEXPIREAT', staged, expiresAtMs]
+      const command = existing === 'new' ? 'RENAMENX' : 'RENAME'
+      const operations = [expiry, [command, staged, key], ['DEL', staged]] as const
+      try {
+        const { replies } = await client.atomic(operations as readonly AtomicCommand[])
+        return existing === 'new' && Number(replies[1]) === 0 ? 'kept' : 'keys'
+      } catch (error) {
+        if (!(error instanceof CallError) || error.code !== 'NO_SUCH_KEY') throw error
+        // The key expired before it could be renamed, and nothing was changed.
+        await client.run('UNLINK', staged, ...(existing === 'new' ? [] : [key]))
+        return 'expired'
+      }
+    },
+    remove: async staged => void (await client.run('UNLINK', staged)),
+  }
+}
+
+function recordOf({ timestampMs, producerTimestampMs, key, ...record }: TimedRecord): Record {
+  const timed = {
+    ...record,
+    timestampMs: BigInt(timestampMs),
+    ...(producerTimestampMs === undefined ? {} : { producerTimestampMs: BigInt(producerTimestampMs) }),
+  }
+  return Record.fromPartial(key === undefined ? timed : { ...timed, key })
+}

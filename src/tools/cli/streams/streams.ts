@@ -1,0 +1,309 @@
+/** The `stream` subcommands: create, list, describe, change, delete and truncate. */
+
+import { partitionJson, streamJson } from '../../../base/api/json/stream.ts'
+import { type Compression, compressions, isCompression } from '../../../base/api/streams/compression.ts'
+import {
+  defaultPartitioner,
+  isPartitioner,
+  type Partitioner,
+  partitioners,
+} from '../../../base/api/streams/partitioner.ts'
+import { bytesText, formatDuration, formatSize, parseAge, parseSize } from '../../../base/lib/units.ts'
+import type { StreamInfo, Streams } from '../../../client/streams/streams.ts'
+import { colorsFor } from '../core/colors.ts'
+import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { printResult } from '../core/print.ts'
+import { type Input, type OptionSpec, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { table } from '../core/table.ts'
+
+const name = { name: 'stream', kind: 'required', describe: 'Stream name' } as const
+const retentionOptions: Readonly<Record<string, OptionSpec>> = {
+  retention: {
+    kind: 'text',
+    describe: 'How long to keep records, such as 36h or 7d, or none for no limit',
+    elsewhere: ['retention-ms', 'max-age', 'ttl'],
+  },
+  'retention-bytes': {
+    kind: 'text',
+    describe: 'How much to keep per partition, such as 1GiB, or none for no limit',
+    elsewhere: ['max-bytes', 'retention-size'],
+  },
+}
+const compression = {
+  kind: 'text',
+  describe: 'How to store records: gzip, snappy, uncompressed, or producer (as Kafka producers send them)',
+} as const
+const group = 'streams'
+
+const create: Subcommand = {
+  path: ['stream', 'create'],
+  summary: 'Create a stream',
+  group,
+  isWrite: true,
+  positionals: [{ ...name, describe: '1 to 255 bytes, no control characters' }],
+  options: {
+    partitions: {
+      kind: 'text',
+      alias: 'p',
+      describe: 'Number of partitions',
+      fallback: '1',
+    },
+    partitioner: {
+      kind: 'text',
+      describe: 'Hash that maps keys to partitions: xxhash64, or murmur2 as in Kafka',
+      fallback: defaultPartitioner,
+    },
+    ...retentionOptions,
+    compression,
+    compact: {
+      kind: 'boolean',
+      describe: 'Keep the last record of each key; delete older ones after a minute',
+      elsewhere: ['compacted', 'log-compaction'],
+    },
+    'compact-after': {
+      kind: 'text',
+      describe: 'Like --compact, but delete older records after this time, such as 10m',
+    },
+    'if-missing': {
+      kind: 'boolean',
+      describe: 'Succeed if the stream already exists',
+      elsewhere: ['if-not-exists'],
+    },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['stream create orders --partitions 8', 'keeps records forever'],
+    ['stream create audit --retention 7d --retention-bytes 1GiB', 'applies whichever limit is reached first'],
+    ['stream create prices --compact', 'keeps the last record of each key'],
+  ],
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const { partitions = '1', 'if-missing': ifMissing = false } = input.options
+      const options = {
+        partitions: integerOf(partitions, '--partitions', 1, 1024),
+        partitioner: partitionerOf(input),
+        ifMissing: ifMissing === true,
+        ...retentionOf(input),
+        ...compactionOf(input),
+        ...compressionIn(input),
+      }
+      showChanged(input, shell, await streams.create(streamOf(input), options))
+    }),
+}
+
+const list: Subcommand = {
+  path: ['stream', 'list'],
+  summary: 'List all streams',
+  group,
+  options: { ...outputOption, ...connectionOptions },
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const all = await streams.list()
+      const head = ['NAME', 'ID', 'PARTITIONS', 'KEPT FOR', 'KEPT BYTES', 'MADE']
+      const rows = all.map(each => [printable(each.name), each.id, each.partitions, ...columnsOf(each)])
+      const text =
+        all.length === 0
+          ? 'no streams; create one with "roundhouse stream create NAME"'
+          : table(colorsFor(shell.stdout, shell.env), head, rows)
+      printResult(input, shell, all.map(streamJson), text)
+    }),
+}
+
+const describe: Subcommand = {
+  path: ['stream', 'describe'],
+  summary: 'Show a stream and the location and contents of its partitions',
+  group,
+  positionals: [name],
+  options: { ...outputOption, ...connectionOptions },
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const { parts, ...stream } = await streams.describe(streamOf(input))
+      const rows = parts.map(each => [
+        each.partition,
+        each.start ?? '?',
+        each.end ?? '?',
+        each.records ?? '?',
+        each.bytes === null ? (each.error ?? '?') : bytesText(each.bytes),
+        each.lastMs === null ? '-' : timeText(each.lastMs),
+        each.shard,
+        each.leader ?? '-',
+        each.replicas.join(' '),
+      ])
+      const head = ['PARTITION', 'START', 'END', 'RECORDS', 'BYTES', 'LAST', 'SHARD', 'LEADER', 'REPLICAS']
+      const text = `${printable(stream.name)}: ${describeText(stream)}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
+      printResult(input, shell, { ...streamJson(stream), parts: parts.map(partitionJson) }, text)
+    }),
+}
+
+const change: Subcommand = {
+  path: ['stream', 'change'],
+  summary: 'Change the settings of a stream, or add partitions',
+  group,
+  isWrite: true,
+  positionals: [name],
+  options: {
+    partitions: { kind: 'text', alias: 'p', describe: 'New number of partitions, which can only grow' },
+    ...retentionOptions,
+    compression,
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['stream change audit --retention 30d --retention-bytes none', 'an omitted limit stays unchanged'],
+    ['stream change orders --partitions 16', 'keys then map to other partitions'],
+  ],
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const { partitions } = input.options
+      const settings = {
+        ...(partitions === undefined ? {} : { partitions: integerOf(partitions, '--partitions', 1, 1024) }),
+        ...retentionOf(input),
+        ...compressionIn(input),
+      }
+      if (Object.keys(settings).length === 0)
+        throw new UsageError(['--partitions, --retention, --retention-bytes or --compression is required'])
+      showChanged(input, shell, await streams.change(streamOf(input), settings))
+    }),
+}
+
+const remove: Subcommand = {
+  path: ['stream', 'delete'],
+  summary: 'Delete a stream and all its records',
+  group,
+  isWrite: true,
+  positionals: [name],
+  options: { ...outputOption, ...connectionOptions },
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      await streams.delete(streamOf(input))
+      const name = streamOf(input)
+      printResult(input, shell, { outcome: 'applied', name }, `deleted ${name}`)
+    }),
+}
+
+const truncate: Subcommand = {
+  path: ['stream', 'truncate'],
+  summary: 'Delete the records of a partition before an offset',
+  group,
+  isWrite: true,
+  positionals: [name],
+  options: {
+    before: { kind: 'text', describe: 'The first offset to keep', elsewhere: ['offset', 'to'] },
+    partition: { kind: 'text', describe: 'Partition number', fallback: '0' },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [['stream truncate orders --partition 3 --before 1000', 'deletes offsets 0 to 999']],
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const { before, ...options } = input.options
+      if (before === undefined) throw new UsageError(['--before is missing: the first offset to keep'])
+      const partition = integerOf(options.partition ?? '0', '--partition', 0, 1023)
+      const start = await streams.truncate(streamOf(input), {
+        partition,
+        before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER),
+      })
+      const json = { outcome: 'applied', partition, start }
+      printResult(input, shell, json, `${streamOf(input)}/${partition} starts at ${start}`)
+    }),
+}
+
+export const streamSubcommands: readonly Subcommand[] = [create, list, describe, change, remove, truncate]
+
+function withStreams(input: Input, shell: Shell, work: (streams: Streams) => Promise<void>): Promise<number> {
+  return withNodes(input, shell, async nodes => work((await nodes.client()).streams))
+}
+
+function showChanged(input: Input, shell: Shell, stream: StreamInfo): void {
+  const json = { outcome: 'applied', ...streamJson(stream) }
+  printResult(input, shell, json, `${printable(stream.name)}: ${describeText(stream)}`)
+}
+
+// --- Shared with produce and consume --------------------------------------------------------------------------------
+
+/** Returns the stream name. An empty one is rejected, because it is probably an unset variable. Throws UsageError. */
+export function streamOf({ positionals: [name = ''] }: Input): string {
+  if (name === '') throw new UsageError(['the stream name is empty; expected 1 to 255 bytes'])
+  return name
+}
+
+/** Throws UsageError. */
+export function integerOf(value: unknown, option: string, min: number, max: number): number {
+  const text = String(value)
+  const number = Number(text)
+  if (/^[0-9]+$/.test(text) && number >= min && number <= max) return number
+  const accepted =
+    max === Number.MAX_SAFE_INTEGER ? `an integer from ${min} up` : `an integer from ${min} to ${max}`
+  throw new UsageError([`${option}: ${JSON.stringify(text)} is not ${accepted}`])
+}
+
+export function timeText(ms: bigint | number): string {
+  return new Date(Number(ms)).toISOString()
+}
+
+/** A name may contain any character except control characters. */
+function printable(text: string): string {
+  return text.replaceAll(/\p{Cc}/gu, '?')
+}
+
+/** The limits that were given, with null for no limit. Throws UsageError. */
+function retentionOf({ options }: Input): { retentionMs?: number | null; retentionBytes?: number | null } {
+  const read = (option: string, parse: (text: string) => number | undefined, accepted: string) => {
+    const value = String(options[option])
+    const parsed = value === 'none' ? null : parse(value)
+    if (parsed === undefined || parsed === 0)
+      throw new UsageError([`--${option}: ${JSON.stringify(value)} is not ${accepted}, or none`])
+    return parsed
+  }
+  return {
+    ...(options.retention === undefined
+      ? {}
+      : { retentionMs: read('retention', parseAge, 'a duration such as 36h or 7d') }),
+    ...(options['retention-bytes'] === undefined
+      ? {}
+      : { retentionBytes: read('retention-bytes', parseSize, 'a size such as 512MiB or 1GiB') }),
+  }
+}
+
+/** Throws UsageError. */
+function compactionOf({ options }: Input): { compactAfterMs?: number } {
+  const after = options['compact-after']
+  if (after === undefined) return options.compact === true ? { compactAfterMs: 60_000 } : {}
+  const compactAfterMs = parseAge(String(after))
+  if (compactAfterMs !== undefined && compactAfterMs > 0) return { compactAfterMs }
+  throw new UsageError([`--compact-after: ${JSON.stringify(after)} is not a duration such as 10m`])
+}
+
+/** Throws UsageError. */
+function partitionerOf({ options: { partitioner = defaultPartitioner } }: Input): Partitioner {
+  if (isPartitioner(partitioner)) return partitioner
+  throw new UsageError([`--partitioner: ${JSON.stringify(partitioner)} is not ${partitioners.join(' or ')}`])
+}
+
+/** Throws UsageError. */
+function compressionIn({ options: { compression } }: Input): { readonly compression?: Compression } {
+  if (compression === undefined) return {}
+  if (isCompression(compression)) return { compression }
+  throw new UsageError([
+    `--compression: ${JSON.stringify(compression)} is not one of ${compressions.join(', ')}`,
+  ])
+}
+
+function describeText(stream: StreamInfo): string {
+  const { id, partitions, compactAfterMs } = stream
+  const [age, bytes] = columnsOf(stream)
+  const limits = [age === 'ever' ? '' : `for ${age}`, bytes === 'any' ? '' : `up to ${bytes} per partition`]
+  const hashing = stream.partitioner === defaultPartitioner ? '' : ` by ${stream.partitioner}`
+  const stored = stream.compression === undefined ? '' : `, compression ${stream.compression}`
+  const retained = limits.filter(each => each !== '').join(', ')
+  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}${hashing}${stored}, kept ${retained === '' ? 'forever' : retained}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
+}
+
+function columnsOf({ retentionMs, retentionBytes, createdMs }: StreamInfo): [string, string, string] {
+  return [
+    retentionMs === null ? 'ever' : formatDuration(retentionMs),
+    retentionBytes === null ? 'any' : formatSize(retentionBytes),
+    timeText(createdMs),
+  ]
+}

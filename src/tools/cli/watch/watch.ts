@@ -1,0 +1,101 @@
+/**
+ * `watch KEY` and `watch --prefix P` print changes as they are committed. When interrupted, the watch prints a cursor
+ * to resume from. If resuming would skip changes, as after COMPACTED, it also prints the error.
+ */
+
+import { changeJson } from '../../../base/api/json/change.ts'
+import { cursorText, parseCursor } from '../../../base/api/watch-cursor.ts'
+import { CompactedError, type WatchEvent } from '../../../client/watch/watch.ts'
+import { colorsFor } from '../core/colors.ts'
+import { connectionOptions, databaseOption, outputOption, withDatabase } from '../core/connection.ts'
+import { printJson, quoted } from '../core/print.ts'
+import { type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { integerOf, timeText } from '../streams/streams.ts'
+
+export const watchSubcommand: Subcommand = {
+  path: ['watch'],
+  whenOutputCloses: () => 'stop',
+  maySucceedAfterSignal: ({ options }) => options.max === undefined,
+  summary: 'Print changes to a key, or to all keys with a prefix, as they happen',
+  group: 'data',
+  positionals: [{ name: 'key', kind: 'optional', describe: 'The key to watch' }],
+  options: {
+    prefix: {
+      kind: 'text',
+      alias: 'p',
+      describe: "Watch all keys with this prefix; '' matches every key",
+      elsewhere: ['match', 'pattern'],
+    },
+    from: {
+      kind: 'text',
+      describe:
+        'Resume after this cursor, as printed by an earlier watch; by default, only new changes are shown',
+      elsewhere: ['rev', 'revision', 'cursor', 'since', 'offset'],
+    },
+    max: { kind: 'text', describe: 'Exit after this many changes', elsewhere: ['limit', 'count'] },
+    ...outputOption,
+    ...databaseOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['watch user:1', 'prints changes to one key until Ctrl-C'],
+    ['watch --prefix user: -o json', 'prints one JSON object per line'],
+    ['watch --prefix user: --from 0:12,1:9', 'resumes an earlier watch'],
+  ],
+  notes:
+    'Changes are ordered within a shard, but not across shards. On Ctrl-C, the watch prints a cursor to resume from (as the ' +
+    'last line with -o json). Nodes retain only the recent changes of each shard, in memory. If the cursor is too old, the ' +
+    'watch fails with COMPACTED and prints a new cursor to start from.',
+  run: (input, shell) =>
+    withDatabase(input, shell, async nodes => {
+      const [key] = input.positionals
+      const { prefix, from, max, output } = input.options
+      const { stdout, stderr, signal } = shell
+      if ((key === undefined) === (prefix === undefined))
+        throw new UsageError(['expected either a key or --prefix'])
+      const cursor = from === undefined ? undefined : parseCursor(String(from))
+      if (cursor === null)
+        throw new UsageError([`--from: ${JSON.stringify(from)} is not a cursor, such as 0:12,1:9`])
+      const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
+      const client = await nodes.listening()
+      const target = key === undefined ? { prefix: String(prefix) } : { key }
+      const watcher = client.watch({ ...target, from: cursor })
+      const close = () => watcher.close()
+      signal.addEventListener('abort', close, { once: true })
+      if (signal.aborted) close()
+      let printed = 0
+      let isTaken = false
+      try {
+        await watcher.ready()
+        isTaken = true
+        for await (const change of watcher) {
+          print(change, output === 'json', shell)
+          if (++printed >= end) break
+          await stdout.drained?.()
+        }
+      } catch (error) {
+        // A rejected cursor cannot be resumed from.
+        isTaken ||= error instanceof CompactedError
+        throw error
+      } finally {
+        signal.removeEventListener('abort', close)
+        const text = cursorText(
+          Object.entries(watcher.cursor).map(([shard, position]) => [Number(shard), position]),
+        )
+        if (isTaken && text !== '' && output === 'json') printJson(stdout, { cursor: text })
+        else if (isTaken && text !== '') stderr.write(`resume with: --from ${text}\n`)
+      }
+    }),
+}
+
+function print(change: WatchEvent<Buffer>, isJson: boolean, { stdout, env }: Shell): void {
+  if (isJson) {
+    printJson(stdout, changeJson(change))
+    return
+  }
+  const { kind, key, type, timestampMs, value } = change
+  const colors = colorsFor(stdout, env)
+  const description = value !== null ? ` ${quoted(value)}` : type === 'string' ? '' : ` (${type})`
+  const action = kind === 'set' ? colors.green('set   ') : colors.red(kind.padEnd(6))
+  stdout.write(`${colors.dim(timeText(timestampMs))}  ${action}  ${quoted(key)}${description}\n`)
+}

@@ -1,0 +1,85 @@
+/** Requests to the node that serves the web UI. */
+import { isDatabase } from '../../base/api/databases.ts'
+import type { JsonBytes } from '../../base/api/json/bytes.ts'
+import { viewHeader } from '../../base/api/slow-calls.ts'
+
+export interface Problem {
+  /** The HTTP status, or 0 if there was no response. */
+  readonly status: number
+  readonly message: string
+}
+
+/** Converts any thrown value. */
+export function problemOf(error: unknown): Problem {
+  if (error instanceof Failure) return error
+  return { status: 0, message: error instanceof Error ? error.message : String(error) }
+}
+
+export class Failure extends Error implements Problem {
+  readonly status: number
+  readonly code: string
+
+  constructor(status: number, code: string, message: string) {
+    super(message)
+    this.status = status
+    this.code = code
+  }
+}
+
+/** Throws a Failure with the node's error message. */
+export async function call(path: string, options: RequestInit = {}): Promise<Response> {
+  // A view loads with a signal, to stop when it is closed. What the user does, such as running a command, has none.
+  const headers = new Headers(options.headers)
+  if (options.signal != null) headers.set(viewHeader, '1')
+  let response: Response
+  try {
+    response = await fetch(path, { ...options, headers })
+  } catch (error) {
+    if (options.signal?.aborted) throw error
+    throw new Failure(0, 'UNREACHABLE', 'The node is not responding.')
+  }
+  if (response.ok) return response
+  const { error } = (await response.json().catch(() => ({}))) as {
+    error?: { code: string; message: string }
+  }
+  throw new Failure(
+    response.status,
+    error?.code ?? '',
+    error?.message ?? `The node returned status ${response.status}.`,
+  )
+}
+
+export async function get<Value>(path: string, signal?: AbortSignal): Promise<Value> {
+  return (await call(path, signal === undefined ? {} : { signal })).json()
+}
+
+/** The same format as `roundhouse run -o json`. */
+export interface Reply {
+  readonly type: 'nil' | 'value' | 'success' | 'count' | 'list' | 'map' | 'nested'
+  readonly reply: unknown
+  readonly revision: number
+  readonly cursor?: JsonBytes
+}
+
+/** The database that the page shows. It is in the query string, so every link within the page keeps it. */
+export function selectedDatabase(): number {
+  const database = Number(new URLSearchParams(location.search).get('database'))
+  return isDatabase(database) ? database : 0
+}
+
+/** Posts JSON to a route that acts on the selected database. */
+export async function post<Value>(path: string, body: unknown, signal?: AbortSignal): Promise<Value> {
+  const database = selectedDatabase()
+  const response = await call(database === 0 ? path : `${path}?database=${database}`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+    signal: signal ?? null,
+  })
+  return response.json()
+}
+
+/** Runs a command, given as a list of arguments or as one line. */
+export function run(command: readonly JsonBytes[] | string, signal?: AbortSignal): Promise<Reply> {
+  return post('/command', { command }, signal)
+}

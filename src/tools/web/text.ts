@@ -1,0 +1,44 @@
+/** Displays stored bytes as text. */
+import type { JsonBytes } from '../../base/api/json/bytes.ts'
+
+/** Bytes that are not valid UTF-8 are shown as base64. */
+export function textOf(bytes: JsonBytes): string {
+  return typeof bytes === 'string' ? bytes : `base64:${bytes.base64}`
+}
+
+/** The URL fragment that opens a key. */
+export function keyAddress(key: JsonBytes): string {
+  return typeof key === 'string'
+    ? `#/keys/${encodeURIComponent(key)}`
+    : `#/keys/base64/${encodeURIComponent(key.base64)}`
+}
+
+/** Limits the output for deeply nested input. */
+const indentsMax = 32
+
+/** Indents a JSON object or array and returns other text unchanged. Only whitespace changes, so large numbers stay exact. */
+export function readable(text: string): string {
+  if (!/^\s*[[{]/.test(text)) return text
+  try {
+    JSON.parse(text)
+  } catch {
+    return text
+  }
+  let depth = 0
+  const newline = () => `\n${'  '.repeat(Math.min(depth, indentsMax))}`
+  return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, token => {
+    if (token === '{' || token === '[') depth++
+    if (token === '{' || token === '[' || token === ',') return token + newline()
+    if (token === '}' || token === ']') {
+      depth--
+      return newline() + token
+    }
+    if (token === ':') return ': '
+    return token.startsWith('"') ? token : token.replace(/\s/g, '')
+  })
+}
+
+/** The SCAN pattern that matches a literal prefix. */
+export function patternOf(prefix: string): string {
+  return `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`
+}

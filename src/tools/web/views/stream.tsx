@@ -1,0 +1,149 @@
+/** One stream: its latest records, partitions and consumer groups. */
+import { useState } from 'preact/hooks'
+import type { StreamView as View } from '../../../base/api/json/stream-view.ts'
+import { amount } from '../../../base/lib/plural.ts'
+import { call, get } from '../api.ts'
+import { bytesText, countText, durationText } from '../format.ts'
+import type { Live } from '../live.ts'
+import { Command, ErrorMessage, Form, NodeName, useAction, useLoaded } from '../parts.tsx'
+import type { Cursor } from '../seek.ts'
+import { Table } from '../table.tsx'
+import { Group } from './group.tsx'
+import { Pages, SeekForm } from './records.tsx'
+import { retentionText } from './streams.tsx'
+import { Tail } from './tail.tsx'
+
+const everyMs = 1_000
+
+export function StreamView({ name, live }: { readonly name: string; readonly live: Live }) {
+  const path = `/page/streams/${encodeURIComponent(name)}`
+  const { value: stream, problem, reload } = useLoaded(path, signal => get<View>(path, signal), everyMs)
+  /** Empty while the live tail is shown. */
+  const [cursors, setCursors] = useState<readonly Cursor[]>([])
+  const [seeks, setSeeks] = useState(0)
+  const seek = (cursor: Cursor) => {
+    setCursors([cursor])
+    // The new key makes the pages load again, even at the same position.
+    setSeeks(seeks + 1)
+  }
+  if (stream === null)
+    return (
+      <>
+        <h1>{name}</h1>
+        {problem === null ? <p class="waiting">Loading…</p> : <ErrorMessage problem={problem} />}
+      </>
+    )
+  const { parts, groups, records, bytes, retentionMs, retentionBytes, isCompacted, partitioner } = stream
+  const max = Math.max(1, ...parts.map(part => part.records))
+  return (
+    <>
+      <h1>{name}</h1>
+      <p class="lead">
+        {records === null
+          ? 'Some partitions are not responding'
+          : `${amount(records, 'record')} in ${amount(parts.length, 'partition')}`}
+        {bytes === null ? '' : `, ${bytesText(bytes)}`}
+        {isCompacted && ', compacted'}. Retention: {retentionText(retentionMs, retentionBytes)}. Partitioner:{' '}
+        {partitioner}.
+      </p>
+      {problem !== null && <ErrorMessage problem={problem} />}
+      <SeekForm partitions={parts.length} onSeek={seek} />
+      {cursors.length === 0 ? (
+        <Tail name={name} parts={parts} />
+      ) : (
+        <Pages key={seeks} stream={stream} cursors={cursors} onChange={setCursors} />
+      )}
+      <Append name={name} onDone={reload} />
+      <h2>Partitions</h2>
+      <Table
+        label="Partitions"
+        heads={[
+          ['Partition', 'number'],
+          'Leader',
+          ['Records', 'number'],
+          ['', 'share-cell', 'Relative size'],
+          ['First offset', 'number'],
+          ['Next offset', 'number'],
+          ['Size', 'number'],
+          'Last record',
+        ]}
+        rows={parts.map(({ partition, shard, leader, start, end, records, bytes, lastMs, error }) => [
+          <a href={`#/shards/${shard}`}>{partition}</a>,
+          <NodeName nodes={live.overview?.cluster.nodes ?? []} name={leader} />,
+          ...(error === null
+            ? [
+                countText(records),
+                <i class="share" style={{ width: `${(100 * records) / max}%` }} />,
+                start,
+                end,
+                bytesText(bytes),
+                lastMs === 0 ? '–' : agoText(lastMs),
+              ]
+            : [<span class="bad name">{error}</span>]),
+        ])}
+      />
+      <h2>Consumer groups</h2>
+      {groups === null ? (
+        <p>The consumer groups cannot be shown. Their shard has no leader, or you do not have access.</p>
+      ) : groups.length === 0 ? (
+        <p>
+          No consumer group reads {name}. To start one, run:{' '}
+          <Command words={['consume', name, '--group', 'NAME', '--follow']} />
+        </p>
+      ) : (
+        groups.map(group => (
+          <Group
+            key={group.name}
+            group={group}
+            stream={stream}
+            onSeek={(partition, offset) => seek({ [partition]: String(offset) })}
+          />
+        ))
+      )}
+      {groups !== null && stream.groupCount > groups.length && (
+        <p>
+          These are {groups.length} of {amount(stream.groupCount, 'group')}. To list all, run:{' '}
+          <Command words={['stream', 'groups', name]} />
+        </p>
+      )}
+    </>
+  )
+}
+
+function Append({ name, onDone }: { readonly name: string; readonly onDone: () => void }) {
+  const [value, setValue] = useState('')
+  const [key, setKey] = useState('')
+  const [append, problem] = useAction(async () => {
+    const query = key === '' ? '' : `?key=${encodeURIComponent(key)}`
+    await call(`/streams/${encodeURIComponent(name)}/records${query}`, {
+      method: 'POST',
+      headers: { 'content-type': 'text/plain' },
+      body: value,
+    })
+    setValue('')
+    onDone()
+  })
+  return (
+    <Form class="line" onSubmit={append}>
+      <input
+        aria-label="Record"
+        placeholder="Append a record"
+        value={value}
+        onInput={event => setValue(event.currentTarget.value)}
+      />
+      <input
+        class="short"
+        aria-label="Record key"
+        placeholder="Key (optional)"
+        value={key}
+        onInput={event => setKey(event.currentTarget.value)}
+      />
+      <button type="submit" disabled={value === ''}>
+        Append
+      </button>
+      {problem !== null && <ErrorMessage problem={problem} />}
+    </Form>
+  )
+}
+
+const agoText = (ms: number) => `${durationText(Math.max(0, Date.now() - ms))} ago`

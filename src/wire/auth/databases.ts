@@ -1,0 +1,54 @@
+/**
+ * The operations that cover every database. They need rights only for the databases that are in use, so that a policy which
+ * names only database 0 keeps working until another one is written, and never reaches it.
+ */
+
+import { shardOfDatabase, singleShardDatabases } from '../../base/api/databases.ts'
+import { hasCode } from '../../base/errors.ts'
+import { type Call, type CallResult, plainCall } from '../../cluster/node/ports.ts'
+import { stoppedEarly } from '../../cluster/node/routing/call-outcome.ts'
+import type { Service } from '../../cluster/node/service.ts'
+import { databaseSizes, sizesIn } from '../../core/commands/server/databases.ts'
+import { keyObject, type Rights } from './rules/rights.ts'
+
+const timeoutMs = 10_000
+
+/** Returns the databases in a shard that were ever written, or none if the caller may read all that can be there. */
+export async function usedDatabasesOf(service: Service, shard: number, rights: Rights): Promise<number[]> {
+  const { shardCount } = service.status()
+  const isHidden = (database: number) =>
+    shardOfDatabase(database, shardCount) === shard && !rights.may('read', keyObject(database, '*'))
+  return singleShardDatabases.some(isHidden) ? [...(await sizesOf(service, shard)).keys()] : []
+}
+
+/** Runs FLUSHALL for a caller that may write all of database 0. Nothing is deleted if another database denies it. */
+export async function flushPermitted(
+  service: Service,
+  call: Call,
+  rights: Rights,
+  deny: (action: string, object: string) => never,
+): Promise<CallResult> {
+  const mayFlush = (database: number) => rights.may('write', keyObject(database, '*'))
+  if (singleShardDatabases.every(mayFlush)) return service.execute(call)
+  const filled = [...(await sizesOf(service, null))]
+    .filter(([, keys]) => keys > 0)
+    .map(([database]) => database)
+  for (const database of filled) if (!mayFlush(database)) deny('write', keyObject(database, '*'))
+  try {
+    // FLUSHDB leaves a forbidden database alone even if it received keys after the check.
+    for (const database of filled) await service.execute({ ...call, command: 'FLUSHDB', database })
+    return await service.execute({ ...call, command: 'FLUSHDB', database: 0 })
+  } catch (error) {
+    throw stoppedEarly('FLUSHALL', error)
+  }
+}
+
+async function sizesOf(service: Service, shard: number | null): Promise<Map<number, number>> {
+  try {
+    return sizesIn((await service.execute({ ...plainCall(databaseSizes.name, [], timeoutMs), shard })).reply)
+  } catch (error) {
+    // A node of an earlier release does not know the command, and no database can be written while it is a member.
+    if (hasCode(error, 'UNKNOWN_COMMAND')) return new Map()
+    throw error
+  }
+}

@@ -1,0 +1,328 @@
+/**
+ * A view of the node for one principal: the same interface, with an authorization check before each call.
+ *
+ * Rights are looked up for every call, and for every record, key or message that is delivered. A revoked right
+ * therefore takes effect at once, even in the middle of a stream.
+ */
+
+import { RoundhouseError } from '../../base/errors.ts'
+import { type Bytes, toLatin1 } from '../../base/lib/bytes.ts'
+import { type Call, type CallResult, changedCall, type PeerService } from '../../cluster/node/ports.ts'
+import { executeOnNode } from '../../cluster/node/pubsub/commands.ts'
+import type { Service } from '../../cluster/node/service.ts'
+import type { StreamService } from '../../cluster/node/streams/ports.ts'
+import type {
+  GeoWatchService,
+  OpenWatch,
+  WatchOptions,
+  WatchResult,
+  WatchService,
+} from '../../cluster/node/watch/ports.ts'
+import type { Reply } from '../../core/commands/command.ts'
+import { checkDatabase } from '../../core/commands/shared/databases.ts'
+import { defaultStream } from '../../core/metadata/streams.ts'
+import { type Checks, checksOf } from './checks.ts'
+import { flushPermitted } from './databases.ts'
+import type { Guard } from './guard.ts'
+import { guardedPartitionWatch } from './guarded-partition-watch.ts'
+import { guardedChannels, guardedPops } from './guarded-pubsub.ts'
+import { guardedTracking } from './guarded-tracking.ts'
+import { audited } from './operation.ts'
+import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
+import { type Action, keyObject, knowsStream, objectOf, type Rights } from './rules/rights.ts'
+import { scriptAccess } from './script-access.ts'
+import { streamChanges } from './stream-changes.ts'
+
+export function guardedService(service: Service, guard: Guard): Service {
+  const checks = checksOf(service, guard)
+  const { denial, deny, authorize, authorizeAppend, streamObject } = checks
+  const denyPeer = (description: string): never => rejectPeer(guard, description)
+  const streams = guardedStreams(service.streams, checks)
+
+  const authorizeAll = (found: CommandNeeds | null, database: number): void => {
+    switch (found?.kind) {
+      case undefined:
+      case 'names':
+      case 'script':
+        // Checked even for an invalid command, so that an unauthenticated caller learns nothing.
+        guard.rights()
+        return
+      case 'objects':
+        guard.rights()
+        // The only streams among these objects are the targets of fences.
+        for (const { action, object } of found.needs) authorizeAppend(action, object)
+        return
+      case 'several':
+        for (const { command, args } of found.operations) {
+          const needs = needsOf(command, args, database)
+          // Neither kind is valid inside an atomic entry, but that is checked only later.
+          if (needs?.kind === 'several' || needs?.kind === 'names')
+            authorize('write', keyObject(database, '*'))
+          else authorizeAll(needs, database)
+        }
+        return
+      case 'stream': {
+        const check = found.isAppend ? authorizeAppend : authorize
+        check(found.action, streamObject(found.stream))
+        return
+      }
+      case 'group': {
+        const { streams: ids, extent } = found.need
+        for (const id of ids) authorize('consume', streamObject(id))
+        if (extent === 'all') authorize('consume', 'stream:*')
+        const rights = guard.rights()
+        const mayAny = () =>
+          service.streams.list().some(({ name }) => rights.may('consume', objectOf('stream', name)))
+        if (extent === 'any' && !rights.may('consume', 'stream:*') && !mayAny()) deny('consume', 'stream:*')
+      }
+    }
+  }
+
+  /** Makes the checks that every call needs. Returns true if they suffice, because only the first key needs rights. */
+  const authorizeFirstKey = (call: Call): boolean => {
+    const { database = 0 } = call
+    if (call.hops > 0 || call.shard !== null || call.isChecked === true) denyPeer('forward calls')
+    if (database !== 0) checkDatabase(database)
+    const known = firstKeyActions(call.command, call.args)
+    if (known === undefined) return false
+    const rights = guard.rights()
+    const key = call.args[0]!
+    for (const action of known)
+      if (!rights.mayOnKey(action, key, database)) deny(action, keyObject(database, key))
+    return true
+  }
+
+  const guarded: Service = {
+    nodeId: service.nodeId,
+    submit: (call, receiver) => authorizeFirstKey(call) && service.submit?.(call, receiver) === true,
+    execute(call: Call): Promise<CallResult> {
+      const { database = 0 } = call
+      let needs: CommandNeeds | null
+      try {
+        if (authorizeFirstKey(call)) return service.execute(call)
+        needs = needsOf(call.command, call.args, database)
+        authorizeAll(needs, database)
+        // These commands run on the guarded ports, which authorize each of their steps.
+        const onNode = executeOnNode(guarded, call)
+        if (onNode !== null) return onNode
+        // Without `access`, a script may do everything, so every call that can contain one gets it.
+        if (needs?.kind === 'script' || needs?.kind === 'several')
+          return service.execute(
+            changedCall(call, { access: scriptAccess(guard.rights(), database, denial) }),
+          )
+      } catch (error) {
+        return Promise.reject(error)
+      }
+      const isFlushAll = isFlush(needs) && call.command.toUpperCase() === 'FLUSHALL'
+      const result = isFlushAll ? flushPermitted(service, call, guard.rights(), deny) : service.execute(call)
+      if (isFlush(needs)) return audited(guard, call.command.toUpperCase(), result)
+      if (needs?.kind !== 'names') return result
+      return result.then(found => ({
+        ...found,
+        reply: readableOf(found.reply, needs.of, database, guard.rights()),
+      }))
+    },
+    heartbeat: () => denyPeer('speak as a peer'),
+    readChunk: () => denyPeer('read snapshots'),
+    status() {
+      guard.rights()
+      return service.status()
+    },
+    stats() {
+      guard.rights()
+      return service.stats()
+    },
+    isHealthy: () => service.isHealthy(),
+    isServing: () => service.isServing(),
+    streams,
+    watches: guardedWatches(service.watches, authorize, guard),
+    geoWatches: guardedGeoWatches(service.geoWatches, authorize),
+    channels: guardedChannels(service.channels, checks),
+    keyNotifications: service.keyNotifications,
+    tracking: guardedTracking(service.tracking, guard),
+    pops: guardedPops(service.pops, checks),
+    scanCursors: {
+      encode: (scan, position) => service.scanCursors.encode(scan, position),
+      // A position reaches a client only through its scan, which is authorized.
+      known: (scan, cursor) => service.scanCursors.known(scan, cursor),
+      async decode(scan, ...args) {
+        if (scan.command === 'SCAN') guard.rights()
+        else authorize('read', keyObject(scan.database ?? 0, scan.key))
+        return service.scanCursors.decode(scan, ...args)
+      },
+    },
+    replication: {
+      async wait(...args) {
+        guard.rights()
+        return service.replication.wait(...args)
+      },
+    },
+  }
+  return guarded
+}
+
+/** Whether the command writes to all keys at once. */
+function isFlush(needs: CommandNeeds | null): boolean {
+  if (needs?.kind !== 'objects' || needs.needs.length !== 1) return false
+  const { action, object } = needs.needs[0]!
+  return action === 'write' && /^key(?:@\d+)?:\*$/.test(object)
+}
+
+function rejectPeer(guard: Guard, what: string): never {
+  const error = new RoundhouseError('NOT_A_PEER', { who: guard.caller, what })
+  guard.onDenied(error)
+  throw error
+}
+
+/** A peer service that rejects every call, for callers that are not nodes. */
+export function noPeerService(guard: Guard): PeerService {
+  const deny = (): never => rejectPeer(guard, 'speak as a peer')
+  return { admit: deny, receive: deny, receiveRound: deny, handleRequest: async () => deny() }
+}
+
+function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: number, rights: Rights): Reply {
+  if (reply.kind !== 'list') return reply
+  const object = (name: Bytes) => {
+    if (kind === 'database') return keyObject(Number(toLatin1(name)), '*')
+    return kind === 'key' ? keyObject(database, name) : objectOf(kind, name)
+  }
+  return { ...reply, items: reply.items.filter(({ key }) => rights.may('read', object(key!))) }
+}
+
+type FirstOf<Method> = Method extends (first: infer First, ...others: never[]) => unknown ? First : never
+type Authorize = (action: Action, object: string) => void
+
+function guardedStreams(
+  streams: StreamService,
+  { authorize, authorizeAppend, guard }: Checks,
+): StreamService {
+  const object = (name: string) => objectOf('stream', name === '' ? defaultStream : name)
+  const knows = (name: string) => knowsStream(guard.rights(), object(name))
+  const authorizeKnown = (name: string) => {
+    if (!knows(name)) authorize('consume', object(name))
+  }
+  const authorizeAny = () => void guard.rights()
+  const consume = ({ stream }: { readonly stream: string }) => authorize('consume', object(stream))
+  /** The method rejects if `check` throws for its first argument. */
+  const checked = <Name extends keyof StreamService>(
+    name: Name,
+    check: (first: FirstOf<StreamService[Name]>) => void,
+  ) =>
+    (async (...args: never[]) => {
+      check(args[0]!)
+      return (streams[name] as (...args: never[]) => unknown)(...args)
+    }) as StreamService[Name]
+  return {
+    ...streamChanges(streams, async ({ stream, audit }, run) => {
+      authorize('admin', object(stream))
+      return audited(guard, audit, run())
+    }),
+    list() {
+      guard.rights()
+      return streams.list().filter(({ name }) => knows(name))
+    },
+    known(stream) {
+      guard.rights()
+      const found = streams.known(stream)
+      return found !== undefined && knows(found.name) ? found : undefined
+    },
+    auditStream: guard.auditStream ?? undefined,
+    current: checked('current', authorizeKnown),
+    catchUp: checked('catchUp', authorizeAny),
+    describe: checked('describe', authorizeKnown),
+    async produce(batch) {
+      authorizeAppend('produce', object(batch.stream))
+      return streams.produce(batch)
+    },
+    async produceEncoded(batch) {
+      authorizeAppend('produce', object(batch.stream))
+      return streams.produceEncoded(batch)
+    },
+    keepsCompression: stream => streams.keepsCompression(stream),
+    newProducerId: checked('newProducerId', authorizeAny),
+    search: checked('search', consume),
+    copy: checked('copy', name => authorizeAppend('admin', object(name))),
+    operationOf: checked('operationOf', name => authorizeAppend('produce', object(name))),
+    async find(name, ...args) {
+      authorizeKnown(name)
+      return streams.find(name, ...args)
+    },
+    async read(location, ...args) {
+      consume(location)
+      const found = await streams.read(location, ...args)
+      consume(location)
+      return found
+    },
+    seek: checked('seek', consume),
+    rangeOf: checked('rangeOf', consume),
+    async wait(location, offset, timeoutMs, signal) {
+      consume(location)
+      const changed = guard.changed()
+      const isMore = await streams.wait(location, offset, timeoutMs, AbortSignal.any([signal, changed]))
+      // After a rule change the consumer reads again, which rejects it if it has lost the right.
+      return isMore || (changed.aborted && !signal.aborted)
+    },
+    watch: () => guardedPartitionWatch(streams.watch(), consume, guard),
+    servers(name, partition) {
+      authorizeKnown(name)
+      return streams.servers(name, partition)
+    },
+  }
+}
+
+function guardedGeoWatches(geoWatches: GeoWatchService, authorize: Authorize): GeoWatchService {
+  return {
+    async open(options) {
+      const check = () => authorize('read', objectOf('geo', options.namespace))
+      check()
+      return checkedWatch(await geoWatches.open(options), check, update => update)
+    },
+  }
+}
+
+/** The longest time for which a waiting watch does not check its rights. */
+const watchCheckMs = 1_000
+
+function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guard): WatchService {
+  return {
+    async open(options: WatchOptions): Promise<OpenWatch> {
+      const { key, database = 0 } = options
+      const check = () => {
+        if (key !== null && database !== 'all') authorize('read', keyObject(database, key))
+        else guard.rights()
+      }
+      check()
+      return checkedWatch(await watches.open(options), check, update => {
+        const rights = guard.rights()
+        // A prefix watch leaves out the keys that the caller may not read. Its cursor still advances.
+        return {
+          ...update,
+          changes: update.changes.filter(each => rights.may('read', keyObject(each.database ?? 0, each.key))),
+        }
+      })
+    },
+  }
+}
+
+type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
+
+/** `check` throws if the right has been revoked. */
+function checkedWatch(watch: OpenWatch, check: () => void, visible: (update: Changes) => Changes): OpenWatch {
+  return {
+    get cursor() {
+      return watch.cursor
+    },
+    async next(bytesMax, waitMs) {
+      const endMs = performance.now() + waitMs
+      for (;;) {
+        check()
+        const leftMs = endMs - performance.now()
+        const update = await watch.next(bytesMax, Math.max(0, Math.min(watchCheckMs, leftMs)))
+        check()
+        if (update.kind === 'changes') return visible(update)
+        if (performance.now() >= endMs) return update
+      }
+    },
+    close: () => watch.close(),
+  }
+}

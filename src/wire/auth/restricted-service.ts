@@ -1,0 +1,116 @@
+/**
+ * Rejects the destructive operations that `--forbid` or a `forbid` line of the policy names, whatever the caller's rights and
+ * whichever protocol it uses. It lies beneath the access rules, so it also sees the calls that they make for a caller.
+ */
+
+import { RoundhouseError } from '../../base/errors.ts'
+import type { NodeService } from '../../cluster/node/node-service.ts'
+import { type Call, changedCall } from '../../cluster/node/ports.ts'
+import type { Command } from '../../core/commands/command.ts'
+import { commands } from '../../core/commands/table.ts'
+import type { Guard } from './guard.ts'
+import { overriding } from './overriding.ts'
+import { allRights, type Restriction } from './rules/rights.ts'
+import { scriptAccess, withoutFlush } from './script-access.ts'
+
+const descriptions: Readonly<Record<Restriction, string>> = {
+  flush: 'flush a database',
+  'delete-stream': 'delete a stream',
+  'truncate-stream': 'truncate a stream',
+}
+
+const restrictionOfCommand: ReadonlyMap<string, Restriction> = new Map([
+  ['FLUSHALL', 'flush'],
+  ['FLUSHDB', 'flush'],
+  ['STREAM.DROP', 'delete-stream'],
+  ['STREAM.TRIM', 'truncate-stream'],
+  ['STREAM.COMPACT', 'truncate-stream'],
+])
+
+/** What one caller may not do. */
+export class Restrictions {
+  private readonly ofNode: readonly Restriction[]
+  private readonly guard: Guard
+
+  constructor(ofNode: readonly Restriction[], guard: Guard) {
+    this.ofNode = ofNode
+    this.guard = guard
+  }
+
+  get isEmpty(): boolean {
+    return this.ofNode.length === 0 && this.guard.rights().forbidden === undefined
+  }
+
+  has(restriction: Restriction): boolean {
+    return this.ofNode.includes(restriction) || this.guard.rights().forbidden?.includes(restriction) === true
+  }
+
+  /** Reports and returns the error for an operation that is forbidden. */
+  denial(restriction: Restriction): RoundhouseError {
+    const error = new RoundhouseError('DENIED', {
+      who: this.guard.caller,
+      what: descriptions[restriction],
+      needed: this.ofNode.includes(restriction)
+        ? `this node was started with --forbid ${restriction}`
+        : `the policy forbids ${restriction}`,
+    })
+    this.guard.onDenied(error)
+    return error
+  }
+
+  /** Throws DENIED if the operation is forbidden. */
+  check(restriction: Restriction): void {
+    if (this.has(restriction)) throw this.denial(restriction)
+  }
+
+  /** Throws DENIED if the command with this uppercase name is forbidden. */
+  checkCommand(name: string): void {
+    const restriction = restrictionOfCommand.get(name)
+    if (restriction !== undefined) this.check(restriction)
+  }
+}
+
+export function restrictedService(service: NodeService, restrictions: Restrictions): NodeService {
+  /** The call's command, if a restriction may concern it. */
+  const concerned = ({ command: name, hops }: Call): Command | null => {
+    // A forwarded call was checked by the node that the client called, or is a node's own upkeep.
+    if (hops > 0 || restrictions.isEmpty) return null
+    const command = commands.get(name) ?? commands.get(name.toUpperCase())
+    return command !== undefined && (runsOthers(command) || restrictionOfCommand.has(command.name))
+      ? command
+      : null
+  }
+  const restricted = (call: Call, command: Command): Call => {
+    restrictions.checkCommand(command.name)
+    if (call.args.length >= command.arity.min)
+      for (const each of command.operations?.(call.args) ?? [])
+        restrictions.checkCommand(each.command.toUpperCase())
+    if (!runsOthers(command) || !restrictions.has('flush')) return call
+    const access = call.access ?? scriptAccess(allRights, call.database ?? 0, () => {})
+    return changedCall(call, { access: withoutFlush(access, () => restrictions.denial('flush')) })
+  }
+  const { streams } = service
+  return overriding(service, {
+    submit: (call, receiver) => concerned(call) === null && service.submit?.(call, receiver) === true,
+    execute(call) {
+      try {
+        const command = concerned(call)
+        return service.execute(command === null ? call : restricted(call, command))
+      } catch (error) {
+        return Promise.reject(error)
+      }
+    },
+    streams: overriding(streams, {
+      async delete(...args) {
+        restrictions.check('delete-stream')
+        return streams.delete(...args)
+      },
+      async truncate(...args) {
+        restrictions.check('truncate-stream')
+        return streams.truncate(...args)
+      },
+    }),
+  })
+}
+
+const runsOthers = ({ keys, operations }: Command) => keys === 'script' || operations !== undefined

@@ -1,0 +1,375 @@
+/**
+ * Converts calls and replies to and from clusterpb messages. The gRPC server reads requests and writes responses; a
+ * forwarding node writes requests and reads responses.
+ *
+ *   request   `key` is args[0]; `key_bytes` (for keys that are not UTF-8) overrides it; enums and 64-bit numbers are checked
+ *   response  nil (no oneof field is set) · value · success (+ affected) · count · list (of keys, values or both) · nested
+ */
+import { isUtf8 } from 'node:buffer'
+import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
+import { RoundhouseError } from '../../base/errors.ts'
+import {
+  CommandRequest,
+  CommandResponse,
+  type KeyValue,
+  type Nested,
+  type Nested_Kind,
+  type Transfer as ProtoTransfer,
+} from '../../base/gen/clusterpb/cluster.ts'
+import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
+import { varintBytes } from '../../base/lib/varint.ts'
+import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import type { Call, CallResult, Session, Transfer } from '../../cluster/node/ports.ts'
+import { nestedDepthMax, nestedKinds } from '../../core/commands/redis/nested.ts'
+import type { RedisValue } from '../../core/commands/redis/value.ts'
+import { ByteSink } from './byte-sink.ts'
+import { decodePlainRequest } from './plain-request.ts'
+
+type Reply = CallResult['reply']
+type ListItem = Extract<Reply, { kind: 'list' }>['items'][number]
+
+export const callLimits = {
+  argumentsMax: 100_000,
+  sessionBytes: 16,
+  hopsMax: 1,
+  /** Size limit of one snapshot chunk. */
+  chunkBytesMax: 1024 * 1024,
+  nameCharsMax: 512,
+} as const
+
+const noBuffer = Buffer.alloc(0)
+const lagMsMax = 0xffff_ffff
+
+function asBuffer(bytes: Bytes): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+}
+
+function throwInvalid(what: string, accepted: string): never {
+  throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
+}
+
+// --- Requests -------------------------------------------------------------------------------------------------------
+
+/**
+ * The arguments of a request of at least this size are not copied. A shorter request may be a view of a much larger
+ * buffer, which its arguments would retain.
+ */
+const longRequestBytes = 64 * 1024
+const argsField = 3
+
+/** Like `decodeMessage`, but the arguments of a long request are views. The generated code copies every argument. */
+export function decodeRequest(bytes: Bytes): CommandRequest {
+  if (bytes.length < longRequestBytes)
+    return decodePlainRequest(bytes) ?? decodeMessage(CommandRequest, bytes)
+  const reader = new BinaryReader(bytes)
+  const args: Buffer[] = []
+  const others: Bytes[] = []
+  while (reader.pos < reader.len) {
+    const from = reader.pos
+    const [field, type] = reader.tag()
+    if (field === argsField && type === WireType.LengthDelimited) args.push(asBuffer(reader.bytes()))
+    else {
+      reader.skip(type, field)
+      others.push(bytes.subarray(from, reader.pos))
+    }
+  }
+  // The router's memory limit counts only arguments, so short arguments must not retain a request that is mostly other
+  // fields.
+  if (2 * args.reduce((sum, { length }) => sum + length, 0) < bytes.length)
+    return decodeMessage(CommandRequest, bytes)
+  return Object.assign(decodeMessage(CommandRequest, Buffer.concat(others)), { args })
+}
+
+/** The part of a call that the request message specifies. The protocol layer adds the timeout and abort signal. */
+export type RequestedCall = Omit<Call, 'timeoutMs' | 'signal'>
+
+/**
+ * `isKeyed` returns whether a command takes keys. If it does, even an empty key becomes args[0], so that the command
+ * can reject it with a specific error. Other commands receive the key only if it is not empty. Throws INVALID_ARGUMENT.
+ */
+export function readRequest(request: CommandRequest, isKeyed: (command: string) => boolean): RequestedCall {
+  if (request.command === '') throwInvalid('command', 'a name')
+  const key = request.keyBytes.length > 0 ? request.keyBytes : fromUtf8(request.key)
+  const takesKey = key.length > 0 || isKeyed(request.command)
+  if (request.args.length > callLimits.argumentsMax) {
+    throwInvalid(`number of arguments ${request.args.length}`, `at most ${callLimits.argumentsMax}`)
+  }
+  if (request.read !== 0 && request.read !== 1)
+    throwInvalid(`read ${request.read}`, '0 (linearizable) or 1 (stale)')
+  if (request.hops > callLimits.hopsMax) throwInvalid(`hops ${request.hops}`, `at most ${callLimits.hopsMax}`)
+  if (request.shard !== undefined && request.hops === 0)
+    throwInvalid('shard', 'a shard only in calls forwarded by another node')
+  return {
+    command: request.command,
+    args: takesKey ? [key, ...request.args] : request.args,
+    session: readSession(request),
+    read: request.read === 1 ? 'stale' : 'linearizable',
+    forward: !request.noForward,
+    hops: request.hops,
+    shard: request.shard ?? null,
+    ...(request.database === undefined ? {} : { database: request.database }),
+  }
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function readSession(
+  request: Pick<CommandRequest, 'session' | 'sequence' | 'ackedBelow'>,
+): Session | null {
+  const id = request.session
+  if (id.length === 0) return null
+  if (id.length !== callLimits.sessionBytes)
+    throwInvalid(`session of ${id.length} bytes`, `${callLimits.sessionBytes} bytes`)
+  const sequence = toSafeInteger(request.sequence, 'sequence')
+  if (sequence === 0) throwInvalid('sequence 0', 'a positive integer')
+  return { id, sequence, ackedBelow: toSafeInteger(request.ackedBelow, 'acked_below') }
+}
+
+/**
+ * Builds the request for a forwarded call. The first argument goes in `key_bytes`, so neither side converts it to text.
+ */
+export function writeRequest(call: Call): CommandRequest {
+  const [first, ...rest] = call.args as Buffer[]
+  const hasKey = first !== undefined && first.length > 0
+  const session = call.session
+  return {
+    command: call.command,
+    key: '',
+    keyBytes: hasKey ? first : noBuffer,
+    args: hasKey ? rest : (call.args as Buffer[]),
+    id: 0n,
+    session: session === null ? noBuffer : asBuffer(session.id),
+    sequence: session === null ? 0n : BigInt(session.sequence),
+    ackedBelow: session === null ? 0n : BigInt(session.ackedBelow),
+    read: call.read === 'stale' ? 1 : 0,
+    noForward: !call.forward,
+    hops: call.hops,
+    shard: call.shard ?? undefined,
+    database: call.database === 0 ? undefined : call.database,
+    transfer: undefined,
+  }
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function readTransfer(transfer: ProtoTransfer): Transfer {
+  const { snapshot, part, length } = transfer
+  if (snapshot === '' || snapshot.length > callLimits.nameCharsMax) throwInvalid('snapshot', 'a snapshot ID')
+  if (part === '' || part.length > callLimits.nameCharsMax) throwInvalid('part', 'the name of a part')
+  if (length < 1 || length > callLimits.chunkBytesMax)
+    throwInvalid(`length ${length}`, `1 to ${callLimits.chunkBytesMax}`)
+  return {
+    shard: toSafeInteger(transfer.shard, 'shard'),
+    snapshot,
+    part,
+    position: toSafeInteger(transfer.position, 'position'),
+    length,
+  }
+}
+
+export function writeTransfer(transfer: Transfer): CommandRequest {
+  const { shard, snapshot, part, position, length } = transfer
+  return {
+    command: '',
+    key: '',
+    keyBytes: noBuffer,
+    args: [],
+    id: 0n,
+    session: noBuffer,
+    sequence: 0n,
+    ackedBelow: 0n,
+    read: 0,
+    noForward: false,
+    hops: 0,
+    transfer: { shard: BigInt(shard), snapshot, part, position: BigInt(position), length },
+  }
+}
+
+// --- Responses ------------------------------------------------------------------------------------------------------
+
+export function writeResponse(result: CallResult, id: bigint): CommandResponse {
+  const { reply } = result
+  return {
+    error: '',
+    response: writeReply(reply),
+    id,
+    code: '',
+    leader: '',
+    affected: reply.kind === 'success' && reply.integer !== undefined ? BigInt(reply.integer) : undefined,
+    cursor: reply.kind === 'list' && reply.cursor !== undefined ? asBuffer(reply.cursor) : undefined,
+    revision: BigInt(result.revision),
+    lagMs: Math.min(Math.ceil(result.lagMs), lagMsMax),
+    stampMs: result.stampMs === undefined ? undefined : BigInt(result.stampMs),
+  }
+}
+
+/**
+ * Produces the same bytes as encoding `writeResponse`, which a test verifies. The most common replies are encoded
+ * directly: the generated encoder takes 2.5 µs for a ten-byte response, a twentieth of a whole call.
+ */
+export function encodeResponse(result: CallResult, id: bigint): Buffer {
+  const { reply, revision } = result
+  const callId = Number(id)
+  const scalar = scalarOf(reply)
+  if (scalar === null || result.stampMs !== undefined || !Number.isSafeInteger(callId))
+    return encodeMessage(CommandResponse, writeResponse(result, id))
+  const lagMs = Math.min(Math.ceil(result.lagMs), lagMsMax)
+  const value = reply.kind === 'value' ? reply.value : null
+  let bytes = tailBytes(callId) + tailBytes(revision) + tailBytes(lagMs)
+  if (value !== null) bytes += 1 + varintBytes(value.length) + value.length
+  else if (scalar >= 0) bytes += 1 + varintBytes(scalar)
+  const sink = new ByteSink(bytes)
+  if (value !== null) {
+    sink.byte((2 << 3) | lengthDelimited)
+    sink.bytes(value)
+  } else if (scalar >= 0) {
+    sink.byte(((reply.kind === 'success' ? 3 : 4) << 3) | varint)
+    sink.varint(scalar)
+  }
+  putTail(sink, 16, callId)
+  putTail(sink, 21, revision)
+  putTail(sink, 22, lagMs)
+  return sink.finish()
+}
+
+const varint = 0
+const lengthDelimited = 2
+
+/** Returns the reply's numeric value, -1 if it is nil or a byte string, or null if it needs the generated encoder. */
+function scalarOf(reply: Reply): number | null {
+  if (reply.kind === 'nil' || reply.kind === 'value') return -1
+  if (reply.kind === 'success') return reply.integer !== undefined ? null : reply.success ? 1 : 0
+  if (reply.kind !== 'count' || typeof reply.count !== 'number') return null
+  return Number.isSafeInteger(reply.count) && reply.count >= 0 ? reply.count : null
+}
+
+/** Encoded size of a varint field numbered 16 to 2,047, whose tag takes two bytes. Zero values are omitted. */
+function tailBytes(value: number): number {
+  return value === 0 ? 0 : 2 + varintBytes(value)
+}
+
+function putTail(sink: ByteSink, field: number, value: number): void {
+  if (value === 0) return
+  sink.varint((field << 3) | varint)
+  sink.varint(value)
+}
+
+function writeReply(reply: Reply): CommandResponse['response'] {
+  switch (reply.kind) {
+    case 'nil':
+      return undefined
+    case 'value':
+      return { $case: 'value', value: asBuffer(reply.value) }
+    case 'success':
+      return { $case: 'success', value: reply.success }
+    case 'count':
+      return { $case: 'count', value: BigInt(reply.count) }
+    case 'list':
+      return { $case: 'list', value: { list: reply.items.map(writeItem) } }
+    case 'nested':
+      return { $case: 'nested', value: writeNested(reply.value) }
+  }
+}
+
+function writeNested(value: RedisValue): Nested {
+  const kind = nestedKinds.indexOf(value.kind) as Nested_Kind
+  const message: Nested = { kind, text: noBuffer, integer: 0n, items: [] }
+  if ('items' in value) message.items = value.items.map(writeNested)
+  else if ('text' in value) message.text = asBuffer(fromLatin1(value.text))
+  else if (value.kind === 'integer') message.integer = BigInt(value.value)
+  else if ('value' in value) message.text = asBuffer(value.value)
+  return message
+}
+
+function writeItem({ key, value }: ListItem): KeyValue {
+  const isText = key !== undefined && isUtf8(key)
+  return {
+    key: isText ? toUtf8(key) : undefined,
+    keyBytes: key === undefined || isText ? noBuffer : asBuffer(key),
+    value: value === undefined ? undefined : asBuffer(value),
+  }
+}
+
+/** Builds an in-band error, which fails one call on a stream without closing the stream. */
+export function writeErrorResponse(id: bigint, error: string, code: string, leader: string): CommandResponse {
+  return { error, response: undefined, id, code, leader, revision: 0n, lagMs: 0 }
+}
+
+export function writeChunk(bytes: Bytes, crc: number): CommandResponse {
+  return {
+    ...writeErrorResponse(BigInt(crc), '', '', ''),
+    response: { $case: 'value', value: asBuffer(bytes) },
+  }
+}
+
+/** Reads a successful response. Throws INVALID_ARGUMENT if a number is too large for this release. */
+export function readResponse(response: CommandResponse): CallResult {
+  const result = {
+    reply: readReply(response),
+    revision: toSafeInteger(response.revision, 'revision'),
+    lagMs: response.lagMs,
+  }
+  return response.stampMs === undefined
+    ? result
+    : { ...result, stampMs: toSafeInteger(response.stampMs, 'stamp_ms') }
+}
+
+function readReply({ response, affected, cursor }: CommandResponse): Reply {
+  switch (response?.$case) {
+    case undefined:
+      return { kind: 'nil' }
+    case 'value':
+      return { kind: 'value', value: response.value }
+    case 'success':
+      return {
+        kind: 'success',
+        success: response.value,
+        ...(affected === undefined ? {} : { integer: Number(affected) }),
+      }
+    case 'count':
+      return { kind: 'count', count: toCount(response.value) }
+    case 'list': {
+      const items = response.value.list.map(readItem)
+      return cursor === undefined ? { kind: 'list', items } : { kind: 'list', items, cursor }
+    }
+    case 'map':
+      return throwInvalid('reply', 'anything but a map')
+    case 'nested':
+      return { kind: 'nested', value: readNested(response.value, 1) }
+  }
+}
+
+function readNested(message: Nested, depth: number): RedisValue {
+  if (depth > nestedDepthMax) throwInvalid('reply', `at most ${nestedDepthMax} levels`)
+  const kind: RedisValue['kind'] | undefined = nestedKinds[message.kind]
+  switch (kind) {
+    case undefined:
+      return throwInvalid('reply', 'a known kind of nested value')
+    case 'null':
+    case 'null-array':
+    case 'true':
+    case 'false':
+      return { kind }
+    case 'status':
+    case 'error':
+      return { kind, text: toLatin1(message.text) }
+    case 'integer':
+      return { kind, value: toCount(message.integer) }
+    case 'bulk':
+    case 'double':
+    case 'big-number':
+    case 'verbatim':
+      return { kind, value: message.text }
+    default:
+      return { kind, items: message.items.map(item => readNested(item, depth + 1)) }
+  }
+}
+
+/** Returns a number if the value is a safe integer, and otherwise the bigint. */
+function toCount(value: bigint): number | bigint {
+  const count = Number(value)
+  return Number.isSafeInteger(count) ? count : value
+}
+
+function readItem({ key, keyBytes, value }: KeyValue): ListItem {
+  const bytes = keyBytes.length > 0 ? keyBytes : key === undefined ? undefined : fromUtf8(key)
+  return { ...(bytes === undefined ? {} : { key: bytes }), ...(value === undefined ? {} : { value }) }
+}

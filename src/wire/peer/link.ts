@@ -1,0 +1,294 @@
+/**
+ * Carries Raft messages to one peer. A link has its own connection with two long-lived Peer.Frames calls, so a vote
+ * does not wait behind a megabyte of entries. It is lossy and never blocks: if the queue is full or the peer is
+ * unreachable, messages are dropped and counted, and Raft retransmits what it needs.
+ *
+ *   dialing ──TCP, TLS──▶ open ──a call or the connection fails──▶ waiting (backoff, jitter) ──▶ dialing
+ *       │ ECONNREFUSED: the process is definitely not running         ▲
+ *       └─────────────────────────────────────────────────────────────┘
+ *
+ * Messages sent while dialing are queued until the link opens, because a late vote is better than another election.
+ */
+
+import type { Socket } from 'node:net'
+import type { ChannelCredentials } from '@grpc/grpc-js'
+import type { Clock } from '../../base/lib/clock.ts'
+import type { Random } from '../../base/lib/prng.ts'
+import { dial } from '../../base/net/dial.ts'
+import { writeMessage, writeParts } from '../../base/net/grpc/frame.ts'
+import { ClientConnection } from '../../base/net/http2/client-connection.ts'
+import { errorCodes } from '../../base/net/http2/frame.ts'
+import { requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
+import type { Stream } from '../../base/net/http2/stream.ts'
+import type { Identity } from '../../cluster/node/ports.ts'
+import type { PeerMessage, RoundFrame } from '../../cluster/shard/ports.ts'
+import { peerHeader } from '../auth/peer-proof.ts'
+import type { Channels } from './channel.ts'
+import { type EncodedFrame, encodeHandshake, type TrafficClass, trafficClasses } from './frames.ts'
+import { callOn } from './link-call.ts'
+import { FrameEncoder } from './repeated-frames.ts'
+import { encodeRound } from './round-codec.ts'
+
+export const linkLimits = {
+  /** Limit on encoded bytes that the connection has not yet written, across both traffic classes. */
+  queuedBytesMax: 64 * 1024 * 1024,
+  /** The part of that limit reserved for heartbeats, votes and acks. */
+  controlReserveBytes: 4 * 1024 * 1024,
+  /** With more bytes queued than this, a call would be delayed, so it needs another connection. */
+  callBehindBytesMax: 64 * 1024,
+  backoffMinMs: 50,
+  backoffMaxMs: 1000,
+  /** Covers the TCP connect and the TLS handshake, if any. */
+  dialTimeoutMs: 2000,
+  /**
+   * A peer that is silent for this long is pinged. After a second silent interval, the link is closed and redialed.
+   * Because of its retransmission backoff, TCP would be much slower both to detect a partition and to recover from one.
+   */
+  aliveMs: 1_500,
+  /** The window is small because the peer sends only the responses to calls. */
+  receiveWindowBytes: 65_535,
+} as const
+
+export interface LinkCounters {
+  messagesDropped: number
+  connects: number
+}
+
+export interface LinkOptions {
+  readonly address: string
+  readonly credentials: ChannelCredentials
+  readonly proof: () => string | null
+  /** Overrides `linkLimits.queuedBytesMax`. */
+  readonly queuedBytesMax?: number | undefined
+  /**
+   * The node's channel pool. When this link connects, its channel to the peer may still be dead or in
+   * backoff, so it is renewed.
+   */
+  readonly channels: Channels
+  readonly identity: () => Identity
+  readonly clock: Clock
+  readonly random: Random
+  readonly counters: LinkCounters
+  /** Called when a dial fails with ECONNREFUSED. */
+  readonly onRefused: () => void
+  /**
+   * Called when the link breaks or fails to connect. It is called again only if the reason changes or the link was up
+   * in between.
+   */
+  readonly onLost: (reason: string) => void
+}
+
+const framesPath = '/roundhouse.v1.Peer/Frames'
+
+/** A frame queued while dialing. The frames of a traffic class stay in order. */
+interface Early {
+  readonly trafficClass: TrafficClass
+  readonly frame: LinkFrame
+}
+
+type LinkFrame = Pick<EncodedFrame, 'parts' | 'bytes'>
+
+interface Open {
+  readonly connection: ClientConnection
+  readonly streams: Readonly<Record<TrafficClass, Stream>>
+  /** Whether the peer has accepted this node's handshake. */
+  isAdmitted: boolean
+  /** The proof that the streams were opened with. */
+  readonly proof: string | null
+}
+
+export class Link {
+  readonly address: string
+  private readonly options: LinkOptions
+  private readonly headersByPath = new Map<string, Buffer>()
+  private readonly encoder = new FrameEncoder()
+  private open: Open | null = null
+  /** Frames queued during a dial, or null if no dial is in progress. */
+  private early: Early[] | null = null
+  private queuedBytes = 0
+  private failures = 0
+  private isClosed = false
+  private reportedReason: string | null = null
+  /** Cancels the backoff timer, the dial or the keepalive timer, whichever is active. */
+  private cancel: () => void = () => {}
+
+  constructor(options: LinkOptions) {
+    this.options = options
+    this.address = options.address
+    this.dial()
+  }
+
+  get queued(): number {
+    return this.queuedBytes
+  }
+
+  send(trafficClass: TrafficClass, messages: readonly PeerMessage[]): void {
+    const { counters } = this.options
+    if (this.open === null && this.early === null) {
+      counters.messagesDropped += messages.length
+      return
+    }
+    const { frames, tooLarge } = this.encoder.encode(messages)
+    counters.messagesDropped += tooLarge
+    for (const frame of frames) this.offer(trafficClass, frame)
+  }
+
+  sendRound(round: RoundFrame): void {
+    const bytes = encodeRound(round)
+    if (this.open === null && this.early === null) this.options.counters.messagesDropped++
+    else this.offer('control', { parts: [bytes], bytes: bytes.length, messages: 1 })
+  }
+
+  /** Makes a unary call (link-call.ts). Also resolves with null if the link is down or has a backlog. */
+  async call(path: string, request: Buffer, timeoutMs: number): Promise<Buffer | null> {
+    const { open } = this
+    if (open?.isAdmitted !== true || this.queuedBytes > linkLimits.callBehindBytesMax) return null
+    if (open.proof !== this.options.proof()) return null
+    return callOn(open.connection, this.options.clock, { headers: this.headersOf(path), request, timeoutMs })
+  }
+
+  /** Writes the frame, or drops it if the queue is full. */
+  private offer(trafficClass: TrafficClass, frame: EncodedFrame): void {
+    const { counters, queuedBytesMax = linkLimits.queuedBytesMax } = this.options
+    const reserve = trafficClass === 'control' ? 0 : linkLimits.controlReserveBytes
+    if (this.queuedBytes + frame.bytes > queuedBytesMax - reserve) counters.messagesDropped += frame.messages
+    else this.write(trafficClass, frame)
+  }
+
+  close(): void {
+    this.isClosed = true
+    this.drop()
+  }
+
+  private write(trafficClass: TrafficClass, frame: LinkFrame): void {
+    this.queuedBytes += frame.bytes
+    if (this.open === null) this.early!.push({ trafficClass, frame })
+    else this.writeTo(this.open, trafficClass, frame)
+  }
+
+  private writeTo(open: Open, trafficClass: TrafficClass, { parts, bytes }: LinkFrame): void {
+    const taken = () => {
+      // The bytes of an abandoned connection are no longer counted.
+      if (this.open === open) this.queuedBytes -= bytes
+    }
+    const stream = trafficClass === 'control' ? open.streams.control : open.streams.appends
+    if (parts.length === 1) writeMessage(stream, parts[0]!, taken)
+    else writeParts(stream, parts, taken)
+  }
+
+  private dial(): void {
+    const { clock, credentials, onRefused, counters } = this.options
+    counters.connects++
+    this.early = []
+    const abortDial = dial(this.address, credentials, (error, socket) => {
+      cancelTimeout()
+      if (socket !== null) {
+        this.opened(socket)
+        return
+      }
+      this.lose(error!.message)
+      if (error!.code === 'ECONNREFUSED') onRefused()
+    })
+    const cancelTimeout = clock.after(linkLimits.dialTimeoutMs, () => {
+      abortDial()
+      this.lose(`no connection within ${linkLimits.dialTimeoutMs} ms`)
+    })
+    this.cancel = () => {
+      cancelTimeout()
+      abortDial()
+    }
+  }
+
+  private opened(socket: Socket): void {
+    const { clock, channels, identity, proof } = this.options
+    channels.renew(this.address)
+    this.headersByPath.clear()
+    const connection = new ClientConnection(socket, {
+      receiveWindowBytes: linkLimits.receiveWindowBytes,
+      onSettings: () => {},
+      onClosed: reason => {
+        if (this.open?.connection === connection) this.lose(reason ?? 'the connection broke')
+      },
+    })
+    const open: Open = {
+      connection,
+      streams: { appends: this.openStream(connection), control: this.openStream(connection) },
+      isAdmitted: false,
+      proof: proof(),
+    }
+    this.open = open
+    const alive = () => {
+      this.cancel = clock.after(linkLimits.aliveMs, () => {
+        // A peer that knows only a secret that was removed here must not keep receiving entries.
+        if (open.proof !== proof()) this.lose('the peer secret has changed')
+        else connection.tick()
+        if (this.open === open) alive()
+      })
+    }
+    alive()
+    const early = this.early!
+    this.early = null
+    for (const trafficClass of trafficClasses) {
+      const handshake = encodeHandshake(identity(), trafficClass)
+      this.write(trafficClass, { parts: [handshake], bytes: handshake.length })
+    }
+    for (const { trafficClass, frame } of early) this.writeTo(open, trafficClass, frame)
+  }
+
+  private openStream(connection: ClientConnection): Stream {
+    let reason = 'the peer ended the stream'
+    const lost = () => {
+      if (this.open?.connection === connection) this.lose(reason)
+    }
+    const stream = connection.request(this.headersOf(framesPath), {
+      headers: list => {
+        const status = statusIn(list)
+        if (status !== null) reason = status.text || status.name
+        else if (this.open?.connection === connection) {
+          // The peer sends its response headers once it has admitted this node.
+          this.open.isAdmitted = true
+          this.failures = 0
+          this.reportedReason = null
+        }
+      },
+      data: () => {},
+      complete: lost,
+      closed: lost,
+    })
+    return stream!
+  }
+
+  private headersOf(path: string): Buffer {
+    const { credentials } = this.options
+    const proof = this.options.proof()
+    const more = proof === null ? [] : [peerHeader, proof]
+    const headers =
+      this.headersByPath.get(path) ?? requestBlock(path, this.address, credentials._isSecure(), more)
+    this.headersByPath.set(path, headers)
+    return headers
+  }
+
+  private lose(reason: string): void {
+    this.drop()
+    if (this.isClosed) return
+    if (reason !== this.reportedReason) this.options.onLost(reason)
+    this.reportedReason = reason
+    this.wait()
+  }
+
+  private drop(): void {
+    this.cancel()
+    const { open } = this
+    this.open = null
+    this.early = null
+    this.queuedBytes = 0
+    open?.connection.destroy(errorCodes.none)
+  }
+
+  private wait(): void {
+    const { clock, random } = this.options
+    const full = Math.min(linkLimits.backoffMaxMs, linkLimits.backoffMinMs * 2 ** Math.min(this.failures, 10))
+    this.failures++
+    this.cancel = clock.after(full * (0.5 + random.next() / 2), () => this.dial())
+  }
+}

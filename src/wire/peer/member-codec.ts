@@ -1,0 +1,296 @@
+/**
+ * Converts gossip member records to and from clusterpb.Node. Load and leaderships are hints, sent as JSON text:
+ *
+ *   {"load":[replicas, leaders, storedBytes, freeBytes, operationsPerSecond],"leads":[shard, term, shard, term, …],
+ *    "disk":"full" (omitted if ok), "stops":true (if the node is shutting down),
+ *    "redis":port (if it serves Redis Cluster), "rules":digest (if it has access rules),
+ *    "expires":earliest expiry of its TLS certificates, in ms since 1970,
+ *    "unloaded":the kinds of credential files that it could not reload,
+ *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
+ *    "stuck":[group whose committed entries it does not apply, …],
+ *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing), "unsent":"shard 3: why",
+ *    "pace":[share in percent, 1 if the disk lowers it or else 0, stage + 1 or 0],
+ *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
+ *
+ * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
+ * the predecessors' heartbeats) is dropped. Gossip validates the remaining records and checks their membership.
+ */
+import type { Node } from '../../base/gen/clusterpb/cluster.ts'
+import {
+  type BackupSettings,
+  diskStates,
+  isBackupSettings,
+  isPercent,
+  isUint32,
+  isWellFormedLag,
+  type Leadership,
+  lagStates,
+  lagsMax,
+  leadsMax,
+  type MemberDetails,
+  type MemberRecord,
+  memberStates,
+  movesCells,
+  noLoad,
+  type OverdueLocks,
+  paceCells,
+  pullStages,
+  type ReplicaLag,
+  rulesCharsMax,
+  textCharsMax,
+  versionCharsMax,
+} from '../../core/gossip/member.ts'
+
+/** More than enough for every shard of the largest cluster. */
+const hintsCharsMax = 256 * 1024
+
+/** Records are immutable, and each is sent several times before the next heartbeat replaces it. */
+const written = new WeakMap<MemberRecord, Node>()
+
+export function writeMember(record: MemberRecord): Node {
+  const node = written.get(record) ?? nodeOf(record)
+  written.set(record, node)
+  return node
+}
+
+function nodeOf(record: MemberRecord): Node {
+  const { load, leads, state, disk = 'ok', isStopping = false, redisClusterPort = 0, rules = '' } = record
+  const pairs: number[] = []
+  for (const { shard, term } of leads) pairs.push(shard, term)
+  return {
+    nodeId: record.nodeId,
+    nodeAddr: record.peerAddress,
+    alive: state === 'alive' || state === 'joining' || state === 'leaving',
+    lastSeen: 0n,
+    storeId: record.storeId,
+    clientAddr: record.clientAddress,
+    state,
+    incarnation: BigInt(record.incarnation),
+    heartbeat: BigInt(record.heartbeat),
+    zone: record.zone,
+    hints: JSON.stringify({
+      load: [load.replicas, load.leaders, load.storedBytes, load.freeBytes, load.operationsPerSecond],
+      leads: pairs,
+      ...(disk === 'ok' ? {} : { disk }),
+      ...(isStopping ? { stops: true } : {}),
+      ...(redisClusterPort === 0 ? {} : { redis: redisClusterPort }),
+      ...(record.releaseLevel === undefined ? {} : { release: record.releaseLevel }),
+      ...(rules === '' ? {} : { rules }),
+      sentinel: record.isSentinelQueried || undefined,
+      version: record.version,
+      expires: record.certificateExpiresMs,
+      backups: record.backups,
+      unloaded: record.failedReloads || undefined,
+      duplicate: record.duplicateAddress || undefined,
+      diverged: record.divergedReplicas || undefined,
+      stuck: record.stuckGroups?.length ? record.stuckGroups : undefined,
+      locks: record.overdueLocks?.length
+        ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
+        : undefined,
+      lags: record.lags?.length ? writeLags(record.lags) : undefined,
+      moves: record.moves ? movesCells(record) : undefined,
+      unsent: record.moves?.unsent,
+      pace: record.pace ? paceCells(record) : undefined,
+    }),
+  }
+}
+
+const lagCells = 5
+
+function writeLags(lags: readonly ReplicaLag[]): [node: string, cells: number[]][] {
+  const byNode = new Map<string, number[]>()
+  for (const { shard, node, isVoter, state, bytes, secondsLeft, isHurried, isThrottled } of lags) {
+    const cells = byNode.get(node) ?? []
+    const flags = Number(isVoter) + 2 * Number(isHurried) + 4 * Number(isThrottled)
+    cells.push(shard, lagStates.indexOf(state), flags, bytes, (secondsLeft ?? -1) + 1)
+    byNode.set(node, cells)
+  }
+  return [...byNode]
+}
+
+function readLags(value: unknown): Pick<MemberDetails, 'lags'> {
+  const lags: ReplicaLag[] = []
+  for (const item of Array.isArray(value) ? (value as unknown[]) : []) {
+    const [node, flat] = Array.isArray(item) ? (item as unknown[]) : []
+    const cells = numbers(flat, lagCells, lagCells * lagsMax)
+    if (typeof node !== 'string' || cells === null) return {}
+    for (let i = 0; i + lagCells <= cells.length; i += lagCells) {
+      const flags = cells[i + 2]!
+      lags.push({
+        shard: cells[i]!,
+        node,
+        isVoter: (flags & 1) !== 0,
+        state: lagStates[cells[i + 1]!]!,
+        bytes: cells[i + 3]!,
+        secondsLeft: cells[i + 4] === 0 ? null : cells[i + 4]! - 1,
+        isHurried: (flags & 2) !== 0,
+        isThrottled: (flags & 4) !== 0,
+      })
+    }
+  }
+  return lags.length > 0 && lags.length <= lagsMax && lags.every(isWellFormedLag) ? { lags } : {}
+}
+
+export function readMember(node: Node): MemberRecord | null {
+  const state = memberStates.find(each => each === node.state)
+  const incarnation = Number(node.incarnation)
+  const heartbeat = Number(node.heartbeat)
+  if (state === undefined || !Number.isSafeInteger(incarnation) || !Number.isSafeInteger(heartbeat))
+    return null
+  return {
+    nodeId: node.nodeId,
+    storeId: node.storeId,
+    peerAddress: node.nodeAddr,
+    clientAddress: node.clientAddr,
+    zone: node.zone,
+    incarnation,
+    heartbeat,
+    state,
+    ...hintsIn(node.hints),
+  }
+}
+
+/** Returns the valid records, starting with the sender's own. */
+export function readMembers(self: Node | undefined, peers: readonly Node[]): MemberRecord[] {
+  const nodes = self === undefined ? peers : [self, ...peers]
+  return nodes.map(readMember).filter(record => record !== null)
+}
+
+type Hints = Omit<MemberDetails, 'peerAddress' | 'clientAddress' | 'zone'>
+
+/** The same text arrives from every peer, and again with each heartbeat until the member's load changes. */
+const recentHints = new Map<string, Hints>()
+const recentHintsLimits = { countMax: 64, charsMax: 4_096 }
+
+function hintsIn(text: string): Hints {
+  if (text.length > recentHintsLimits.charsMax) return readHints(text)
+  if (recentHints.size >= recentHintsLimits.countMax) recentHints.clear()
+  const hints = recentHints.get(text) ?? readHints(text)
+  recentHints.set(text, hints)
+  return hints
+}
+
+function readHints(text: string): Hints {
+  const hints = text.length <= hintsCharsMax ? parse(text) : null
+  const [replicas, leaders, storedBytes, freeBytes, operationsPerSecond] = numbers(hints?.load, 5, 5) ?? []
+  const pairs = numbers(hints?.leads, 0, 2 * leadsMax) ?? []
+  const leads: Leadership[] = []
+  for (let i = 0; i + 1 < pairs.length; i += 2) leads.push({ shard: pairs[i]!, term: pairs[i + 1]! })
+  const load =
+    replicas === undefined
+      ? noLoad
+      : {
+          replicas,
+          leaders: leaders!,
+          storedBytes: storedBytes!,
+          freeBytes: freeBytes!,
+          operationsPerSecond: operationsPerSecond!,
+        }
+  const disk = diskStates.find(each => each === hints?.disk && each !== 'ok')
+  return {
+    load,
+    leads,
+    ...(disk === undefined ? {} : { disk }),
+    ...(hints?.stops === true ? { isStopping: true } : {}),
+    ...(hints?.sentinel === true ? { isSentinelQueried: true } : {}),
+    ...(isPort(hints?.redis) ? { redisClusterPort: hints.redis } : {}),
+    ...(isLevel(hints?.release) ? { releaseLevel: hints.release } : {}),
+    ...(isDigest(hints?.rules) ? { rules: hints.rules } : {}),
+    ...(isVersion(hints?.version) ? { version: hints.version } : {}),
+    ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
+    ...(isText(hints?.unloaded) ? { failedReloads: hints.unloaded } : {}),
+    ...(isText(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
+    ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
+    ...readBackups(hints?.backups),
+    ...readStuck(hints?.stuck),
+    ...readLocks(hints?.locks),
+    ...readLags(hints?.lags),
+    ...readMoves(hints?.moves, hints?.unsent),
+    ...readPace(hints?.pace),
+  }
+}
+
+function readBackups(value: unknown): Pick<MemberDetails, 'backups'> {
+  if (!isBackupSettings(value)) return {}
+  const { location, keyIds, keep, intervalMs } = value as BackupSettings
+  return { backups: { location, keyIds, keep, intervalMs } }
+}
+
+function readMoves(value: unknown, unsent: unknown): Pick<MemberDetails, 'moves'> {
+  const cells = numbers(value, 3, 3)
+  if (cells === null || !cells.every(Number.isSafeInteger)) return {}
+  return {
+    moves: {
+      doneBytes: cells[0]!,
+      leftBytes: cells[1]!,
+      bytesPerSecond: cells[2]!,
+      ...(isText(unsent) && { unsent }),
+    },
+  }
+}
+
+function readPace(value: unknown): Pick<MemberDetails, 'pace'> {
+  const [sharePercent = 0, disk, stage = 0] = numbers(value, 3, 3) ?? []
+  if (!isPercent(sharePercent)) return {}
+  return { pace: { sharePercent, waitsForDisk: disk === 1, stage: pullStages[stage - 1] ?? null } }
+}
+
+function readStuck(value: unknown): Pick<MemberDetails, 'stuckGroups'> {
+  const stuckGroups = numbers(value, 1, leadsMax)
+  return stuckGroups?.every(isUint32) ? { stuckGroups } : {}
+}
+
+function readLocks(value: unknown): Pick<MemberDetails, 'overdueLocks'> {
+  const flat = numbers(value, 3, 3 * leadsMax)
+  if (flat === null || !flat.every(isUint32)) return {}
+  const overdueLocks: OverdueLocks[] = []
+  for (let i = 0; i + 2 < flat.length; i += 3)
+    overdueLocks.push({ shard: flat[i]!, keys: flat[i + 1]!, primary: flat[i + 2]! })
+  return { overdueLocks }
+}
+
+function isText(value: unknown): value is string {
+  return typeof value === 'string' && value.length > 0 && value.length <= textCharsMax
+}
+
+function isReplicaCount(value: unknown): value is number {
+  return Number.isInteger(value) && (value as number) > 0 && (value as number) < 2 ** 32
+}
+
+function isLevel(value: unknown): value is number {
+  return Number.isInteger(value) && (value as number) >= 1 && (value as number) <= 255
+}
+
+function isDigest(value: unknown): value is string {
+  return typeof value === 'string' && value.length > 0 && value.length <= rulesCharsMax
+}
+
+function isVersion(value: unknown): value is string {
+  return typeof value === 'string' && value.length <= versionCharsMax && /^[\w.+-]+$/.test(value)
+}
+
+function isTime(value: unknown): value is number {
+  return (
+    Number.isInteger(value) && (value as number) > 0 && !Number.isNaN(new Date(value as number).getTime())
+  )
+}
+
+function isPort(value: unknown): value is number {
+  return typeof value === 'number' && Number.isInteger(value) && value > 0 && value < 65_536
+}
+
+function parse(text: string): Readonly<Record<string, unknown>> | null {
+  if (text === '') return null
+  try {
+    const value: unknown = JSON.parse(text)
+    return typeof value === 'object' ? (value as Readonly<Record<string, unknown>> | null) : null
+  } catch {
+    return null
+  }
+}
+
+/** Returns `value` if it is an array of `min` to `max` finite numbers ≥ 0, and otherwise null. */
+function numbers(value: unknown, min: number, max: number): number[] | null {
+  if (!Array.isArray(value) || value.length < min || value.length > max) return null
+  return value.every(each => typeof each === 'number' && Number.isFinite(each) && each >= 0) ? value : null
+}

@@ -1,0 +1,318 @@
+/**
+ * The transport to other nodes. Raft frames go over links, addressed by node ID. Requests, gossip, forwarded calls and
+ * snapshot chunks are sent by address. Connections are opened on first use and closed when no longer needed.
+ */
+
+import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
+import { hasCode, isError, RemoteError, RoundhouseError } from '../../base/errors.ts'
+import {
+  CommandRequest,
+  CommandResponse,
+  HeartbeatRequest,
+  HeartbeatResponse,
+} from '../../base/gen/clusterpb/cluster.ts'
+import { AskRequest, AskResponse } from '../../base/gen/roundhouse/v1/peer.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Clock } from '../../base/lib/clock.ts'
+import { extended } from '../../base/lib/extended.ts'
+import type { Random } from '../../base/lib/prng.ts'
+import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import type { Call, CallResult, Heartbeat, Identity, Peers, Transfer } from '../../cluster/node/ports.ts'
+import type { PeerMessage, RoundFrame } from '../../cluster/shard/ports.ts'
+import { isLargeWrite } from '../../core/commands/machine/large-writes.ts'
+import type { Verdict } from './admission.ts'
+import { BulkStream } from './bulk.ts'
+import { readResponse, writeRequest } from './call-codec.ts'
+import { CallStream } from './call-stream.ts'
+import { Channels } from './channel.ts'
+import type { TrafficClass } from './frames.ts'
+import { Link, type LinkCounters } from './link.ts'
+import { readMembers, writeMember } from './member-codec.ts'
+
+export interface GrpcPeersOptions {
+  /** Returns this node's identity. It is called on every dial, because a joining node learns its cluster ID late. */
+  readonly identity: () => Identity
+  /** Returns a node's peer address as host:port, or null if it is not a member. */
+  readonly addressOf: (node: string) => string | null
+  readonly clock: Clock
+  readonly random: Random
+  /** Defaults to insecure credentials. */
+  readonly credentials?: ChannelCredentials
+  /** What authenticates this node to peers that have access rules (auth/peer-proof.ts), the preferred proof first. */
+  readonly proofs?: () => readonly string[]
+  /** The bytes that may be queued for one node. */
+  readonly queuedBytesMax?: number
+  /** Called after each heartbeat with whether the other node accepts this one as a peer. */
+  readonly onVerdict?: (address: string, verdict: Verdict, error: unknown) => void
+  /** Explains why an address is unreachable, or returns null if there is nothing to add to gRPC's error. */
+  readonly explain?: (address: string) => Promise<string | null>
+  /** Whether the TLS handshake with an address fails because of its certificate. */
+  readonly isUntrusted?: (address: string) => Promise<boolean>
+  /** Called once per reason when a link breaks or fails to connect. The link keeps redialing. */
+  readonly onLost?: (node: string, address: string, reason: string) => void
+}
+
+/** Channels and bulk streams that are idle for this long are closed. */
+export const idleMs = 120_000
+const sweepMs = 30_000
+/** The errors of a peer that does not accept this node's credentials. */
+const rejectionCodes = ['UNAUTHENTICATED', 'DENIED', 'NOT_A_PEER', 'WRONG_IDENTITY']
+const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
+
+export class GrpcPeers implements Peers {
+  private readonly options: GrpcPeersOptions
+  private readonly credentials: ChannelCredentials
+  private readonly channels: Channels
+  private readonly links = new Map<string, Link>()
+  private readonly bulk = new Map<string, BulkStream>()
+  /** The newest stream for each address. An older one may still be waiting for responses. */
+  private readonly callStreams = new Map<string, CallStream>()
+  private readonly unclosedCallStreams = new Set<CallStream>()
+  /** The proof of each peer that has rejected the preferred one. A reload returns to the preferred one. */
+  private readonly fallbacks = new WeakMap<readonly string[], Map<string, string>>()
+  private readonly refusedListeners: ((node: string) => void)[] = []
+  private readonly counters: LinkCounters = { messagesDropped: 0, connects: 0 }
+  private cancelSweep: () => void = () => {}
+  private isClosed = false
+
+  constructor(options: GrpcPeersOptions) {
+    this.options = options
+    const credentials = options.credentials ?? grpcCredentials.createInsecure()
+    this.credentials = credentials
+    const now = () => options.clock.now()
+    this.channels = new Channels(credentials, now)
+    this.scheduleSweep()
+  }
+
+  send(node: string, trafficClass: TrafficClass, frame: readonly PeerMessage[]): void {
+    if (frame.length === 0 || this.isClosed) return
+    const link = this.linkTo(node)
+    if (link === null) this.counters.messagesDropped += frame.length
+    else link.send(trafficClass, frame)
+  }
+
+  sendRound(node: string, frame: RoundFrame): void {
+    if (this.isClosed) return
+    const link = this.linkTo(node)
+    if (link === null) this.counters.messagesDropped++
+    else link.sendRound(frame)
+  }
+
+  async request(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
+    const request = encodeMessage(AskRequest, {
+      from: extended(this.options.identity(), { lane: '' }),
+      method,
+      body,
+    })
+    try {
+      const response = await this.callAsNode(address, '/roundhouse.v1.Peer/Ask', request, timeoutMs)
+      return decodeResponse(address, () => decodeMessage(AskResponse, response).body)
+    } catch (error) {
+      const why = isError(error, 'UNREACHABLE') ? await this.options.explain?.(address) : null
+      throw typeof why === 'string' ? new RoundhouseError('UNREACHABLE', { address, why }) : error
+    }
+  }
+
+  async heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat> {
+    const [self, ...peers] = heartbeat.view.map(writeMember)
+    const { clusterId } = heartbeat
+    const clocks = { wallMs: BigInt(heartbeat.wallMs), clusterMs: BigInt(heartbeat.clusterMs) }
+    const request = encodeMessage(HeartbeatRequest, { self, peers, clusterId, ...clocks })
+    // A link is the cheaper way. A channel also reaches a node that has no link, and tells why a call has failed.
+    const link = [...this.links.values()].find(each => each.address === address)
+    let bytes: Buffer
+    try {
+      bytes =
+        (link && (await link.call(heartbeatPath, request, timeoutMs))) ??
+        (await this.callAsNode(address, heartbeatPath, request, timeoutMs))
+    } catch (error) {
+      void this.verdictOf(address, error).then(verdict => this.options.onVerdict?.(address, verdict, error))
+      throw error
+    }
+    this.options.onVerdict?.(address, 'accepted', null)
+    return decodeResponse(address, () => {
+      const response = decodeMessage(HeartbeatResponse, bytes)
+      return {
+        clusterId: response.clusterId,
+        view: readMembers(undefined, response.peers),
+        wallMs: toSafeInteger(response.wallMs, 'wall_ms'),
+        clusterMs: toSafeInteger(response.clusterMs, 'cluster_ms'),
+      }
+    })
+  }
+
+  private async verdictOf(address: string, error: unknown): Promise<Verdict> {
+    if (error instanceof RemoteError) return rejectionCodes.includes(error.code) ? 'rejected' : 'unknown'
+    // A node whose CA was not replaced fails in the handshake, before the peer can reject it.
+    const mayBeTls = isError(error, 'UNREACHABLE') && !this.isClosed
+    return mayBeTls && (await this.options.isUntrusted?.(address)) === true ? 'rejected' : 'unknown'
+  }
+
+  private proofFor(address: string): string | null {
+    const proofs = this.options.proofs?.() ?? []
+    return this.fallbacks.get(proofs)?.get(address) ?? proofs[0] ?? null
+  }
+
+  /**
+   * Makes a call that only nodes may make. If the peer rejects the proof, the call has not run, and the other proofs are
+   * tried. All connections to the peer then use the one that it accepts.
+   */
+  private async callAsNode(
+    address: string,
+    path: string,
+    request: Buffer,
+    timeoutMs: number,
+  ): Promise<Buffer> {
+    const proofs = this.options.proofs?.() ?? []
+    const first = this.proofFor(address)
+    const others = proofs.filter(each => each !== first)
+    for (let proof = first; ; proof = others.shift()!) {
+      try {
+        const response = await this.channels.to(address).unary(path, request, timeoutMs, proof)
+        if (proof !== first)
+          this.fallbacks.set(proofs, new Map(this.fallbacks.get(proofs)).set(address, proof!))
+        return response
+      } catch (error) {
+        if (others.length === 0 || !hasCode(error, 'NOT_A_PEER')) throw error
+      }
+    }
+  }
+
+  execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
+    if (this.isClosed) return this.executeAlone(address, call, 0)
+    const known = this.callStreams.get(address)
+    return (known === undefined || known.isSpent ? this.dialCalls(address) : known).execute(call, graceMs)
+  }
+
+  private dialCalls(address: string): CallStream {
+    const { clock } = this.options
+    const stream: CallStream = new CallStream({
+      address,
+      clock,
+      proof: this.proofFor(address),
+      credentials: this.credentials,
+      sendAlone: (call, graceMs) => this.executeAlone(address, call, graceMs),
+      onClosed: () => this.unclosedCallStreams.delete(stream),
+    })
+    this.callStreams.set(address, stream)
+    this.unclosedCallStreams.add(stream)
+    return stream
+  }
+
+  private executeAlone(address: string, call: Call, graceMs: number): Promise<CallResult> {
+    // RunCommand has lower limits. The router sends the call again, and by then the stream is open.
+    if (isLargeWrite([call]))
+      return Promise.reject(new RoundhouseError('NOT_READY', { why: `it is still connecting to ${address}` }))
+    const request = encodeMessage(CommandRequest, writeRequest(call))
+    return this.channels
+      .to(address)
+      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs + graceMs, this.proofFor(address))
+      .then(
+        bytes => decodeResponse(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
+        (error: unknown) => {
+          throw asForwarder(error, address)
+        },
+      )
+  }
+
+  fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {
+    if (this.isClosed)
+      return Promise.reject(
+        new RoundhouseError('UNREACHABLE', { address, why: 'this node is shutting down' }),
+      )
+    const { clock } = this.options
+    const proof = this.proofFor(address)
+    const { credentials } = this
+    const onEnd = () => this.bulk.delete(address)
+    const stream = this.bulk.get(address) ?? new BulkStream({ address, credentials, proof, clock, onEnd })
+    this.bulk.set(address, stream)
+    return stream.fetch(transfer, timeoutMs)
+  }
+
+  onRefused(listener: (node: string) => void): void {
+    this.refusedListeners.push(listener)
+  }
+
+  /** The counters are cumulative since startup. `queuedBytes`, `links` and `channels` are current values. */
+  stats(): Readonly<Record<string, number>> {
+    let queuedBytes = 0
+    for (const link of this.links.values()) queuedBytes += link.queued
+    return {
+      ...this.counters,
+      queuedBytes,
+      links: this.links.size,
+      channels: this.channels.size + this.bulk.size,
+    }
+  }
+
+  close(): Promise<void> {
+    this.isClosed = true
+    this.cancelSweep()
+    for (const link of this.links.values()) link.close()
+    for (const stream of [...this.bulk.values()]) stream.close()
+    for (const stream of this.unclosedCallStreams) stream.close('this node is shutting down')
+    this.links.clear()
+    this.channels.close()
+    return Promise.resolve()
+  }
+
+  private linkTo(node: string): Link | null {
+    const address = this.options.addressOf(node)
+    const known = this.links.get(node)
+    if (known !== undefined && known.address === address) return known
+    // The node changed its address or is no longer a member.
+    known?.close()
+    this.links.delete(node)
+    if (address === null) return null
+    const { identity, clock, random } = this.options
+    const onRefused = () => {
+      for (const listener of this.refusedListeners) listener(node)
+    }
+    const { credentials, counters, channels } = this
+    const onLost = (reason: string) => this.options.onLost?.(node, address, reason)
+    const link = new Link({
+      address,
+      queuedBytesMax: this.options.queuedBytesMax,
+      credentials,
+      proof: () => this.proofFor(address),
+      channels,
+      identity,
+      clock,
+      random,
+      counters,
+      onRefused,
+      onLost,
+    })
+    this.links.set(node, link)
+    return link
+  }
+
+  private scheduleSweep(): void {
+    this.cancelSweep = this.options.clock.after(sweepMs, () => {
+      for (const [node, link] of this.links) {
+        if (this.options.addressOf(node) === link.address) continue
+        link.close()
+        this.links.delete(node)
+      }
+      for (const stream of [...this.bulk.values()]) if (stream.idleMs >= idleMs) stream.close()
+      for (const [address, stream] of this.callStreams) if (stream.isSpent) this.callStreams.delete(address)
+      this.channels.closeUnused(idleMs)
+      this.scheduleSweep()
+    })
+  }
+}
+
+/** A client cannot fix an authentication failure between nodes, so report the leader as unreachable. */
+function asForwarder(error: unknown, address: string): unknown {
+  const isOurs = error instanceof RemoteError && rejectionCodes.includes(error.code)
+  return isOurs ? new RoundhouseError('UNREACHABLE', { address, why: error.message }) : error
+}
+
+/** Decodes a response. If it is malformed, there is no way to tell whether the request was executed. */
+function decodeResponse<T>(address: string, read: () => T): T {
+  try {
+    return read()
+  } catch {
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${address} sent a malformed response` })
+  }
+}

@@ -1,0 +1,15 @@
+import { type Clock, systemClock } from '../../../src/base/lib/clock.ts'
+import { SlowLog } from '../../../src/cluster/node/slow-log/slow-log.ts'
+import { Delays } from '../../../src/cluster/shard/loop/delays.ts'
+
+/** The slow log of a fake node, whose shards never report a wait. */
+export function idleSlowLog(clock: Clock = systemClock): SlowLog {
+  return new SlowLog({
+    nodeId: 'n1',
+    clock,
+    delays: new Delays(clock),
+    level: () => 1,
+    hasQuorum: () => true,
+    notePause: () => {},
+  })
+}

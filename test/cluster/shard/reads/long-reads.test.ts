@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { hasCode } from '../../../../src/base/errors.ts'
+import { LongReads, longReadsMax } from '../../../../src/cluster/shard/reads/long-reads.ts'
+import type { Settled } from '../../../../src/cluster/shard/writes/proposal.ts'
+import { commands } from '../../../../src/core/commands/table.ts'
+import { leader } from '../leader.ts'
+
+describe('the long reads of a shard', () => {
+  it('are limited for the client that has filled the queue, but not for another', async () => {
+    const { host, replica } = await leader()
+    const reads = new LongReads(replica(), {
+      longRunner: { start: () => () => {} },
+      clock: host.incarnation.clock,
+      delays: host.host.delays,
+      serveAgain: () => {},
+    })
+    const isRejected = (client: object) => {
+      const outcomes: Settled[] = []
+      const settle = (outcome: Settled) => void outcomes.push(outcome)
+      reads.start({ command: commands.get('DBSIZE')!, args: [], client, deadline: 0, settle }, 0)
+      return outcomes.some(each => !each.ok && hasCode(each.error, 'OVERLOADED'))
+    }
+    const [greedy, quiet] = [{}, {}]
+    for (let i = 0; i < longReadsMax; i++) assert.equal(isRejected(greedy), false)
+    assert.deepEqual([greedy, quiet, quiet].map(isRejected), [true, false, true])
+  })
+})

@@ -1,0 +1,59 @@
+/** A call that names many large values holds no more of them than its limits allow. */
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { supportedLevel } from '../../../src/base/feature-levels.ts'
+import { setLimits } from '../../support/limits/shrink.ts'
+import { Shard } from './shard.ts'
+
+setFlagsFromString('--expose-gc')
+const collect = runInNewContext('gc') as () => void
+
+const value = new Uint8Array(64 * 1024)
+const names = Array.from({ length: 64 }, (_, i) => `n${i}`)
+const all = names.join(' ')
+const fields = `FIELDS ${names.length} ${all}`
+const limits = ['limits.replyBytesMax', 'largestLimits.replyBytesMax', 'commandLimits.changedBytesMax']
+
+function heldBytes(): number {
+  // The second collection waits until the first has freed its buffers.
+  collect()
+  collect()
+  return process.memoryUsage().arrayBuffers
+}
+
+const transactions = [
+  [`MGET ${all}`],
+  [`BITOP OR result ${all}`],
+  [`HMGET h ${all}`],
+  [`HGETDEL h ${fields}`],
+  [`HTTL h ${fields}`],
+  [`HEXPIRE h 100 ${fields}`],
+  [`HEXPIRE h 0 ${fields}`],
+  names.map(name => `GETRANGE ${name} 0 999`),
+]
+
+for (const lines of transactions)
+  it(`${lines[0]!.slice(0, 13)}… holds few of its values`, t => {
+    const shard = Object.assign(new Shard(), { level: supportedLevel })
+    for (const name of names)
+      shard.applyOperations([shard.operation('SET', name, value), shard.operation('HSET', 'h', name, value)])
+    t.after(setLimits(new Map(limits.map(name => [`keyspace/limits:${name}`, 4 * value.length]))))
+    const { rows } = shard
+    const stored = rows.copy()
+    let reads = 0
+    let firstBytes = 0
+    // Like LMDB, the store returns copies.
+    rows.get = rows.getPaged = key => {
+      const row = stored.get(key)
+      if (row === undefined || row.length < value.length) return row
+      if (++reads === 1) firstBytes = heldBytes()
+      if (reads === names.length) assert.ok(heldBytes() - firstBytes < 16 * value.length)
+      return new Uint8Array(row)
+    }
+    const applied = shard.applyOperations(
+      lines.map(line => shard.operation(...(line.split(' ') as [string]))),
+    )
+    assert.ok(reads >= names.length || (applied.kind === 'rejected' && applied.error.code === 'TOO_LARGE'))
+  })

@@ -1,0 +1,22 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import { Slices } from '../../../src/base/lib/slices.ts'
+import { recordsIn, recordsReply } from '../../../src/core/commands/streams/records-reply.ts'
+
+describe('the reply of STREAM.READ', () => {
+  for (const offsets of [null, [3, 7]])
+    it(`gives the same records locally and through its items, with offsets ${offsets}`, () => {
+      const records = new Slices()
+      const source = fromUtf8('..one..two..')
+      records.add(source, 2, 5)
+      records.add(source, 7, 10)
+      const reply = recordsReply({ records, offsets, start: 3, end: 9 })
+      assert.equal(recordsIn(reply).records, records)
+      const copied = recordsIn({ ...reply })
+      assert.deepEqual(
+        { ...copied, records: copied.records.views().map(toUtf8) },
+        { records: ['one', 'two'], offsets, start: 3, end: 9 },
+      )
+    })
+})

@@ -1,4 +1,0 @@
-import type { EncodedFrame } from '../../src/peer/frames.ts'
-
-/** Joins the parts of a frame, as the receiver sees it. */
-export const wholeOf = ({ parts }: EncodedFrame): Buffer => Buffer.concat(parts)

@@ -1,0 +1,85 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { mkdirSync, readdirSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { after, describe, it } from 'node:test'
+import { Cluster, eventually, fastFlags } from '../support/cluster-harness.ts'
+import { Load } from '../support/cluster-load.ts'
+import { programPath } from '../support/cluster-program.ts'
+import { SmallDisk } from '../support/small-disk.ts'
+
+const mebibyte = 2 ** 20
+
+function roundhouse(...args: string[]): Promise<{ readonly isOk: boolean; readonly stderr: string }> {
+  return new Promise(resolve =>
+    execFile(process.execPath, [programPath(), ...args], { timeout: 30_000 }, (error, _, stderr) =>
+      resolve({ isOk: error === null, stderr }),
+    ),
+  )
+}
+
+describe('a node without space for the copy of a shard', () => {
+  const disk = SmallDisk.create(224 * mebibyte)
+  after(() => disk?.remove())
+  const skip = disk === null ? 'this process may not mount a small file system' : false
+
+  it('completes a backup and a move under writes, and says so if not even a checkpoint fits', {
+    skip,
+  }, async () => {
+    const flags = [...fastFlags, '--disk-reserve', '0B']
+    await Cluster.with({ nodes: 0, shardCount: 1, flags }, async cluster => {
+      const sender = await cluster.add()
+      mkdirSync(join(disk!.path, sender.id))
+      symlinkSync(join(disk!.path, sender.id), sender.dataDir)
+      sender.start()
+      await cluster.settled()
+      const options = { writers: 4, readers: 1, pick: () => sender.address }
+      const large = new Load(cluster.client, { ...options, prefix: 'large', keys: 160, valueBytes: 100_000 })
+      const small = new Load(cluster.client, { ...options, prefix: 'small', keys: 20 })
+      await large.fill()
+      await small.fill()
+      const backUp = (name: string) =>
+        roundhouse('backup', join(cluster.directory, name), '--node', sender.address, '--full-speed')
+      const assertRejected = async () => {
+        const { isOk, stderr } = await backUp('second')
+        assert.equal(isOk, false)
+        assert.match(stderr, /node node1: it has no disk space for a checkpoint of shard 0 \(.*\); free some/)
+      }
+      // This also checkpoints the shard.
+      assert.equal((await backUp('first')).isOk, true)
+      const hasNoCopy = () => readdirSync(join(sender.dataDir, 'snapshots')).length === 0
+      await eventually('the copy is deleted', 10_000, hasNoCopy)
+
+      disk!.fill(10 * mebibyte)
+      small.start()
+      assert.equal((await backUp('in-place')).isOk, true)
+      const receiver = await cluster.add()
+      receiver.start()
+      await cluster.settled()
+      await small.writesMore(100)
+      await small.stop()
+      assert.doesNotMatch(sender.output, /"level":"error"|snapshot failed/)
+      assert.equal(hasNoCopy(), true)
+
+      // Now not even the checkpoint fits.
+      await new Load(cluster.client, {
+        ...options,
+        prefix: 'more',
+        keys: 1,
+        writers: 1,
+        valueBytes: 500_000,
+      }).fill()
+      disk!.fill()
+      await assertRejected()
+
+      disk!.empty()
+      await cluster.settled()
+      assert.equal((await backUp('second')).isOk, true)
+      assert.equal((await roundhouse('verify', '--node', sender.address)).isOk, true)
+      for (const load of [large, small]) {
+        await load.verify([sender.address, receiver.address])
+        assert.deepEqual(load.violations, [])
+      }
+    })
+  })
+})

@@ -1,0 +1,98 @@
+/** An upgrade from the previous release, which is built from the Git history, and the way back. */
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { it } from 'node:test'
+import { Cluster, eventually } from '../support/cluster-harness.ts'
+import type { NodeProcess } from '../support/cluster-node.ts'
+import { programPath } from '../support/cluster-program.ts'
+import { buildCommit, hasCommit } from '../support/other-commit.ts'
+import { checkShards, dataBytes, keyBytes, loadShards, writeKeys } from './shard-data.ts'
+
+const previous = { commit: 'e50d3e2', level: 3 }
+const hasHistory = hasCommit(previous.commit)
+/** Release 0.5.0. */
+const latest = 'e74840d2'
+
+/** Retries under one idempotency key, so the request is applied once. */
+function send(node: NodeProcess, method: string, path: string, body?: string): Promise<string> {
+  const key = `${Date.now().toString(16).padStart(12, '0')}7${randomUUID().replaceAll('-', '').slice(13)}`
+  return eventually(`${method} ${path}`, 30_000, async () => {
+    const response = await fetch(`http://${node.address}${path}`, {
+      method,
+      headers: { 'idempotency-key': key },
+      body: body ?? null,
+    })
+    const text = await response.text()
+    assert.ok(response.ok, text)
+    return text
+  })
+}
+
+it('a cluster held by feature_level_max returns to the previous release', { skip: !hasHistory }, async () => {
+  const old = buildCommit(previous.commit)
+  await Cluster.with({ nodes: 3, shardCount: 4, program: old }, async cluster => {
+    let rounds = 0
+    const work = async (node: NodeProcess) => {
+      const commands = [
+        'INCR n',
+        'HSET h f v',
+        'RPUSH l x',
+        'ZADD z 1 m',
+        'SET e v PX 50',
+        'GEO.SAVE g o 1 2',
+      ]
+      for (const command of commands) await send(node, 'POST', '/command', JSON.stringify({ command }))
+      await send(node, 'POST', '/streams/s/records?partition=0', 'record')
+      rounds++
+      assert.equal(await send(node, 'GET', '/kv/n'), String(rounds))
+      assert.equal((await send(node, 'GET', '/streams/s/records')).trim().split('\n').length, rounds)
+    }
+    /** One node is killed instead of stopped, so that the other release replays its journal. */
+    const restartAll = async (program: string, env: Record<string, string>) => {
+      for (const [i, node] of cluster.nodes.entries()) {
+        await (i === 1 ? node.kill() : node.stop())
+        node.program = program
+        node.env = env
+        node.start()
+        await cluster.settled()
+        await work(node)
+      }
+    }
+    const status = () => cluster.status(cluster.node(1))
+    await send(cluster.node(1), 'PUT', '/streams/s')
+    await work(cluster.node(1))
+
+    await restartAll(programPath(), { FEATURE_LEVEL_MAX: String(previous.level) })
+    const held = await status()
+    assert.equal(held.featureLevel, previous.level)
+    assert.ok(held.nodes.every(node => node.releaseFeatureLevel! > previous.level))
+
+    await restartAll(old, {})
+    execFileSync(process.execPath, [old, 'verify', '--node', cluster.node(1).address])
+
+    await restartAll(programPath(), {})
+    await eventually('the level rises', 30_000, async () => (await status()).featureLevel > previous.level)
+    await work(cluster.node(2))
+  })
+})
+
+it('snapshots pass from release 0.5 to this one and back', { skip: !hasCommit(latest) }, async () => {
+  const old = buildCommit(latest)
+  const env = { FEATURE_LEVEL_MAX: '5' }
+  await Cluster.with({ nodes: 1, shardCount: 2, program: old, env }, async cluster => {
+    await loadShards(cluster)
+    // The old release sends a snapshot only for a log that has outgrown the journal.
+    for (let bytes = 0; bytes < 100 * 2 ** 20; bytes += keyBytes) await writeKeys(cluster.node(1))
+    for (const program of [programPath(), old]) {
+      const sender = cluster.nodes.at(-1)!
+      const receiver = await cluster.add()
+      receiver.program = program
+      receiver.start()
+      await cluster.settled()
+      const { counters } = await cluster.client.stats(receiver.address)
+      assert.ok(counters.snapshot_bytes_received! > dataBytes, JSON.stringify(counters))
+      await checkShards(sender, receiver)
+    }
+  })
+})

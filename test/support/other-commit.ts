@@ -1,0 +1,22 @@
+/** Builds another commit from the Git history, with the dependencies and the compiler of this checkout. */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { symlinkSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { temporaryDirectory } from '../../src/tools/bench/own-process.ts'
+
+const root = resolve(import.meta.dirname, '../..')
+
+/** False in a shallow clone or outside a repository. */
+export const hasCommit = (commit: string): boolean =>
+  spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: root }).status === 0
+
+/** Returns the path of the commit's `main.js`. The default directory is removed when this process exits. */
+export function buildCommit(commit: string, directory = temporaryDirectory('roundhouse-commit-')): string {
+  const archive = join(directory, 'commit.tar')
+  execFileSync('git', ['archive', '-o', archive, commit], { cwd: root })
+  execFileSync('tar', ['xf', archive], { cwd: directory })
+  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'))
+  const compiler = join(root, 'node_modules/typescript/bin/tsc')
+  execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--noCheck'], { cwd: directory })
+  return join(directory, 'dist/main.js')
+}

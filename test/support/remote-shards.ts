@@ -1,0 +1,30 @@
+/**
+ * With TEST_REMOTE_SHARDS=1, tests get this instead of src/testing.ts (bundle.mjs). Every cluster then has at least three nodes and
+ * one replica of each shard, so a node lacks most shards. Tests that count nodes or replicas, or stop a node, cannot pass.
+ */
+import { unsettledReason } from '../../src/base/api/cluster-readiness.ts'
+import { type Cluster, type ClusterOptions, startCluster as start } from '../../src/testing.ts'
+import { eventually } from './cluster-harness.ts'
+
+const nodesMin = 3
+
+export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
+  const settings: Record<string, string> = { ...options.settings, replication_factor: '1' }
+  const cluster = await start({ ...options, settings })
+  try {
+    // The test's own node has these ports.
+    for (const key of Object.keys(settings)) if (key.endsWith('_port')) delete settings[key]
+    while (cluster.nodes.length < nodesMin) await cluster.add()
+    const ids = cluster.nodes.map(({ id }) => id)
+    await eventually('the shards are spread', 90_000, async () => {
+      // biome-ignore lint/complexity/useLiteralKeys: the method is private
+      const status = await cluster['status'](cluster.addresses[0]!)
+      const own = status.shards.filter(({ voters }) => voters.includes(ids[0]!))
+      return own.length <= Math.ceil(status.shards.length / nodesMin) && unsettledReason(status, ids) === null
+    })
+    return cluster
+  } catch (error) {
+    await cluster.stop()
+    throw error
+  }
+}

@@ -1,7 +1,0 @@
-/** Blocks its main thread after its `exit` event. */
-import { limitExit } from '../../src/system/exit-limit.ts'
-
-process.on('exit', () => {
-  limitExit(1)
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
-})

@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { it } from 'node:test'
+import { promisify } from 'node:util'
+
+/** Prints the URL of each module. */
+const hook = `import { writeSync } from 'node:fs'
+export const load = (url, context, next) => (writeSync(2, url + '\\n'), next(url, context))`
+const moduleOf = (source: string) => `data:text/javascript,${encodeURIComponent(source)}`
+const tracer = moduleOf(`import { register } from 'node:module'; register(${JSON.stringify(moduleOf(hook))})`)
+const main = `${import.meta.dirname}/../../../../src/main.ts`
+
+for (const [line, expected] of [
+  ['--version', /^roundhouse \d/],
+  ['--help', /^ {2}serve +Run /m],
+  ['get --help', /^Usage: roundhouse get /],
+] as const)
+  it(`${line} loads no code of the server`, async () => {
+    const args = ['--import', 'tsx', '--import', tracer, main, ...line.split(' ')]
+    const { stdout, stderr } = await promisify(execFile)(process.execPath, args)
+    assert.match(stdout, expected)
+    assert.match(stderr, /src\/cli\/core\/cli\.ts/)
+    const folders = /\/src\/(server|node|shard|storage|raft|wire|commands|keyspace|lua|backup)\/|\/yargs\//
+    assert.deepEqual(
+      stderr.split('\n').filter(url => folders.test(url)),
+      [],
+    )
+  })

@@ -1,0 +1,332 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { resolve } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import { programVersion } from '../../../src/base/lib/version.ts'
+import { ByteBar } from '../../../src/tools/cli/backup/byte-bar.ts'
+import { Nodes } from '../../../src/tools/cli/core/connection.ts'
+import { Cluster, fastFlags } from '../../support/cluster-harness.ts'
+import { fakeShell } from '../cli/fake-cluster.ts'
+import { findChromium, openChromium } from './chromium.ts'
+
+const program = findChromium()
+const skip = program === null && 'there is no Chromium on PATH, and CHROMIUM names none'
+const hostileKey = '<img src=x onerror=alert(1)>'
+
+describe('the web UI in a browser', { skip }, () => {
+  const shared = Cluster.shared({ shardCount: 32, flags: [...fastFlags] })
+  let browser: Browser
+  /** Unexpected browser events: errors, dialogs and requests to other hosts. */
+  const mishaps: string[] = []
+  before(async () => {
+    execFileSync(process.execPath, [resolve(import.meta.dirname, '../../../scripts/build-web-ui.mjs')])
+    browser = await openChromium(program!)
+  })
+  after(() => browser?.close())
+
+  const open = async (address: string, hash = '', options: BrowserContextOptions = {}): Promise<Page> => {
+    const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options })
+    context.setDefaultTimeout(60_000)
+    const page = await context.newPage()
+    page.on('pageerror', error => mishaps.push(String(error)))
+    page.on('dialog', dialog => {
+      mishaps.push(`dialog ${dialog.message()}`)
+      void dialog.dismiss()
+    })
+    page.on('console', message => message.type() === 'error' && mishaps.push(message.text()))
+    page.on('request', request => {
+      if (new URL(request.url()).host !== address) mishaps.push(request.url())
+    })
+    await page.goto(`http://${address}/${hash}`)
+    return page
+  }
+  const end = async (page: Page) => {
+    await page.context().close()
+    assert.deepEqual(mishaps.splice(0), [])
+  }
+
+  it(
+    'shows where the time of a slow call went, also on a phone',
+    shared(async ({ nodes }) => {
+      const key = `${hostileKey}${'k'.repeat(200)}`
+      const command = ['EVAL', "for i = 1, 3e7 do end return redis.call('GET', KEYS[1])", '1', key]
+      const request = { method: 'POST', headers: { 'content-type': 'application/json' } }
+      await fetch(`http://${nodes[1]!.address}/command`, { ...request, body: JSON.stringify({ command }) })
+      const page = await open(nodes[0]!.address, '#/slowlog', { viewport: { width: 390, height: 800 } })
+      const call = page.getByRole('listitem').filter({ hasText: `EVAL ${hostileKey}` })
+      await call.getByText(/^execution [\d.,]+ m?s$/).waitFor()
+      assert.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'))
+      await end(page)
+    }),
+  )
+
+  it(
+    'shows a restore that reports to another node',
+    shared(async ({ nodes }) => {
+      const page = await open(nodes[0]!.address)
+      const connection = new Nodes([nodes[1]!.address], 20_000, new AbortController().signal)
+      const bar = new ByteBar(fakeShell({}).stderr, 'restore', connection)
+      try {
+        bar.toward(4 * 1024 ** 2)(1024 ** 2)
+        await page.getByRole('progressbar', { name: 'Restore' }).waitFor()
+        await page.getByText(/^1\.0 MiB of 4\.0 MiB/).waitFor()
+      } finally {
+        bar.stop()
+        connection.close()
+      }
+      await end(page)
+    }),
+  )
+
+  it(
+    'leads with the health verdict, and renders user input as text',
+    shared(async ({ nodes }) => {
+      const { address } = nodes[0]!
+      await fetch(`http://${address}/kv/${encodeURIComponent(hostileKey)}`, {
+        method: 'PUT',
+        body: '<b>1</b>',
+      })
+      const page = await open(address)
+      await page.getByRole('heading', { name: 'Healthy' }).waitFor()
+      await page.getByText('3 of 3 nodes up, 32 of 32 shards available').waitFor()
+      await page.getByText('No backup has been taken.').waitFor()
+      const ring = (await page.getByRole('slider').boundingBox())!
+      assert.ok(ring.y + ring.height <= 800 && ring.x + ring.width <= 1280, JSON.stringify(ring))
+      await page
+        .locator('.summary .facts')
+        .filter({ hasText: /^Keys1Data[1-9]/ })
+        .waitFor()
+      await page.getByRole('link', { name: 'Events' }).click()
+      await page.getByRole('textbox', { name: 'Node' }).fill('node2')
+      await page.getByRole('button', { name: 'Filter' }).click()
+      await page
+        .getByRole('listitem')
+        .filter({ hasText: 'node_joined' })
+        .filter({ hasText: 'node2' })
+        .waitFor()
+      await page.getByRole('link', { name: 'Keys' }).click()
+      await page.getByRole('link', { name: hostileKey }).click()
+      const value = page.getByRole('textbox', { name: 'Value' })
+      await value.waitFor()
+      assert.equal(await value.inputValue(), '<b>1</b>')
+      assert.equal(await page.locator('main img, main b').count(), 0)
+
+      await value.fill('<i>2</i>')
+      await page.getByRole('button', { name: 'Save' }).click()
+      await page.getByRole('button', { name: 'Save' }).and(page.locator(':disabled')).waitFor()
+      const stored = await fetch(`http://${address}/kv/${encodeURIComponent(hostileKey)}`)
+      assert.equal(await stored.text(), '<i>2</i>')
+
+      const numbers = Array.from({ length: 100 }, (_, i) => i)
+      await fetch(`http://${address}/kv/json`, { method: 'PUT', body: JSON.stringify(numbers) })
+      await page.goto(`http://${address}/#/keys/json`)
+      const json = page.locator('pre.stored')
+      assert.equal(await json.textContent(), JSON.stringify(numbers, null, 2))
+      assert.ok((await json.boundingBox())!.height > 1_500, 'a long value is not cut off')
+
+      const headers = { 'content-type': 'application/json' }
+      const run = (command: string) =>
+        fetch(`http://${address}/command`, { method: 'POST', headers, body: JSON.stringify({ command }) })
+      await run('XADD events 5-1 kind <b>login</b> user ada')
+      await page.goto(`http://${address}/#/keys/events`)
+      await page.getByRole('cell', { name: '5-1' }).waitFor()
+      assert.deepEqual(await page.locator('table.wide td.user-text').allTextContents(), [
+        '5-1',
+        'kind: <b>login</b>\nuser: ada',
+      ])
+
+      await run('XGROUP CREATE events mailers 0')
+      await run('XREADGROUP GROUP mailers worker1 STREAMS events >')
+      await page.reload()
+      const cellsOf = async (name: string) => {
+        const cells = page.getByRole('table', { name }).getByRole('cell')
+        await cells.first().waitFor()
+        return (await cells.allTextContents()).join('|')
+      }
+      assert.equal(await cellsOf('Consumer groups'), 'mailers|1|1|5-1|0')
+      assert.match(await cellsOf('Pending entries'), /^mailers\|5-1\|worker1\|\d+ \w+\|1$/)
+
+      await run('HSET session token abc user ada')
+      await run('HEXPIRE session 36000 FIELDS 1 token')
+      await page.goto(`http://${address}/#/keys/session`)
+      await page.getByRole('row', { name: 'token abc in 10 h' }).waitFor()
+      await page.getByRole('row', { name: 'user ada never' }).waitFor()
+      const listed = page.getByRole('listitem')
+      await page.reload()
+      await listed.filter({ hasText: /^eventsstream$/ }).waitFor()
+      await page.getByRole('textbox', { name: 'Command' }).fill('EXPIRE session 7200')
+      await page.getByRole('button', { name: 'Run' }).click()
+      await listed.filter({ hasText: /^sessionhash, expires in 2 h$/ }).waitFor()
+
+      await run(`MSET ${Array.from({ length: 1_100 }, (_, i) => `{many}${i} 1`).join(' ')}`)
+      const prefix = page.getByRole('searchbox', { name: 'Key prefix' })
+      await prefix.fill('{many}')
+      await page.getByText(/^An unsorted sample of [\d,]+ keys/).waitFor()
+      await prefix.fill('{many}99')
+      await page.getByText('11 keys', { exact: true }).waitFor()
+      await prefix.fill('')
+      await run(`DEL ${Array.from({ length: 1_100 }, (_, i) => `{many}${i}`).join(' ')}`)
+
+      await fetch(`http://${address}/kv/job?database=2`, { method: 'PUT', body: 'queued' })
+      await page.getByRole('combobox', { name: 'Database' }).selectOption('2')
+      await page.getByRole('link', { name: 'job', exact: true }).click()
+      await page.getByText('database 2, shard').waitFor()
+      await listed.filter({ hasText: /^jobstring$/ }).waitFor()
+      assert.equal(await value.inputValue(), 'queued')
+      assert.equal(await page.getByRole('link', { name: 'json', exact: true }).count(), 0)
+      await end(page)
+    }),
+  )
+
+  it(
+    'fits a phone screen and works with a keyboard',
+    shared(async ({ nodes }) => {
+      const { address } = nodes[1]!
+      await fetch(`http://${address}/streams/orders?partitions=4`, { method: 'PUT' })
+      await fetch(`http://${address}/streams/orders/records?key=u1`, { method: 'POST', body: hostileKey })
+      const phone = { viewport: { width: 390, height: 844 }, reducedMotion: 'reduce' } as const
+      const page = await open(address, '', phone)
+      await page.getByText(`Live from node2 · ${programVersion()}`).waitFor()
+      const ring = page.getByRole('slider')
+      await ring.focus()
+      await ring.press('ArrowRight')
+      await ring.press('ArrowRight')
+      await page.getByRole('link', { name: 'Shard 1', exact: true }).waitFor()
+      await ring.press('Enter')
+      await page.getByRole('heading', { name: /^Shard 1 is led by node\d/ }).waitFor()
+      /** The views, each with a text that it shows when it is fully loaded. */
+      const views = {
+        '#/': 'Healthy',
+        '#/nodes/node2': 'node2 is up.',
+        '#/streams': 'orders',
+        '#/streams/orders': hostileKey,
+        '#/keys': hostileKey,
+        '#/geo': 'There are no geo objects yet',
+      }
+      for (const [hash, text] of Object.entries(views)) {
+        await page.goto(`http://${address}/${hash}`)
+        await page.locator('main').getByText(text).and(page.locator(':visible')).first().waitFor()
+        if (hash === '#/streams/orders') await page.getByText('Partitioner: xxhash64.').waitFor()
+        const width = await page.evaluate<number>('document.documentElement.scrollWidth')
+        assert.ok(width <= 390, `${hash} is ${width} pixels wide`)
+      }
+      await end(page)
+    }),
+  )
+
+  it(
+    'shows the members and offsets of a group, and seeks records by offset and time',
+    shared(async ({ nodes }) => {
+      const { address } = nodes[0]!
+      const post = async (path: string, body: string, type = 'application/json') => {
+        const options = { method: 'POST', headers: { 'content-type': type }, body }
+        const response = await fetch(`http://${address}${path}`, options)
+        assert.ok(response.ok, await response.clone().text())
+        return response.json() as Promise<{ reply: unknown }>
+      }
+      const run = (command: string) => post('/command', JSON.stringify({ command }))
+      const append = (partition: number, count: number) =>
+        post(
+          `/streams/bills/records?partition=${partition}`,
+          Array.from({ length: count }, (_, i) => `{"value":"bill ${i}"}`).join('\n'),
+        )
+      const created = await fetch(`http://${address}/streams/bills?partitions=3`, { method: 'PUT' })
+      const { id } = (await created.json()) as { id: number }
+      await append(1, 60)
+      await append(0, 5)
+      await run(`GROUP.RESET billing ${id} 0 5 ${id} 1 58`)
+      await run(`GROUP.JOIN billing worker-1 300000 STICKY ${id} 3`)
+
+      const page = await open(address, '#/streams/bills', { timezoneId: 'Asia/Tokyo' })
+      const rowsOf = async (name: string) => {
+        const rows = page.getByRole('table', { name }).locator('tbody tr')
+        await rows.first().waitFor()
+        return (await rows.allInnerTexts()).map(text => text.split(/\s+/).join(' '))
+      }
+      assert.deepEqual(await rowsOf('Members of billing'), ['worker-1 0–2 2'])
+      assert.deepEqual(await rowsOf('Offsets of billing'), [
+        '0 5 5 0 worker-1',
+        '1 58 60 2 worker-1',
+        '2 none 0 0 worker-1',
+      ])
+
+      const offsets = page.getByRole('list', { name: 'Records, oldest first' }).locator('.offset')
+      const shows = async (first: string, count: number) => {
+        await offsets
+          .first()
+          .filter({ hasText: new RegExp(`^${first}$`) })
+          .waitFor()
+        assert.equal(await offsets.count(), count)
+      }
+      const seek = async (text: string, partition: string) => {
+        await page.getByRole('textbox', { name: 'Offset or time' }).fill(text)
+        await page.getByRole('combobox', { name: 'Partition' }).selectOption(partition)
+        await page.getByRole('button', { name: 'Seek' }).click()
+      }
+      await page.getByTitle('Show the unread records').click()
+      await shows('1/58', 2)
+      await seek('7', '1')
+      await shows('1/7', 50)
+      await page.getByRole('button', { name: 'Next' }).click()
+      await shows('1/57', 3)
+      assert.ok(await page.getByRole('button', { name: 'Next' }).isDisabled())
+      await page.getByRole('button', { name: 'Previous' }).click()
+      await shows('1/7', 50)
+      await seek('7', 'all')
+      await page.getByRole('alert').getByText('Select a partition.').waitFor()
+
+      // The time that the list shows is local, and the form accepts it.
+      const shown = await page.locator('.tail time').first().innerText()
+      const tokyoMs = Date.parse(`${shown.replace(' ', 'T')}+09:00`)
+      assert.ok(Math.abs(tokyoMs - Date.now()) < 3_600_000, shown)
+      await seek(shown, '1')
+      await shows('1/0', 50)
+      await seek('2999-01-01', 'all')
+      await page.getByText('There are no records from this position on.').waitFor()
+      await page.getByRole('button', { name: 'Live tail' }).click()
+      await page.getByRole('list', { name: 'Records, newest first' }).waitFor()
+
+      await page.setViewportSize({ width: 390, height: 844 })
+      const clipped = `[...document.querySelectorAll('html, .scroll')].filter(each => each.scrollWidth > each.clientWidth).length`
+      assert.equal(await page.evaluate(clipped), 0)
+      await end(page)
+    }),
+  )
+
+  it(
+    'shows a joining node taking its share, and a node being killed',
+    shared(async cluster => {
+      const page = await open(cluster.node(1).address)
+      await page.getByText('3 of 3 nodes up').waitFor()
+      const ring = await page.getByRole('slider').boundingBox()
+      const joining = (await cluster.add()).start()
+      const row = page.getByRole('row').filter({ hasText: joining.id })
+      await row.getByText(/of 2\d/).waitFor()
+      await page.getByText('No replicas are moving.').waitFor()
+      assert.equal(await page.getByRole('button', { name: 'Pause' }).count(), 0)
+
+      await cluster.node(2).kill()
+      await page.getByRole('heading', { name: 'Degraded: node2 is down' }).waitFor()
+      await page.getByText('32 of 32 shards available').waitFor()
+      assert.deepEqual(await page.getByRole('slider').boundingBox(), ring)
+      await page
+        .getByRole('row', { name: /^node2 (dead|suspect|unreachable) / })
+        .getByRole('link')
+        .first()
+        .click()
+      await page.getByRole('heading', { name: /^node2 is down/ }).waitFor()
+      await page.getByText('Restart node2 with its data directory').waitFor()
+      await page.getByText('roundhouse replace node2 node2').waitFor()
+
+      // Kill the node that serves the UI. The UI stays open and lists the other nodes.
+      await cluster.node(1).kill()
+      await page.getByText('node1 is not responding.').waitFor()
+      const other = page.getByRole('alert').getByRole('link', { name: 'node3' })
+      assert.match((await other.getAttribute('href'))!, new RegExp(`^http://${cluster.node(3).address}/`))
+      // The browser reports the broken connection as an error.
+      mishaps.splice(0)
+      await end(page)
+    }),
+  )
+})
