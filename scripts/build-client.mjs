@@ -38,7 +38,7 @@ async function bundle(version, outfile) {
   const esbuild = createRequire(createRequire(import.meta.url).resolve('tsx'))('esbuild')
   // An application that bundles the client has no package.json next to it.
   const contents = `export const programVersion = () => ${JSON.stringify(version)}`
-  const fixedVersion = build => build.onLoad({ filter: /src.lib.version\.ts$/ }, () => ({ contents }))
+  const fixedVersion = build => build.onLoad({ filter: /src.base.lib.version\.ts$/ }, () => ({ contents }))
   // gRPC loads .proto files only for channelz and ORCA, which the client does not use.
   const noProtoLoader = build => build.onLoad({ filter: /@grpc.proto-loader/ }, () => ({ contents: '' }))
   const { metafile } = await esbuild.build({

@@ -3,6 +3,12 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, it } from 'node:test'
 
+/** From the top down. No import points up, not even that of a type. */
+const layers = ['tools', 'server', 'backup', 'wire', 'client', 'storage', 'cluster', 'core', 'base']
+/** The parts of a layer that have rules of their own. */
+const parts =
+  /^(?:(?:tools|cluster|core|base)\/|server\/(?=config\/)|backup\/(?=(?:archive|objects|import)\/)|wire\/(?=(?:auth|peer)\/)|storage\/(?=log\/))/
+
 const base = ['lib', 'errors.ts', 'feature-levels.ts']
 /** The other folders that each folder may import from. Anything not listed is forbidden. */
 const allowedImports: Record<string, readonly string[]> = {
@@ -13,8 +19,7 @@ const allowedImports: Record<string, readonly string[]> = {
   geometry: [],
   api: ['gen', 'lib', 'feature-levels.ts'],
   net: ['gen', ...base],
-  config: ['net', ...base],
-  'config.ts': ['config', 'net', 'objects', ...base],
+  config: ['net', 'objects', ...base],
   raft: base,
   ring: ['api', ...base],
   gossip: base,
@@ -27,7 +32,7 @@ const allowedImports: Record<string, readonly string[]> = {
   log: ['system', ...base],
   storage: ['log', 'system', 'transfer', 'raft', 'keyspace', ...base],
   shard: ['transfer', 'raft', 'commands', 'keyspace', ...base],
-  metadata: ['shard', 'commands', 'keyspace', 'api', ...base],
+  metadata: ['raft', 'commands', 'keyspace', 'api', ...base],
   node: [
     'metadata',
     'transfer',
@@ -102,13 +107,11 @@ const allowedImports: Record<string, readonly string[]> = {
     'net',
     'gen',
     'config',
-    'config.ts',
     ...base,
   ],
   server: [
     'objects',
     'archive',
-    'cli',
     'wire',
     'auth',
     'backup',
@@ -124,22 +127,21 @@ const allowedImports: Record<string, readonly string[]> = {
     'api',
     'net',
     'config',
-    'config.ts',
     ...base,
   ],
-  'testing.ts': ['server', 'cli', 'client', 'api', 'net', 'config.ts', 'gen', ...base],
+  'testing.ts': ['server', 'client', 'api', 'net', 'config', 'gen', ...base],
   'health-check.ts': [],
   'main.ts': ['server', 'cli', 'bench', 'storage', 'system', ...base],
 }
-const pure = ['raft/', 'ring/', 'gossip/', 'commands/', 'keyspace/', 'geometry/', 'metadata/', 'auth/rules/']
+const pure = /^(core\/(?!lua\/)|wire\/auth\/rules\/)/
 const impure =
   /from 'node:|\bDate\.now\b|\bMath\.random\b|\bset(Timeout|Interval|Immediate)\b|\bprocess\.|\basync\b|\bawait\b|\bBuffer\b/
 
 const src = resolve(import.meta.dirname, '../src')
 const files = readdirSync(src, { recursive: true, encoding: 'utf8' }).filter(name => /\.tsx?$/.test(name))
-const folderOf = (name: string) => name.split('/')[0]!
+const folderOf = (name: string) => name.replace(parts, '').split('/')[0]!
 
-const isPure = (name: string) => pure.some(folder => name.startsWith(folder))
+const isPure = (name: string) => pure.test(name)
 /** A pure folder implements no port of a higher layer. */
 const isPortFor = (name: string, target: string) =>
   !isPure(name) && /(^|\/)(ports|storage|row-store)\.ts$/.test(target)
@@ -168,13 +170,26 @@ describe('architecture', () => {
     const map = readFileSync(join(src, '../docs/internals/architecture.md'), 'utf8')
     assert.deepEqual(
       Object.keys(allowedImports).filter(
-        folder => !map.includes(folder.endsWith('.ts') ? `\`${folder}\`` : `| \`${folder}/`),
+        folder => !map.includes(folder.endsWith('.ts') ? `${folder}\`` : `${folder}/\``),
       ),
       [],
     )
   })
 
-  it('imports only downward, except for the types of ports', () => {
+  it('has nine layers, each of which imports only from those below it', () => {
+    const layerOf = (name: string) => layers.indexOf(name.split('/')[0]!)
+    assert.deepEqual(files.filter(name => layerOf(name) === -1).sort(), [
+      'health-check.ts',
+      'main.ts',
+      'testing.ts',
+    ])
+    const upward = files.flatMap(name =>
+      importsOf(name).flatMap(({ target }) => (layerOf(target) < layerOf(name) ? `${name} → ${target}` : [])),
+    )
+    assert.deepEqual(upward, [])
+  })
+
+  it('imports only from the listed folders, except for the types of ports', () => {
     const wrong = files.flatMap(name =>
       importsOf(name)
         .filter(({ target }) => folderOf(target) !== folderOf(name))
@@ -203,11 +218,11 @@ describe('architecture', () => {
       loaded.add(name)
       for (const { target, typeOnly } of importsOf(name)) if (!typeOnly) load(target)
     }
-    for (const name of ['main.ts', 'cli/keys/get.ts']) load(name)
+    for (const name of ['main.ts', 'tools/cli/keys/get.ts']) load(name)
     const packages = /^import (?!type )[^'"]*'(?:yargs|yaml|smol-toml|pino|cli-|lmdb|koffi)/m
     const heavy = [...loaded].filter(
       name =>
-        /^(commands|node|storage|wire)\//.test(name) || packages.test(readFileSync(join(src, name), 'utf8')),
+        /^(core|cluster|storage|wire)\//.test(name) || packages.test(readFileSync(join(src, name), 'utf8')),
     )
     assert.deepEqual(heavy, [])
   })
@@ -221,7 +236,7 @@ describe('architecture', () => {
 
   it('keeps lua pure, except that it uses Buffer and vm.ts loads the interpreter', () => {
     const allowed = (name: string) =>
-      name === 'lua/vm.ts' ? /from 'node:(crypto|fs|module|v8)'/g : /\bBuffer\b/g
+      name === 'core/lua/vm.ts' ? /from 'node:(crypto|fs|module|v8)'/g : /\bBuffer\b/g
     const lua = files.filter(name => folderOf(name) === 'lua')
     assert.deepEqual(
       lua.filter(name => impure.test(codeOf(name).replaceAll(allowed(name), ''))),
@@ -239,7 +254,7 @@ describe('architecture', () => {
   it('keeps koffi in one file', () => {
     const users = files.filter(name => /from 'koffi'/.test(readFileSync(join(src, name), 'utf8')))
     assert.deepEqual(
-      users.filter(name => name !== 'system/libc.ts'),
+      users.filter(name => name !== 'base/system/libc.ts'),
       [],
     )
   })

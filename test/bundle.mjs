@@ -3,9 +3,9 @@
  * each node from hundreds of small files, would take a large share of a run.
  *
  *     node_modules/.cache/roundhouse-tests/run-XXXXXX/
- *       package.json            where the program expects it, two directories above itself
- *       dist/program/main.js    the program with its dependencies, next to its worker threads and child processes
- *       dist/tests/*.js         one file per test file and helper program, plus shared chunks
+ *       package.json                where the program expects it, three directories above itself
+ *       out/dist/program/main.js    the program with its dependencies, next to its worker threads and child processes
+ *       out/dist/tests/*.js         one file per test file and helper program, plus shared chunks
  *
  * Edits made during a run do not affect it. Printed stack traces and `import.meta` paths refer to the source files.
  */
@@ -136,10 +136,11 @@ export async function bundle(files) {
   const directory = mkdtempSync(join(cache, 'run-'))
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }))
   copyFileSync(join(root, 'package.json'), join(directory, 'package.json'))
+  const dist = join(directory, 'out', 'dist')
   const compile = (folder, entries, more) =>
     esbuild.build({
       entryPoints: entries,
-      outdir: join(directory, 'dist', folder),
+      outdir: join(dist, folder),
       absWorkingDir: root,
       bundle: true,
       splitting: true,
@@ -175,12 +176,12 @@ export async function bundle(files) {
     ])
     // Nodes in a test process start their threads from the tests' directory.
     for (const name of beside.flatMap(({ out }) => [`${out}.js`, `${out}.js.map`]))
-      copyFileSync(join(directory, 'dist', 'program', name), join(directory, 'dist', 'tests', name))
+      copyFileSync(join(dist, 'program', name), join(dist, 'tests', name))
   }
   await esbuild.stop()
   return {
-    directory: join(directory, 'dist'),
-    sources: new Map(named.map(each => [join(directory, 'dist', 'tests', `${each.out}.js`), each.in])),
+    directory: dist,
+    sources: new Map(named.map(each => [join(dist, 'tests', `${each.out}.js`), each.in])),
   }
 }
 

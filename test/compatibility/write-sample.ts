@@ -39,7 +39,7 @@ const centuryMs = 100 * 365 * 86_400_000
 
 /** Makes a node withhold every FINISH, and every COMMIT but the first. It prints a line when it withholds a COMMIT. */
 const stallTransactions = `
-  import { Steps } from '${pathToFileURL(resolve(checkout, 'dist/node/transactions/steps.js'))}'
+  import { Steps } from '${pathToFileURL(resolve(checkout, 'dist/cluster/node/transactions/steps.js'))}'
   const { call } = Steps.prototype
   let commits = 0
   Steps.prototype.call = function (...args) {

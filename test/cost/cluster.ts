@@ -46,10 +46,11 @@ export async function startCluster(checkout: string, directory: string, nodes: n
     return import(pathToFileURL(files.find(existsSync) ?? files[0]!).href) as Promise<Exports>
   }
   const resume = hold()
-  const config = await load<{ readSettings: typeof readSettings }>('config.js')
+  const config = await load<{ readSettings: typeof readSettings }>('server/config/settings.js', 'config.js')
   const server = await load<{ startNode: typeof startNode }>('server/start-node.js')
-  const transport = await load<{ GrpcPeers: typeof GrpcPeers }>('peer/transport.js')
+  const transport = await load<{ GrpcPeers: typeof GrpcPeers }>('wire/peer/transport.js', 'peer/transport.js')
   const shard = await load<{ Checkpointer: typeof Checkpointer }>(
+    'cluster/shard/upkeep/checkpointer.js',
     'shard/upkeep/checkpointer.js',
     'shard/checkpointer.js',
   )
@@ -59,10 +60,9 @@ export async function startCluster(checkout: string, directory: string, nodes: n
     'storage/lmdb-state.js',
   )
   holdDuringLmdbThread(state.LmdbStateStore.prototype)
-  if (existsSync(join(checkout, 'dist', 'system/file-loader.js')))
-    loadWithoutThread(
-      (await load<{ FileLoader: typeof FileLoader }>('system/file-loader.js')).FileLoader.prototype,
-    )
+  const loaders = ['base/system/file-loader.js', 'system/file-loader.js']
+  if (loaders.some(path => existsSync(join(checkout, 'dist', path))))
+    loadWithoutThread((await load<{ FileLoader: typeof FileLoader }>(...loaders)).FileLoader.prototype)
   resume()
   const messages = countMessages(transport.GrpcPeers.prototype)
   const checkpointers = new Set<Checkpointer>()

@@ -4,7 +4,7 @@
  * A marker test before each file shows where one file ends and the next starts.
  */
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
-import { join, sep } from 'node:path'
+import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { tierOf } from './tiers.mjs'
 
@@ -14,20 +14,20 @@ const loader = pathToFileURL(join(import.meta.dirname, 'load-in-turn.mjs')).href
 const timesPath = compiled => join(compiled.directory, 'times.jsonl')
 
 /** The integration tests of the protocols run much the same code, which a shared process loads and optimizes once. */
-const sharingFolder = join(import.meta.dirname, '..', 'wire', sep)
+const sharingFolders = /[\\/]test[\\/]wire[\\/](?!auth|peer)/
 /** These files are small but take long. */
 const slowFiles = /\b(fuzz|operations|lmdb-state)\.integration\.test\.ts$/
 
 /** Top-level hooks and changes to the process would affect the other files of a batch. */
 function needsOwnProcess(source) {
   const tier = tierOf(source)
-  const mayShare = tier === 'unit' || (tier === 'integration' && source.startsWith(sharingFolder))
+  const mayShare = tier === 'unit' || (tier === 'integration' && sharingFolders.test(source))
   if (!mayShare) return true
   return /^(before|after)(Each)?\(|process\.(env\.\w+ =|exitCode|on\()/m.test(readFileSync(source, 'utf8'))
 }
 
 /** These assert that no election happens, and how long a failover takes. Another test's load on the disk could disturb both. */
-const quietFiles = [join('cluster', 'sizes.soak.test.ts'), join('sentinel', 'failover.e2e.test.ts')]
+const quietFiles = [join('processes', 'sizes.soak.test.ts'), join('sentinel', 'failover.e2e.test.ts')]
 export const needsQuietMachine = source => quietFiles.some(file => source.endsWith(file))
 
 /** Writes the batches and returns a map from the path of each to its source files, in the order in which to start them. */

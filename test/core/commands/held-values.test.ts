@@ -39,7 +39,7 @@ for (const lines of transactions)
     const shard = Object.assign(new Shard(), { level: supportedLevel })
     for (const name of names)
       shard.applyOperations([shard.operation('SET', name, value), shard.operation('HSET', 'h', name, value)])
-    t.after(setLimits(new Map(limits.map(name => [`keyspace/limits:${name}`, 4 * value.length]))))
+    t.after(setLimits(new Map(limits.map(name => [`core/keyspace/limits:${name}`, 4 * value.length]))))
     const { rows } = shard
     const stored = rows.copy()
     let reads = 0

@@ -2,7 +2,7 @@
  * Shrinks caches, increments and batches, so that a few keys reach the states that take gigabytes in production. Every limit that
  * expose.mjs finds in a loaded module takes part, unless exceptions.ts says why not. Other threads keep the usual values.
  *
- * The name of a limit is `module:constant` or `module:table.field`, such as `shard/writes/entry-writer:entryLimits.batchWritesMax`.
+ * The name of a limit is `module:constant` or `module:table.field`, such as `storage/scrubber:chunkBytes`.
  */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'

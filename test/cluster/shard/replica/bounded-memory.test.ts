@@ -15,7 +15,7 @@ import { leader, op, script } from '../leader.ts'
 
 const kibibyte = 1024
 const withIncrement = (bytes: number) =>
-  setLimits(new Map([['commands/machine/split-batch:splitLimits.incrementBytesMax', bytes]]))
+  setLimits(new Map([['core/commands/machine/split-batch:splitLimits.incrementBytesMax', bytes]]))
 
 const bitmaps = (count: number, bytes: number) =>
   Array.from({ length: count }, (_, i) => op('SETBIT', `k${i}`, String(8 * bytes - 1), '1'))

@@ -9,7 +9,7 @@ import { isMainThread } from 'node:worker_threads'
 
 if (isMainThread && process.argv.includes('serve')) {
   const { BackgroundBudget } = await import(
-    new URL('shard/upkeep/background.js', pathToFileURL(process.argv[1])).href
+    new URL('cluster/shard/upkeep/background.js', pathToFileURL(process.argv[1])).href
   )
   const schedule = openSync(`/proc/self/task/${process.pid}/schedstat`, 'r')
   const output = openSync(join(process.env.BACKGROUND_DIRECTORY, String(process.pid)), 'w')

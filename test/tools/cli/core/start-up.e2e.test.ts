@@ -19,8 +19,8 @@ for (const [line, expected] of [
     const args = ['--import', 'tsx', '--import', tracer, main, ...line.split(' ')]
     const { stdout, stderr } = await promisify(execFile)(process.execPath, args)
     assert.match(stdout, expected)
-    assert.match(stderr, /src\/cli\/core\/cli\.ts/)
-    const folders = /\/src\/(server|node|shard|storage|raft|wire|commands|keyspace|lua|backup)\/|\/yargs\//
+    assert.match(stderr, /src\/tools\/cli\/core\/cli\.ts/)
+    const folders = /\/src\/(server(?!\/config)|cluster|storage|core|wire|backup)\/|\/yargs\//
     assert.deepEqual(
       stderr.split('\n').filter(url => folders.test(url)),
       [],
