@@ -325,6 +325,7 @@ const snapshotOffers: Family = {
         let manifest: SnapshotManifest | null = null
         const snapshotter = new SnapshotReceiver(
           {
+            nodeId: 'n1',
             clock: { now: () => 0, wall: () => 0, after: () => () => {} },
             log: silentLogger,
             fetch: () => new Promise(() => {}),

@@ -110,13 +110,13 @@ describe('an archive that was stopped during a forced recovery', () => {
     await call(cluster, survivor, 'SET', 'key', 'recovered')
     await follow(cluster, survivor, storage, 20_000)
 
-    const { spans, problems } = await survey(storage, clusterId, { isThorough: true })
+    const { chains, problems } = await survey(storage, clusterId, { isThorough: true })
     const values: string[][] = []
-    for (const { files } of spans) {
+    for (const { files } of chains) {
       let text = ''
       for (const file of files)
-        for await (const { slices } of readBlocks(storage, file))
-          for (const { entries } of slices) text += Buffer.from(entries).toString('latin1')
+        for await (const { excerpts } of readBlocks(storage, file))
+          for (const { entries } of excerpts) text += Buffer.from(entries).toString('latin1')
       values.push(text.match(/discarded|recovered/g) ?? [])
     }
     assert.deepEqual(problems, [])

@@ -6,12 +6,13 @@ import { Geo } from '../../../src/client/geo/geo.ts'
 /** Opens the file API on one in-memory namespace. */
 function open() {
   const saved = new Map<string, string>()
-  const geo = new Geo<string>(
+  const geo: Geo<string> = new Geo<string>(
     async (command, _, id, latitude, longitude) => {
       if (command === 'GEO.WITHIN') return { cursor: '0', items: [...saved] }
       saved.set(String(id), `${latitude} ${longitude}`)
       return true
     },
+    work => work(geo),
     () => assert.fail('nothing is watched'),
   )
   return { geo, saved }

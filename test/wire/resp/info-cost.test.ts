@@ -16,6 +16,7 @@ it('the totals of connections visit only those that have been active', () => {
     },
     pipeline: { reads: 1, writes: 1, inputBytes: 0, bufferedBytes: 0 },
     isBlocked: true,
+    isEnding: false,
     hasTimeout: false,
     tracking: null,
     subscriptions: { isEmpty: true },

@@ -135,7 +135,6 @@ export const sampleSize = read({
   usage: 'keys',
   isInternal: true,
   isRouted: true,
-  draws: 'keys',
   gather: sumCounts,
   run(keyspace, args) {
     const { keys, rows, keyCount, random } = keyspace

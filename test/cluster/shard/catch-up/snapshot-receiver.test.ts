@@ -40,6 +40,7 @@ class Bench {
   } as unknown as Replica
   readonly receiver = new SnapshotReceiver(
     {
+      nodeId: 'n1',
       clock: { now: () => 0, wall: () => 0, after: () => () => {} },
       log: silentLogger,
       durations: new Durations(),

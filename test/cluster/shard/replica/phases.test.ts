@@ -126,7 +126,11 @@ const probes: readonly (readonly [name: string, column: keyof Rules, probe: (sce
       })
       Object.defineProperty(replica, 'unwrittenBytes', { value: Number.POSITIVE_INFINITY })
       const isApplied = (isShortOfMemory: boolean) => {
-        host.host.applier.run([replica], () => true, isShortOfMemory)
+        Object.defineProperty(host.host.checkpointer, 'holdsUpApply', {
+          value: isShortOfMemory,
+          configurable: true,
+        })
+        host.host.applier.run([replica], () => true)
         return count > 0
       }
       if (isApplied(true)) return 'finish'
