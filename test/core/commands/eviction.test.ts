@@ -128,7 +128,7 @@ describe('an eviction', () => {
     assert.equal(shard.call('GET', 'a'), '1')
   })
 
-  it('may take what the policy allows, except leases and the records of an import', () => {
+  it('may take what the policy allows, except streams, leases and the records of an import', () => {
     const shard = limited()
     const owner = `${'a'.repeat(32)} `
     const expiring = {
@@ -139,8 +139,10 @@ describe('an eviction', () => {
     }
     for (const [key, value] of Object.entries(expiring)) shard.call('SET', key, value, 'EX', '9')
     shard.call('SET', 'lasting', '1')
+    shard.call('XADD', 'stream', '*', 'a', '1')
+    shard.call('EXPIRE', 'stream', '9')
     const found = (['allkeys-lru', 'volatile-lru', 'noeviction'] as const).map(policy =>
-      [...Object.keys(expiring), 'lasting'].filter(key =>
+      [...Object.keys(expiring), 'lasting', 'stream'].filter(key =>
         isEvictable(policy, key, shard.rows.get(`k${key}`)!),
       ),
     )

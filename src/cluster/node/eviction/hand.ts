@@ -41,7 +41,7 @@ export class Hand {
   private samples: number[] = []
   private stride = 1
   private spared = 0
-  /** What the state becomes if this lap spares no key. */
+  /** What the state becomes after this lap. Recent keys are inspected until it is `moving`, or busy streams would prevent OOM. */
   private outcome: Hand['state'] = 'empty'
 
   constructor(policy: EvictionPolicy, recency: Recency) {
@@ -78,15 +78,18 @@ export class Hand {
       victims.scannedRows++
       victims.scannedBytes += row.valueLength
       if (!isByExpiry) {
-        if (!this.spares(hashOfKey(row.keyBytes, row.keyAt + 1, row.keyEnd)))
-          this.take(view, row.key.slice(1), row.value, victims)
+        const isSpared = this.spares(hashOfKey(row.keyBytes, row.keyAt + 1, row.keyEnd))
+        if (!isSpared || this.outcome !== 'moving')
+          this.inspect(view, row.key.slice(1), row.value, isSpared, victims)
         continue
       }
       const { kind, name } = parseDueKey(row.key)
-      if (kind !== 'key' || this.spares(hashOfName(name))) continue
+      if (kind !== 'key') continue
+      const isSpared = this.spares(hashOfName(name))
+      if (isSpared && this.outcome === 'moving') continue
       const header = view.rows.get(prefixes.header + name)
       victims.scannedBytes += header?.length ?? 0
-      if (header !== undefined) this.take(view, name, header, victims)
+      if (header !== undefined) this.inspect(view, name, header, isSpared, victims)
     }
     this.endLap()
     return victims
@@ -102,14 +105,15 @@ export class Hand {
     return true
   }
 
-  private take(view: HandView, name: string, header: Bytes, victims: Victims): void {
+  private inspect(view: HandView, name: string, header: Bytes, isSpared: boolean, victims: Victims): void {
     if (revisionOfHeader(header) < view.flushedBefore || !isEvictable(this.policy, name, header)) return
-    if (view.isLocked(name)) {
+    if (!isSpared && view.isLocked(name)) {
       if (this.outcome === 'empty') this.outcome = 'locked'
       return
     }
     // The entry may spare the key, so only a later lap can tell that it is gone.
     this.outcome = 'moving'
+    if (isSpared) return
     victims.names.push(name)
     victims.bytes += view.bytesOfKey(name, header)
   }
@@ -117,7 +121,7 @@ export class Hand {
   private endLap(): void {
     const { samples } = this
     this.horizonMs = samples.sort((a, b) => a - b)[Math.floor(samples.length * victimShare)] ?? this.horizonMs
-    this.state = samples.length > 0 ? 'moving' : this.outcome
+    this.state = this.outcome
     this.cursor = null
     this.samples = []
     this.stride = 1

@@ -6,7 +6,7 @@ import type { Command } from '../command.ts'
 
 export function isEvictable(policy: EvictionPolicy, name: string, header: Bytes): boolean {
   if (policy === 'noeviction' || (policy === 'volatile-lru' && !hasExpiryAt(header, 0))) return false
-  return !name.startsWith('roundhouse:import:') && !isLease(name, header)
+  return header[0] !== typeBytes.stream && !name.startsWith('roundhouse:import:') && !isLease(name, header)
 }
 
 /** A lock or election of our client (client/locks/lease.ts). Its holder relies on it until it expires. */
