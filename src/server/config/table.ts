@@ -308,7 +308,7 @@ export const table = {
     'disk_reserve',
     size('0B', '64GiB'),
     64 * 2 ** 20,
-    'Disk space reserved for votes and compaction. A disk is nearly full when its remaining free space falls below this amount, and a shard rejects writes while a quorum of its replicas is nearly full. 0 disables the reserve.',
+    'Disk space reserved for votes and compaction. A disk is nearly full when its remaining free space falls below this amount, and a shard rejects writes unless a quorum of its replicas is up and has space. 0 disables the reserve.',
   ),
   scrubIntervalMs: setting(
     'scrub_interval',

@@ -50,6 +50,7 @@ export class SingleHost {
   limits: Partial<HostLimits> = {}
   raft = defaultRaftSettings
   level = 1
+  journalSegments = 8
   longRunner: LongRunner | undefined
   cache: BaseCache | undefined
   /** What the next run knows about free disk space. Null means that there is always enough. */
@@ -85,7 +86,7 @@ export class SingleHost {
       clock,
       random: random.fork(),
       segmentBytes,
-      budgetBytes: 8 * segmentBytes,
+      budgetBytes: this.journalSegments * segmentBytes,
     })
     const state = new MemoryStateStore({
       stateDisk: this.stateDisk,

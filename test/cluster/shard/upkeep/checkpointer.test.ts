@@ -5,9 +5,10 @@ import { SingleHost } from '../single-host.ts'
 
 const replicas = [1, 2, 3, 4]
 
-async function started(limits: Partial<HostLimits>): Promise<SingleHost> {
+async function started(limits: Partial<HostLimits>, journalSegments = 8): Promise<SingleHost> {
   const host = new SingleHost()
   host.limits = limits
+  host.journalSegments = journalSegments
   host.start()
   for (const id of replicas) await host.found(id, id)
   return host
@@ -67,7 +68,8 @@ describe('the checkpoints of a node', () => {
 
   it('let short writes to long rows fill a larger memtable', async () => {
     const checkpointsWith = async (amplificationMax: number) => {
-      const host = await started({ memtableBytesMax: 10_000, activeSharesMax: 1, amplificationMax })
+      // Each of these writes takes a page of the journal, which must not be the cause of a checkpoint.
+      const host = await started({ memtableBytesMax: 10_000, activeSharesMax: 1, amplificationMax }, 64)
       for (let i = 0; i < 100; i++) {
         host.propose(1, 'SETRANGE', `k${i}`, '900', 'v')
         await host.run(20)

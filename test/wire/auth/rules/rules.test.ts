@@ -130,6 +130,8 @@ describe('the rights that a command needs', () => {
         args.splice(0, args.length, ...'NOACK NOACK NOACK STREAMS k 0'.split(' ').map(fromLatin1))
       const found = needsOf(name, args)
       assert.ok(found !== null, name)
+      // It returns only a counter, which every importer needs whatever keys it may write.
+      if (name === 'DATABASE.EVICTIONS') continue
       if (keys !== 'none' && found.kind === 'objects') assert.ok(found.needs.length > 0, name)
     }
   })
