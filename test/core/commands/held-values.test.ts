@@ -57,3 +57,27 @@ for (const lines of transactions)
     )
     assert.ok(reads >= names.length || (applied.kind === 'rejected' && applied.error.code === 'TOO_LARGE'))
   })
+
+for (const args of ['64', '-500', '64 WITHVALUES'])
+  it(`HRANDFIELD ${args} holds few values`, t => {
+    const shard = Object.assign(new Shard(), { level: supportedLevel })
+    // A long name is stored with its value.
+    const longNames = names.map(name => name.padEnd(args === '64' ? 2_000 : 0, '.'))
+    for (const name of longNames) shard.applyOperations([shard.operation('HSET', 'h', name, value)])
+    t.after(setLimits(new Map(limits.map(name => [`core/keyspace/limits:${name}`, 4 * value.length]))))
+    const stored = shard.rows.copy()
+    const held: number[] = []
+    shard.rows.range = (from, to) =>
+      stored.range(from, to).filter(
+        row => {
+          row.setValue(new Uint8Array(row.value), 0, row.valueLength)
+          return true
+        },
+        () => void held.push(heldBytes()),
+      )
+    const before = heldBytes()
+    const applied = shard.applyOperations([shard.operation('HRANDFIELD', 'h', ...args.split(' '))])
+    assert.ok(held.length > 0 && Math.max(...held) - before < 16 * value.length)
+    const code = applied.kind === 'rejected' ? applied.error.code : null
+    assert.equal(code, args.endsWith('WITHVALUES') ? 'REPLY_TOO_LARGE' : null)
+  })

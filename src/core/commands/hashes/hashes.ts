@@ -220,7 +220,9 @@ const hrandfield = read({
       count === undefined
         ? { count: 1, mayRepeat: false }
         : readFittingChoice(count, keyspace.keys, () => keyspace.hashes.count(key!))
-    const chosen = keyspace.hashes.choose(key!, choice)
+    // If a wanted value is left out, the others already make the reply too large.
+    const valueBytesMax = option === undefined ? 0 : keyspace.keys.limits.replyBytesMax
+    const chosen = keyspace.hashes.choose(key!, choice, valueBytesMax)
     if (count === undefined) return valueOrNil(chosen[0]?.[0])
     return listOf(
       chosen,

@@ -55,6 +55,14 @@ export class RandomIndexes {
 
 type Row = readonly [row: string, value: Bytes]
 
+export interface RowFilter {
+  isLive(value: Bytes): boolean
+  /** Returns a function that reduces each chosen row to what is needed of it. Each attempt to choose gets a new one. */
+  retainer(): (row: Row) => Row
+}
+
+export const wholeRows: RowFilter = { isLive: () => true, retainer: () => row => row }
+
 /**
  * Chooses random live rows among the `size` rows under `prefix`. Without `mayRepeat`, each is returned at most once.
  */
@@ -63,16 +71,16 @@ export function chooseRows(
   prefix: string,
   size: number,
   choice: Choice,
-  isLive: (value: Bytes) => boolean,
+  filter: RowFilter,
 ): Row[] {
   const { rows, random, drawMethod } = keys
   if (choice.count === 0) return []
-  if (drawMethod.kind === 'seed') return chooseBySeed(keys, prefix, size, choice, isLive)
-  const inOrder = () => chooseInOrder(rows, prefix, choice, isLive, random)
+  if (drawMethod.kind === 'seed') return chooseBySeed(keys, prefix, size, choice, filter)
+  const inOrder = () => chooseInOrder(rows, prefix, choice, filter, random)
   if (choice.count * rowsPerDraw >= size) return inOrder()
   if (drawMethod.kind === 'given')
-    return chooseGiven(rows, prefix, drawMethod.rowNames, choice, isLive) ?? inOrder()
-  const found = chooseBySample(keys, prefix, size, choice, isLive) ?? inOrder()
+    return chooseGiven(rows, prefix, drawMethod.rowNames, choice, filter) ?? inOrder()
+  const found = chooseBySample(keys, prefix, size, choice, filter) ?? inOrder()
   drawMethod.onDrawn?.(found.map(([row]) => row.slice(prefix.length)))
   return found
 }
@@ -83,16 +91,17 @@ function chooseBySample(
   prefix: string,
   size: number,
   { count, mayRepeat }: Choice,
-  isLive: (value: Bytes) => boolean,
+  filter: RowFilter,
 ): Row[] | null {
   const found: Row[] = []
+  const retain = filter.retainer()
   const taken = new Set<string>()
   let expired = 0
   for (const row of sampledKeys(() => rows.lots?.(prefix, endOf(prefix)), random)) {
     const value = taken.has(row) ? undefined : rows.get(row)
     if (value === undefined) continue
-    if (isLive(value)) {
-      if (found.push([row, value]) === count) return found
+    if (filter.isLive(value)) {
+      if (found.push(retain([row, value])) === count) return found
       if (!mayRepeat) taken.add(row)
     } else if (++expired * rowsPerDraw >= size) break
   }
@@ -108,16 +117,17 @@ function chooseGiven(
   prefix: string,
   rowNames: readonly string[],
   { count, mayRepeat }: Choice,
-  isLive: (value: Bytes) => boolean,
+  filter: RowFilter,
 ): Row[] | null {
   if (rowNames.length !== count) return null
   const found: Row[] = []
+  const retain = filter.retainer()
   const taken = new Set<string>()
-  const isFree = ([row, value]: Row) => !taken.has(row) && isLive(value)
+  const isFree = ([row, value]: Row) => !taken.has(row) && filter.isLive(value)
   for (const name of rowNames) {
     const row = firstFrom(rows, prefix + name, endOf(prefix), isFree)
     if (row === null) return null
-    found.push(row)
+    found.push(retain(row))
     if (!mayRepeat) taken.add(row[0])
   }
   return found
@@ -134,36 +144,31 @@ function firstFrom(rows: RowStore, from: string, to: string, isWanted: (row: Row
   return null
 }
 
-function chooseBySeed(
-  keys: Keys,
-  prefix: string,
-  size: number,
-  choice: Choice,
-  isLive: (value: Bytes) => boolean,
-): Row[] {
+function chooseBySeed(keys: Keys, prefix: string, size: number, choice: Choice, filter: RowFilter): Row[] {
   const { rows, random, level } = keys
   const { count, mayRepeat } = choice
   if (level >= featureLevels.proportionalCosts) {
     const found: Row[] = []
+    const retain = filter.retainer()
     const ranks = new RandomIndexes(size, mayRepeat, random)
     // If many rows are wanted or have expired, reading all of them costs less.
     for (let tries = count; tries * rowsPerDraw < size; tries++) {
       const row = rows.rowAt?.(prefix, size, ranks.next())
       if (row == null) break
-      if (!isLive(row[1])) continue
-      if (found.push(row) === count) return found
+      if (!filter.isLive(row[1])) continue
+      if (found.push(retain(row)) === count) return found
       tries--
     }
-    return chooseInOrder(rows, prefix, choice, isLive, random)
+    return chooseInOrder(rows, prefix, choice, filter, random)
   }
   if (size <= fairMax || (!mayRepeat && 4 * count >= size)) {
-    const all = [...rows.range(prefix, endOf(prefix))].filter(([, value]) => isLive(value))
+    const all = [...rows.range(prefix, endOf(prefix))].filter(([, value]) => filter.isLive(value))
     return chooseIndexes(all.length, choice, random).map(index => all[index]!)
   }
   // Each descent reads `neighborsMax` rows and more, so many of them would block the node for longer than reading all.
   return level >= featureLevels.orderedChoices && count * neighborsMax >= size
-    ? chooseInOrder(rows, prefix, choice, isLive, random)
-    : chooseByDescent(keys, prefix, choice, isLive)
+    ? chooseInOrder(rows, prefix, choice, filter, random)
+    : chooseByDescent(keys, prefix, choice, filter.isLive)
 }
 
 /** Chooses uniformly in two passes over the rows, and keeps only the chosen ones. */
@@ -171,18 +176,19 @@ function chooseInOrder(
   rows: RowStore,
   prefix: string,
   choice: Choice,
-  isLive: (value: Bytes) => boolean,
+  filter: RowFilter,
   random: Random,
 ): Row[] {
   let size = 0
-  for (const [, value] of rows.range(prefix, endOf(prefix))) if (isLive(value)) size++
+  for (const [, value] of rows.range(prefix, endOf(prefix))) if (filter.isLive(value)) size++
   const indexes = chooseIndexes(size, choice, random)
   const wanted = new Set(indexes)
   const found = new Map<number, Row>()
+  const retain = filter.retainer()
   let index = 0
   for (const row of rows.range(prefix, endOf(prefix))) {
-    if (!isLive(row[1])) continue
-    if (wanted.has(index)) found.set(index, row)
+    if (!filter.isLive(row[1])) continue
+    if (wanted.has(index)) found.set(index, retain(row))
     index++
   }
   return indexes.map(each => found.get(each)!)

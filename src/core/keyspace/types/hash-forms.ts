@@ -6,7 +6,7 @@
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
-import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, emptyBytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keys } from '../keys.ts'
 import type { Cursor, Row } from '../rows/cursor.ts'
 import { ElementRows, isLongName } from '../rows/element-names.ts'
@@ -23,7 +23,7 @@ import {
   prefixes,
   readNumberKey,
 } from '../rows/rows.ts'
-import { type Choice, chooseIndexes, chooseRows } from './choice.ts'
+import { type Choice, chooseIndexes, chooseRows, type RowFilter } from './choice.ts'
 import type { Form, FormMakers } from './forms.ts'
 
 export type FieldPair = readonly [field: Bytes, value: Bytes]
@@ -38,7 +38,7 @@ export interface HashForm extends Form<'hash'> {
   all(): Cursor
   /** The number of live fields. */
   count(): number
-  choose(choice: Choice): FieldPair[]
+  choose(choice: Choice, valueBytesMax: number): FieldPair[]
 }
 
 export function newHash(generation: string): HashHeader {
@@ -201,11 +201,22 @@ export class HashRows implements HashForm {
     return header.fields - expired
   }
 
-  choose(choice: Choice): FieldPair[] {
+  choose(choice: Choice, valueBytesMax: number): FieldPair[] {
     const { keys, name: hash } = this
     const { prefix } = this.elements
-    const isLive = (row: Bytes) => !keys.isExpired(keys.fieldOf(hash, row).expiresAtMs)
-    return chooseRows(keys, prefix, this.header.fields, choice, isLive).map(([row, bytes]) => {
+    const filter: RowFilter = {
+      isLive: bytes => !keys.isExpired(keys.fieldOf(hash, bytes).expiresAtMs),
+      retainer() {
+        let valueBytes = 0
+        return ([row, bytes]) => {
+          const { name, value } = keys.fieldOf(hash, bytes)
+          if (valueBytes >= valueBytesMax) return [row, encodeField(emptyBytes, null, name)]
+          valueBytes += value.length
+          return [row, bytes]
+        }
+      },
+    }
+    return chooseRows(keys, prefix, this.header.fields, choice, filter).map(([row, bytes]) => {
       const { name, value } = keys.fieldOf(hash, bytes)
       return [name ?? fromLatin1(row.slice(prefix.length)), value]
     })

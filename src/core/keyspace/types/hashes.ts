@@ -94,9 +94,9 @@ export class Hashes {
     return this.forms.find(toLatin1(key))?.all() ?? noRows
   }
 
-  /** Random live fields. Throws WRONG_TYPE. */
-  choose(key: Bytes, choice: Choice): FieldPair[] {
-    return this.forms.find(toLatin1(key))?.choose(choice) ?? []
+  /** Random live fields. Once their values reach `valueBytesMax`, the other values may be left empty. Throws WRONG_TYPE. */
+  choose(key: Bytes, choice: Choice, valueBytesMax: number): FieldPair[] {
+    return this.forms.find(toLatin1(key))?.choose(choice, valueBytesMax) ?? []
   }
 
   /** Number of live fields, 0 when the key is missing. Throws WRONG_TYPE. */

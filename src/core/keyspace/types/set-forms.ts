@@ -4,7 +4,7 @@ import type { Keys } from '../keys.ts'
 import type { Cursor } from '../rows/cursor.ts'
 import { ElementRows, isLongName, isMemberRow, nameOf, shortNameBytesMax } from '../rows/element-names.ts'
 import { emptyRow, endOf, isPacked, type PackedHeader, type SetHeader } from '../rows/rows.ts'
-import { type Choice, chooseIndexes, chooseRows } from './choice.ts'
+import { type Choice, chooseIndexes, chooseRows, wholeRows } from './choice.ts'
 import type { Form, FormMakers } from './forms.ts'
 
 export interface SetForm extends Form<'set'> {
@@ -117,7 +117,7 @@ class SetRows implements SetForm {
   choose(choice: Choice): Bytes[] {
     const { keys, name, header } = this
     const { prefix } = this.elements
-    const chosen = chooseRows(keys, prefix, header.members, choice, () => true)
+    const chosen = chooseRows(keys, prefix, header.members, choice, wholeRows)
     if (chosen.length === 0 && choice.count > 0) keys.checkCount(name, 0, header.members, 'members')
     return chosen.map(([row, retained]) => {
       if (!isMemberRow(row.length - prefix.length, retained.length, 0))
