@@ -382,11 +382,11 @@ export class Overlay implements RowStore {
   }
 
   private truncate(count: number): void {
+    this.order.truncate(this.keys, count)
     if (this.indexes === null) {
       // Reuse the arrays for the next entry, but release the values, which may be large.
       for (let at = count; at < this.count; at++) this.values[at] = null
     } else {
-      this.order.truncate(this.keys, count)
       // The cost depends only on the rows removed, because every operation of a large entry may be rolled back.
       if (count <= listedMax) this.indexes = null
       else for (let at = count; at < this.count; at++) this.indexes.delete(this.keys[at]!)
