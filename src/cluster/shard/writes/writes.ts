@@ -89,7 +89,10 @@ export class Writes {
     this.loading = new LoadingWrites(replica, options, write => this.admit(write))
     this.runs = new LeaderRuns(replica, options, {
       queued: () => this.queued,
-      envelopeOf: (write, wallMs) => this.envelopeOf(write, { wallMs, random: options.random }),
+      envelopeOf: (write, wallMs) => {
+        this.checkReserve(write)
+        return this.envelopeOf(write, { wallMs, random: options.random })
+      },
       isOutOfSpace: () => this.space !== 'enough',
       isDatabaseFull: database => this.sizeLimits?.isFull(database) === true,
       onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
@@ -314,6 +317,13 @@ export class Writes {
 
   private get space(): ShardSpace {
     return this.options.spaceOf?.(this.replica.configuration) ?? 'enough'
+  }
+
+  /** The effects of a leader's run do not tell whether it takes space before it frees any. */
+  private checkReserve({ operations }: Write): void {
+    const takesSpace = operations.every(({ command }) => this.options.table.get(command)?.frees === 'later')
+    if (takesSpace && this.space === 'exhausted')
+      throw new RoundhouseError('DISK_FULL', { shard: this.replica.group })
   }
 
   private fits({ operations }: Write, space: ShardSpace): boolean {

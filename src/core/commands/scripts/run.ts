@@ -109,6 +109,8 @@ const put = write({
   name: internalNames.put,
   summary: 'Stores a script in the shard of the key, if it compiles',
   usage: 'key body queue',
+  // Libraries load a script before they call it, also one that purges a cache. The store is bounded.
+  frees: 'later',
   // So that a fault in the compiler fails one call.
   mayBeLarge: true,
   run(keyspace, [, body, queue], inner) {
