@@ -69,7 +69,8 @@ export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promi
   // A key's new name has any slot, so the sources of an image would be too many to sort.
   const mayLoad = !options.filter.movesKeys && Math.max(ratio, 1 / ratio) <= ratioMax && !options.isDryRun
   const span = options.filter.movesKeys ? shardCount : Math.max(1, ratio)
-  const width = mayLoad ? Math.min(span, uploadsMax) : span
+  // The jobs cover all shards only if this divides their number, which is a power of two.
+  const width = mayLoad ? Math.min(span, 2 ** Math.floor(Math.log2(uploadsMax))) : span
   const jobs = Array.from({ length: shardCount / width }, (_, i) => {
     const shards = Array.from({ length: width }, (_, j) => i * width + j)
     return new Job(target, options, shardCount, shards, width / span)

@@ -22,6 +22,7 @@ import type { RowStore } from '../../../../src/core/keyspace/rows/row-store.ts'
 import { systemRows } from '../../../../src/core/keyspace/rows/rows.ts'
 import { Shard } from '../../../core/commands/shard.ts'
 import { neverPacked, packedLimitsOf, withPackedLimits } from '../../../core/keyspace/packed-limits.ts'
+import { setLimits } from '../../../support/limits/shrink.ts'
 import { sourceOf, targetOver } from './shards.ts'
 
 const shardOf = (key: string, database: number, count: number) =>
@@ -115,6 +116,14 @@ const merging = (target: KeyTarget): KeyTarget => ({
 })
 
 describe('the restore of keys', () => {
+  it('reaches every shard if the limit on uploads does not divide their number', async t => {
+    t.after(setLimits(new Map([['backup/restore/keys/restore-keys:uploadsMax', 3]])))
+    const [olds, news] = [emptyShards(1), emptyShards(4)]
+    for (let i = 0; i < 32; i++) olds[0]!.call('SET', `key:${i}`, 'value')
+    await restore(olds, news)
+    assert.deepEqual(allLines(news), allLines(olds))
+  })
+
   for (const way of ['loaded', 'merged'] as const)
     for (const [from, to] of [
       [1, 1],
