@@ -12,6 +12,7 @@
  */
 import type { Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
+import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { isError, RoundhouseError } from '../../base/errors.ts'
 import { PeerService } from '../../base/gen/roundhouse/v1/peer.ts'
 import { ChurnMap } from '../../base/lib/churn-map.ts'
@@ -48,6 +49,8 @@ export interface CallStreamOptions {
   readonly address: string
   readonly credentials: ChannelCredentials
   readonly proof: string | null
+  /** A node of another cluster, which may have taken over the address, rejects the stream. Empty until this node has joined. */
+  readonly clusterId: string
   readonly clock: Clock
   /** The fallback for a call that has not been sent: a separate RunCommand. */
   readonly sendAlone: (call: Call, graceMs: number) => Promise<CallResult>
@@ -130,13 +133,14 @@ export class CallStream {
   }
 
   private connected(socket: Socket): void {
-    const { address, credentials, proof } = this.options
+    const { address, credentials, proof, clusterId } = this.options
     this.connection = new ClientConnection(socket, {
       receiveWindowBytes: channelOptions['grpc-node.flow_control_window'],
       onSettings: () => {},
       onClosed: reason => this.close(reason ?? 'the connection broke'),
     })
     const more = proof === null ? [] : [peerHeader, proof]
+    if (clusterId !== '') more.push(clusterHeader, clusterId)
     const ended = () => this.close('the peer ended the stream')
     this.stream = this.connection.request(
       requestBlock(PeerService.calls.path, address, credentials._isSecure(), more),

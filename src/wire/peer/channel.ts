@@ -14,6 +14,7 @@ import {
   type ServiceError,
   status,
 } from '@grpc/grpc-js'
+import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { type RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { HandshakeLimit } from '../../base/net/grpc/handshake-limit.ts'
 import { remoteErrorOf } from '../../base/net/grpc/status.ts'
@@ -128,12 +129,19 @@ export class Channel {
   /**
    * Makes a unary call. Rejects with RemoteError, UNREACHABLE (definitely not executed), DEADLINE or OUTCOME_UNKNOWN.
    */
-  unary(path: string, request: Buffer, timeoutMs: number, proof: string | null): Promise<Buffer> {
+  unary(
+    path: string,
+    request: Buffer,
+    timeoutMs: number,
+    proof: string | null,
+    clusterId = '',
+  ): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       const { neverSent, end } = this.startCall()
       const deadline = Date.now() + timeoutMs
       const headers = new Metadata()
       if (proof !== null) headers.set(peerHeader, proof)
+      if (clusterId !== '') headers.set(clusterHeader, clusterId)
       this.client.makeUnaryRequest(
         path,
         identity,

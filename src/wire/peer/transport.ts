@@ -190,6 +190,7 @@ export class GrpcPeers implements Peers {
       address,
       clock,
       proof: this.proofFor(address),
+      clusterId: this.options.identity().clusterId,
       credentials: this.credentials,
       sendAlone: (call, graceMs) => this.executeAlone(address, call, graceMs),
       onClosed: () => this.unclosedCallStreams.delete(stream),
@@ -206,7 +207,13 @@ export class GrpcPeers implements Peers {
     const request = encodeMessage(CommandRequest, writeRequest(call))
     return this.channels
       .to(address)
-      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs + graceMs, this.proofFor(address))
+      .unary(
+        '/clusterpb.ClusterNode/RunCommand',
+        request,
+        call.timeoutMs + graceMs,
+        this.proofFor(address),
+        this.options.identity().clusterId,
+      )
       .then(
         bytes => decodeResponse(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
         (error: unknown) => {
@@ -302,9 +309,10 @@ export class GrpcPeers implements Peers {
   }
 }
 
-/** A client cannot fix an authentication failure between nodes, so report the leader as unreachable. */
+/** A client cannot fix an authentication failure between nodes or a reused address, so report the leader as unreachable. */
 function asForwarder(error: unknown, address: string): unknown {
-  const isOurs = error instanceof RemoteError && rejectionCodes.includes(error.code)
+  const isOurs =
+    error instanceof RemoteError && (rejectionCodes.includes(error.code) || error.code === 'WRONG_CLUSTER')
   return isOurs ? new RoundhouseError('UNREACHABLE', { address, why: error.message }) : error
 }
 

@@ -7,9 +7,11 @@ import { RoundhouseError } from '../../../src/base/errors.ts'
 import { Packed } from '../../../src/base/gen/roundhouse/v1/peer.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { type CallResult, plainCall } from '../../../src/cluster/node/ports.ts'
 import { inFlightCallsMax, PackedWriter } from '../../../src/wire/peer/call-messages.ts'
 import { CallStream, callStreamLimits } from '../../../src/wire/peer/call-stream.ts'
+import { GrpcPeers } from '../../../src/wire/peer/transport.ts'
 import type { ConnectionLimits } from '../../../src/wire/shared/options.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { startServer, until } from '../grpc/harness.ts'
@@ -29,6 +31,7 @@ function dialed(t: TestContext, address: string) {
     clock,
     credentials: credentials.createInsecure(),
     proof: null,
+    clusterId: '',
     sendAlone: async () => resultOf('alone'),
     onClosed: () => closed.resolve(),
   })
@@ -79,6 +82,26 @@ describe('the stream of forwarded calls', () => {
     })
     const { trace: _, ...sent } = call
     assert.deepEqual(node.service.calls.at(-1), { ...sent, hops: 1, forward: false })
+  })
+
+  it('runs no call at a node of another cluster, on the stream or alone', async t => {
+    const { node } = await opened(t)
+    const forwardFrom = (clusterId: string) => {
+      const identity = () => ({ clusterId, nodeId: 'n2', storeId: 's2' })
+      const peers = new GrpcPeers({
+        identity,
+        addressOf: () => null,
+        clock: new ManualClock(),
+        random: new Prng(1),
+      })
+      const call = plainCall('GET', [fromUtf8('k')], 60_000)
+      return peers.execute(node.address, call).finally(() => peers.close())
+    }
+    const before = node.service.calls.length
+    await assert.rejects(forwardFrom('another'), { code: 'UNREACHABLE', message: /wrong cluster/ })
+    assert.equal(node.service.calls.length, before)
+    await forwardFrom(node.service.status().clusterId)
+    assert.equal(node.service.calls.length, before + 1)
   })
 
   it('reports an unknown outcome if the leader hits a bug, which the leader logs', async t => {
