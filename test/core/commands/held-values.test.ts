@@ -58,11 +58,11 @@ for (const lines of transactions)
     assert.ok(reads >= names.length || (applied.kind === 'rejected' && applied.error.code === 'TOO_LARGE'))
   })
 
-for (const args of ['64', '-500', '64 WITHVALUES'])
-  it(`HRANDFIELD ${args} holds few values`, t => {
+for (const line of ['HRANDFIELD h 64', 'HRANDFIELD h -500', 'HRANDFIELD h 64 WITHVALUES', 'HKEYS h'])
+  it(`${line} holds few values`, t => {
     const shard = Object.assign(new Shard(), { level: supportedLevel })
     // A long name is stored with its value.
-    const longNames = names.map(name => name.padEnd(args === '64' ? 2_000 : 0, '.'))
+    const longNames = names.map(name => name.padEnd(line.endsWith('-500') ? 0 : 2_000, '.'))
     for (const name of longNames) shard.applyOperations([shard.operation('HSET', 'h', name, value)])
     t.after(setLimits(new Map(limits.map(name => [`core/keyspace/limits:${name}`, 4 * value.length]))))
     const stored = shard.rows.copy()
@@ -76,8 +76,25 @@ for (const args of ['64', '-500', '64 WITHVALUES'])
         () => void held.push(heldBytes()),
       )
     const before = heldBytes()
-    const applied = shard.applyOperations([shard.operation('HRANDFIELD', 'h', ...args.split(' '))])
+    const applied = shard.applyOperations([shard.operation(...(line.split(' ') as [string]))])
     assert.ok(held.length > 0 && Math.max(...held) - before < 16 * value.length)
     const code = applied.kind === 'rejected' ? applied.error.code : null
-    assert.equal(code, args.endsWith('WITHVALUES') ? 'REPLY_TOO_LARGE' : null)
+    assert.equal(code, line.endsWith('WITHVALUES') ? 'REPLY_TOO_LARGE' : null)
+  })
+
+for (const line of ['l ALPHA LIMIT 0 1', 'l BY nosort', '{n} BY {n}* ALPHA', '{n} GET {n}*'])
+  it(`SORT ${line} limits the values that it holds from level 10`, t => {
+    t.after(setLimits(new Map([['core/keyspace/limits:largestLimits.movedBytesMax', 4 * value.length]])))
+    const errorAt = (level: number, count: number) => {
+      const shard = Object.assign(new Shard(), { level })
+      for (let i = 0; i < count; i++)
+        shard.applyOperations([
+          shard.operation('RPUSH', 'l', value),
+          shard.operation('RPUSH', '{n}', `${i}`),
+          shard.operation('SET', `{n}${i}`, value),
+        ])
+      const applied = shard.applyOperations([shard.operation('SORT', ...line.split(' '))])
+      return applied.kind === 'rejected' ? applied.error.code : null
+    }
+    assert.deepEqual([errorAt(10, 3), errorAt(10, 5), errorAt(9, 5)], [null, 'INVALID_ARGUMENT', null])
   })

@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { type Bytes, copyBytes, fromLatin1, writeLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, copyBytes, copyOf, fromLatin1, writeLatin1 } from '../../../base/lib/bytes.ts'
 import { Slices } from '../../../base/lib/slices.ts'
 import { reserve, transient } from '../../../base/lib/transient.ts'
 import { type ApplyLimits, limits } from '../../keyspace/limits.ts'
@@ -80,9 +80,13 @@ export function valuesFor(
 export function rowList(cursor: Cursor, holds: SlicedList['holds'], hint: string, limit?: ReplyLimit): Reply {
   const budget = new ReplyBudget(hint, limit)
   const slices = new Slices(cursor.expected * (holds === 'both' ? 2 : 1))
+  let copiesNames = false
   for (let row = cursor.next(); row !== null; row = cursor.next()) {
     const before = slices.bytes
-    if (holds !== 'values') slices.add(row.keyBytes, row.keyAt, row.keyEnd)
+    // Names share their buffers with values, which the limit does not count.
+    copiesNames ||= holds === 'keys' && row.valueLength > copiedReply.bytesMax
+    if (copiesNames) slices.add(copyOf(row.keyBytes, row.keyAt, row.keyEnd), 0, row.keyLength)
+    else if (holds !== 'values') slices.add(row.keyBytes, row.keyAt, row.keyEnd)
     if (holds !== 'keys') slices.add(row.valueBytes, row.valueAt, row.valueEnd)
     budget.spendBytes(slices.bytes - before)
   }

@@ -1,5 +1,5 @@
 import { slotOf } from '../../../base/api/slot.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { LimitError, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
@@ -76,19 +76,38 @@ export class SortPatternError extends RoundhouseError<'SYNTAX'> {
   }
 }
 
-/** Returns the values of the result, with undefined where a GET pattern finds nothing. Throws WRONG_TYPE, SYNTAX. */
+/** Counts a value that stays in memory until the sort ends, and returns it. Throws INVALID_ARGUMENT. */
+type Hold = <Value extends Bytes | undefined>(value: Value) => Value
+
+/** In a transaction across shards, every replica sorts, and nothing else limits its memory. */
+function holderOf({ level, keys }: Keyspace): Hold {
+  const max = keys.limits.movedBytesMax
+  let bytes = 0
+  return value => {
+    bytes += value?.length ?? 0
+    if (bytes > max && level >= featureLevels.boundedWrites)
+      throw new LimitError('INVALID_ARGUMENT', {
+        what: 'sort of large values',
+        accepted: `at most ${max} bytes`,
+      })
+    return value
+  }
+}
+
+/** Returns the result, with undefined where a GET pattern finds nothing. Throws WRONG_TYPE, SYNTAX, INVALID_ARGUMENT. */
 export function sorted(keyspace: Keyspace, key: Bytes, query: SortQuery): (Bytes | undefined)[] {
   const from = Math.max(0, query.limit?.offset ?? 0)
   const count = query.limit?.count ?? -1
   const to = count < 0 ? Number.POSITIVE_INFINITY : from + count
-  let chosen = unsortedPart(keyspace, key, query, from, to)
+  const hold = holderOf(keyspace)
+  let chosen = unsortedPart(keyspace, key, query, from, to, hold)
   if (chosen === null) {
-    const elements = elementsOf(keyspace, key, query)
-    chosen = (query.isSorted ? inOrder(keyspace, elements, query) : elements).slice(from, to)
+    const elements = elementsOf(keyspace, key, query, hold)
+    chosen = (query.isSorted ? inOrder(keyspace, elements, query, hold) : elements).slice(from, to)
   }
   if (query.get.length === 0) return chosen
   return chosen.flatMap(element =>
-    query.get.map(pattern => (pattern === '#' ? element : found(keyspace, pattern, element))),
+    query.get.map(pattern => (pattern === '#' ? element : hold(found(keyspace, pattern, element)))),
   )
 }
 
@@ -99,6 +118,7 @@ function unsortedPart(
   query: SortQuery,
   from: number,
   to: number,
+  hold: Hold,
 ): Bytes[] | null {
   if (query.isSorted || keyspace.level < featureLevels.proportionalCosts) return null
   const { lists, sortedSets } = keyspace
@@ -110,32 +130,38 @@ function unsortedPart(
   const [first, last] = query.isDescending ? [size - end, size - from] : [from, end]
   const elements =
     type === 'list'
-      ? lists.range(key, first, last - 1).values()
+      ? lists.range(key, first, last - 1).map(row => hold(row.value))
       : [...sortedSets.range(key, first, last).members]
   return query.isDescending ? elements.reverse() : elements
 }
 
-function elementsOf(keyspace: Keyspace, key: Bytes, { isSorted, isDescending }: SortQuery): Bytes[] {
+function elementsOf(
+  keyspace: Keyspace,
+  key: Bytes,
+  { isSorted, isDescending }: SortQuery,
+  hold: Hold,
+): Bytes[] {
   // Without sorting, lists and sorted sets keep their own order, which DESC reverses.
   const turned = (elements: Bytes[]) => (!isSorted && isDescending ? elements.reverse() : elements)
   const type = keyspace.type(key)
-  if (type === 'set') return keyspace.sets.all(key).names()
+  if (type === 'set') return keyspace.sets.all(key).map(row => hold(row.name))
   if (type === 'zset') {
     const entries = keyspace.sortedSets.slice(key, 0, keyspace.sortedSets.count(key))
     return turned(entries.map(({ member }) => fromLatin1(member)))
   }
   if (type === 'hash' || type === 'string')
     throw new RoundhouseError('WRONG_TYPE', { actual: type, wanted: 'list, set or zset' })
-  return turned(keyspace.lists.range(key, 0, -1).values())
+  return turned(keyspace.lists.range(key, 0, -1).map(row => hold(row.value)))
 }
 
 function inOrder(
   keyspace: Keyspace,
   elements: readonly Bytes[],
   { by, isText, isDescending }: SortQuery,
+  hold: Hold,
 ): Bytes[] {
   const rows = elements.map(element => {
-    const weight = by === null ? element : found(keyspace, by, element)
+    const weight = by === null ? element : hold(found(keyspace, by, element))
     return {
       element,
       name: toLatin1(element),
