@@ -47,7 +47,7 @@ const allowedImports: Record<string, readonly string[]> = {
     ...base,
   ],
   auth: ['api', 'node', 'metadata', 'commands', 'net', ...base],
-  peer: ['auth', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
+  peer: ['auth', 'api', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
   backup: [
     'objects',
     'metadata',
