@@ -21,6 +21,7 @@ import { PeerHandlers, type PeerHandlersOptions } from '../../src/wire/peer/serv
 import { CallMemory, Connections } from '../../src/wire/shared/connections.ts'
 import type { ProtocolOptions } from '../../src/wire/shared/options.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
+import type { PacedRead } from '../../src/wire/shared/read-budget.ts'
 import { idleSlowLog } from '../cluster/node/idle-slow-log.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 
@@ -33,7 +34,7 @@ export function callOf(method: RawMethod, bytes: Uint8Array): EventEmitter {
   return Object.assign(new EventEmitter(), {
     request: method.requestDeserialize(Buffer.from(bytes)),
     memory: uncounted,
-    connection: { addressKind: 'client' },
+    connection: unpaced,
     isCanceled: false,
     deadlineMs: Number.POSITIVE_INFINITY,
   })
@@ -59,10 +60,7 @@ export function handlersOn(
   const bound = Object.entries(create(gateOptions(service))).map(([name, handler]) => [
     name,
     (call: object, respond: unknown) =>
-      handler(
-        Object.assign(call, { principal, memory: uncounted, connection: { addressKind: 'client' } }),
-        respond,
-      ),
+      handler(Object.assign(call, { principal, memory: uncounted, connection: unpaced }), respond),
   ])
   return Object.fromEntries(bound)
 }
@@ -216,3 +214,6 @@ export function peerHandlers(service: PeerService, statusOf: PeerHandlersOptions
     service,
   )
 }
+const pacedRead: PacedRead = (bytesWanted, _signal, read) => read(bytesWanted)
+/** A connection that is never short of memory. */
+const unpaced = { addressKind: 'client', pacedRead, aheadBytesMax: Number.POSITIVE_INFINITY }

@@ -323,7 +323,8 @@ describe('a backup', () => {
       const links = await Promise.all(pieces.map(({ file }) => stat(join(directory, file))))
       return links.map(({ nlink }) => (nlink > 1 ? 'shared' : 'new'))
     }
-    await produce(120)
+    // All records fit into the first segment.
+    await produce(50)
     assert.deepEqual(await next(), ['new'])
     await produce(40)
     assert.deepEqual(await next(), ['shared', 'new'])
