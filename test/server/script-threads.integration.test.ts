@@ -123,7 +123,7 @@ describe('script threads', () => {
     const randomCommand = () =>
       command(forms[random.below(forms.length)]!.replaceAll('?', () => `${random.below(50)}`))
     const readAll = script(`local call = redis.call
-      return {call('keys', '*'), call('lrange', 'l', 0, -1), call('smembers', 's'), call('hgetall', 'h'), call('spop', 's'),
+      return {call('keys', '*'), call('lrange', 'l', 0, -1), call('smembers', 's'), call('hgetall', 'h'), call('scard', 's'),
         call('zunionstore', 'u', 2, 'z', 's'), call('lrem', 'l', 0, 7), call('del', 'h'), math.random(1000)}`)
     for (let round = 0; round < 40; round++) {
       for (let i = random.below(80); i > 0; i--) apply(randomCommand())

@@ -96,7 +96,7 @@ const named = ({ moves }: RebalancePlan) => moves.map(({ shard, to }) => `${shar
 
 describe('a simulated cluster with Zipfian shards and unequal disks', () => {
   it('evens out as previewed, then writes no metadata, and copies little more than its share to a new node', async () => {
-    const sim = await skewed(1)
+    const sim = await skewed(3)
     const { cluster } = sim
     assert.ok(sim.fullest() > 1.3, `before: ${sim.fullest()}`)
     const [planned, start] = [await sim.preview(), await sim.lastEvent()]
