@@ -25,7 +25,7 @@ describe('a node without space for the copy of a shard', () => {
 
   it('completes a backup and a move under writes, and says so if not even a checkpoint fits', {
     skip,
-  }, async () => {
+  }, async t => {
     const flags = [...fastFlags, '--disk-reserve', '0B']
     await Cluster.with({ nodes: 0, shardCount: 1, flags }, async cluster => {
       const sender = await cluster.add()
@@ -50,18 +50,7 @@ describe('a node without space for the copy of a shard', () => {
       const hasNoCopy = () => readdirSync(join(sender.dataDir, 'snapshots')).length === 0
       await eventually('the copy is deleted', 10_000, hasNoCopy)
 
-      disk!.fill(10 * mebibyte)
-      small.start()
-      assert.equal((await backUp('in-place')).isOk, true)
-      const receiver = await cluster.add()
-      receiver.start()
-      await cluster.settled()
-      await small.writesMore(100)
-      await small.stop()
-      assert.doesNotMatch(sender.output, /"level":"error"|snapshot failed/)
-      assert.equal(hasNoCopy(), true)
-
-      // Now not even the checkpoint fits.
+      // Not even a checkpoint fits. This comes first, because a snapshot that is read in place leaves free pages behind.
       await new Load(cluster.client, {
         ...options,
         prefix: 'more',
@@ -75,6 +64,25 @@ describe('a node without space for the copy of a shard', () => {
       disk!.empty()
       await cluster.settled()
       assert.equal((await backUp('second')).isOk, true)
+      await eventually('the copy is deleted', 10_000, hasNoCopy)
+
+      // This is less than the shard, but enough for a few segments of the journal.
+      disk!.fill(15 * mebibyte)
+      const loggedBefore = sender.output.length
+      small.start()
+      // A load that outlived a failure would keep the process alive.
+      t.after(() => small.stop())
+      const inPlace = await backUp('in-place')
+      assert.ok(inPlace.isOk, inPlace.stderr)
+      const receiver = await cluster.add()
+      receiver.start()
+      await cluster.settled()
+      await small.writesMore(100)
+      await small.stop()
+      assert.doesNotMatch(sender.output.slice(loggedBefore), /"level":"error"|snapshot failed/)
+      assert.equal(hasNoCopy(), true)
+
+      disk!.empty()
       assert.equal((await roundhouse('verify', '--node', sender.address)).isOk, true)
       for (const load of [large, small]) {
         await load.verify([sender.address, receiver.address])
