@@ -220,7 +220,7 @@ export abstract class FeatureParts extends ClusterParts {
   }
 
   stats(): Readonly<Record<string, number>> {
-    const { turns, messagesIn, messagesDropped, messagesWithoutSpace } = this.host.counters
+    const { turns, messagesIn, messagesDropped, messagesWithoutSpace, leaderChanges } = this.host.counters
     return {
       ...this.options.processStats(),
       loop_turns: turns,
@@ -228,6 +228,7 @@ export abstract class FeatureParts extends ClusterParts {
       messages_dropped: messagesDropped,
       messages_without_space: messagesWithoutSpace,
       messages_without_room: messagesWithoutSpace,
+      leader_changes: leaderChanges,
       checkpoints: this.host.checkpointer.count,
       entries_applied: this.host.applier.count,
       keys_expired: this.host.applier.expiredKeys,

@@ -89,6 +89,8 @@ export class Host implements Loop {
     messagesDropped: 0,
     /** Entries and snapshots dropped because the disk is full. */
     messagesWithoutSpace: 0,
+    /** The times that a replica became a leader. */
+    leaderChanges: 0,
   }
   /** Snapshot durations by step: make, receive, install. */
   readonly snapshotDurations = new Durations(longDurationBoundsMs)
@@ -554,6 +556,7 @@ export class Host implements Loop {
     if (!replica.noticeLeadership()) return
     this.progressed.add(replica)
     if (!replica.isLeader) return
+    this.counters.leaderChanges++
     // Align the heartbeats of all local leaders, or a node with many groups would send a frame to every peer on nearly
     // every tick. This is safe because it never delays the next heartbeat.
     replica.raft.alignHeartbeat(this.ticks % this.options.raft.heartbeatTicks)

@@ -22,8 +22,6 @@ export interface Scrape {
   readonly databases?: readonly DatabaseStatus[]
   readonly own: NodeStatus | undefined
   readonly wallMs: number
-  /** The number of times that this node became the leader of a shard. */
-  readonly leaderChanges: number
   /** The largest lag first. */
   readonly lags: readonly GroupLag[]
   readonly measured: Measured | null
@@ -172,7 +170,7 @@ export const families: readonly Family[] = [
   counter(
     'leader_changes_total',
     'Times this node became the leader of a shard. The sum over all nodes is the total number of leader changes.',
-    ({ leaderChanges }) => leaderChanges,
+    'leader_changes',
   ),
 
   timed(

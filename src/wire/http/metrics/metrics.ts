@@ -44,9 +44,6 @@ class Metrics {
   private readonly lags: GroupLags
   private registry: Promise<Registry> | null = null
   private current: Scrape
-  /** The term of each shard at the last check. */
-  private readonly terms = new Map<number, number>()
-  private leaderChanges = 0
 
   constructor(options: ProtocolOptions, service: Service, stats: () => Scrape['stats']) {
     this.options = options
@@ -99,11 +96,6 @@ class Metrics {
     const { node: service, clock, measured = null } = this.options
     const status = service.status()
     const { nodeId } = service
-    for (const { shardId, leader, term } of [status.meta, ...status.shards]) {
-      const before = this.terms.get(shardId)
-      if (leader === nodeId && before !== undefined && term > before) this.leaderChanges++
-      this.terms.set(shardId, term)
-    }
     return {
       nodeId,
       status,
@@ -113,7 +105,6 @@ class Metrics {
       stats: this.stats(),
       own: status.nodes.find(each => each.nodeId === nodeId),
       wallMs: clock.wall(),
-      leaderChanges: this.leaderChanges,
       lags: status.meta.leader === nodeId ? this.lags.read() : [],
     }
   }

@@ -256,6 +256,25 @@ describe('a responsive follower', () => {
   })
 })
 
+describe('the count of leader changes', () => {
+  it('includes every change, however rarely it is read', async () => {
+    const cluster = await three(4)
+    const count = () => cluster.machines.reduce((sum, { node }) => sum + node!.stats().leader_changes!, 0)
+    await run(cluster, 5_000)
+    const before = count()
+    const { term } = replicaOf(leaderOf(cluster)!).raft
+    for (let i = 0; i < 6; i++) {
+      const old = leaderOf(cluster)!
+      replicaOf(old).raft.transferLeader(replicaOf(old).otherVoters()[0]!)
+      old.node!.host.touch(replicaOf(old))
+      await newLeader(cluster, old)
+      await run(cluster, 50)
+    }
+    assert.equal(replicaOf(leaderOf(cluster)!).raft.term, term + 6)
+    assert.equal(count(), before + 6)
+  })
+})
+
 describe('a leader whose turns are long', () => {
   it('stays the leader, because it sends heartbeats after each', async () => {
     const cluster = await three(9)
