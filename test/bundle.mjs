@@ -109,11 +109,11 @@ const seededProperties = {
   },
 }
 
-/** With TEST_REMOTE_SHARDS=1, gives tests the clusters of lib/remote-shards.ts. */
+/** With TEST_REMOTE_SHARDS=1, gives tests the clusters of support/remote-shards.ts. */
 const remoteShards = {
   name: 'remote shards',
   setup(build) {
-    const path = join(root, 'test', 'lib', 'remote-shards.ts')
+    const path = join(root, 'test', 'support', 'remote-shards.ts')
     if (process.env.TEST_REMOTE_SHARDS === '1')
       build.onResolve({ filter: /\.\.\/src\/testing\.ts$/ }, ({ importer }) =>
         importer === path ? null : { path },

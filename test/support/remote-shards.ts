@@ -9,6 +9,8 @@ import { eventually } from './cluster-harness.ts'
 const nodesMin = 3
 
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
+  // The options have a certificate for only one node.
+  if (options.tls !== undefined) return start(options)
   const settings: Record<string, string> = { ...options.settings, replication_factor: '1' }
   const cluster = await start({ ...options, settings })
   try {
