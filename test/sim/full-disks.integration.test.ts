@@ -1,14 +1,48 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { boot, call, move, replicaOf, settleMs, wait } from './by-hand.ts'
+import { boot, call, deadMs, move, replicaOf, settleMs, wait } from './by-hand.ts'
 import { remedies, runFullDisks } from './full-disks.ts'
 import { SimCluster } from './sim-cluster.ts'
 import { SimVolume } from './volume.ts'
 
 describe('a cluster whose clients have filled all disks', () => {
-  for (const [seed, remedy] of remedies.slice(0, 2).entries())
+  for (const [seed, remedy] of remedies.entries())
     it(`keeps deleting, and recovers under load: ${remedy}`, async () =>
       assert.equal(await runFullDisks(seed), null))
+})
+
+describe('a follower that has missed writes and used up most of its reserve', () => {
+  const reserveBytes = 2 ** 20
+
+  /** The other follower then stops, so the shard needs this one. */
+  async function neededAfterMissing(bytes: number) {
+    const cluster = new SimCluster(1, { shardCount: 1 })
+    assert.ok(await cluster.boot(3, machine => SimVolume.mount(machine, 2 ** 25, reserveBytes)))
+    await wait(cluster, 5_000)
+    const leader = cluster.machines.find(each => replicaOf(each)!.isLeader)!
+    const [full, other] = cluster.machines.filter(each => each !== leader)
+    full!.volume!.leave(0.4 * reserveBytes)
+    await wait(cluster, 5_000)
+    for (let key = 0; key < bytes / 10_000; key++)
+      await call(cluster, leader, 'SET', `${key}`, 'v'.repeat(10_000))
+    assert.ok(replicaOf(full!)!.raft.lastIndex <= replicaOf(leader)!.raft.lastIndex - bytes / 10_000)
+    other!.crash()
+    await wait(cluster, deadMs)
+    return { cluster, leader, volume: full!.volume! }
+  }
+
+  it('takes them if they fit, so that deletes commit', async () => {
+    const { cluster, leader } = await neededAfterMissing(100_000)
+    assert.equal(await call(cluster, leader, 'DEL', '0'), '1')
+  })
+
+  it('keeps its last space for other shards if they do not, until its volume grows', async () => {
+    const { cluster, leader, volume } = await neededAfterMissing(600_000)
+    assert.ok(volume.space.freeBytes > 0.3 * reserveBytes, `${volume.space.freeBytes} bytes are free`)
+    volume.bytes *= 2
+    await wait(cluster, 5_000)
+    assert.equal(await call(cluster, leader, 'DEL', '0'), '1')
+  })
 })
 
 describe('a leader whose followers have full disks too', () => {

@@ -3,19 +3,28 @@
  * every disk must recover, and no acknowledged write may be lost.
  */
 import assert from 'node:assert/strict'
-import { wait } from './by-hand.ts'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { finish, wait } from './by-hand.ts'
 import { keyIn } from './fork.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import { SimCluster } from './sim-cluster.ts'
 import { SimVolume } from './volume.ts'
 
-export const remedies = ['add a node', 'delete', 'expire', 'enlarge'] as const
+export const remedies = ['add a node', 'delete', 'expire', 'enlarge', 'shorten a retention'] as const
+type Remedy = (typeof remedies)[number]
 
 const shardCount = 4
 const reserveBytes = 256 * 1024
 const volumeBytes = 10 * reserveBytes
 const value = 'v'.repeat(4_000)
 const tags = Array.from({ length: shardCount }, (_, shard) => `{${keyIn(shard, shardCount)}}`)
+const stream = {
+  name: 'ballast',
+  partitions: shardCount,
+  retentionMs: null,
+  retentionBytes: null,
+  ifMissing: false,
+}
 const roundMs = 250
 const phaseMsMax = 120_000
 /** Allows for a change of leader, and for gossip about the disks. */
@@ -23,10 +32,12 @@ const deletionGapMsMax = 10_000
 
 class Scenario {
   readonly cluster: SimCluster
+  private readonly remedy: Remedy
   private readonly writes = new Map<string, Sent>()
   private readonly deletions: Sent[][] = []
 
-  constructor(seed: number) {
+  constructor(seed: number, remedy: Remedy) {
+    this.remedy = remedy
     this.cluster = new SimCluster(seed, {
       shardCount,
       journalSegmentBytes: 32 * 1024,
@@ -41,15 +52,18 @@ class Scenario {
   async fill(isSudden: boolean): Promise<void> {
     const { cluster } = this
     assert.ok(await cluster.boot(3, machine => SimVolume.mount(machine, volumeBytes, reserveBytes)))
+    if (this.remedy === 'shorten a retention') await finish(cluster, this.streams.create(stream))
     const isNear = () => cluster.machines.some(({ volume }) => volume!.space.state !== 'ok')
     await this.loadUntil('no disk fills up', value, isNear)
     if (isSudden) for (const { volume } of cluster.machines) volume!.leave(reserveBytes)
     await this.loadUntil('writes are never rejected', value, () => this.haveLastWrites('rejected'))
   }
 
-  async apply(remedy: (typeof remedies)[number]): Promise<void> {
-    const { cluster } = this
+  async apply(): Promise<void> {
+    const { cluster, remedy } = this
     if (remedy === 'enlarge') for (const { volume } of cluster.machines) volume!.bytes *= 2
+    else if (remedy === 'shorten a retention')
+      await finish(cluster, this.streams.change(stream.name, { retentionMs: 1_000 }))
     else if (remedy === 'add a node') {
       const machine = cluster.add()
       SimVolume.mount(machine, 2 * volumeBytes, reserveBytes)
@@ -95,6 +109,20 @@ class Scenario {
     assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
   }
 
+  private get streams() {
+    return this.cluster.machines[0]!.node!.streams
+  }
+
+  /** The padding goes where the remedy can remove it. */
+  private write(key: string, partition: number, padding: string): Sent {
+    if (this.remedy !== 'shorten a retention') return this.send('SET', key, key + padding)
+    const records = [{ value: fromUtf8(padding), key: null, headers: [], type: 0 }]
+    this.streams
+      .produce({ stream: stream.name, partition, records, session: null, timeoutMs: 5_000 })
+      .catch(() => {})
+    return this.send('SET', key, key)
+  }
+
   private send(command: string, ...args: string[]): Sent {
     const { machines, world } = this.cluster
     return send(machines[world.random.below(3)]!, callOf(command, ...args))
@@ -117,7 +145,7 @@ class Scenario {
         )
       for (const [shard, tag] of tags.entries()) {
         const key = `${tag}${deletions.length}`
-        this.writes.set(key, this.send('SET', key, key + padding))
+        this.writes.set(key, this.write(key, shard, padding))
         const hasDeleted = deletions.slice(-gapRounds).some(round => round[shard]!.outcome === 'done')
         assert.ok(hasDeleted || deletions.length < gapRounds, `shard ${shard} cannot delete`)
       }
@@ -129,10 +157,10 @@ class Scenario {
 /** Returns what went wrong, or null. */
 export async function runFullDisks(seed: number): Promise<string | null> {
   const remedy = remedies[seed % remedies.length]!
-  const scenario = new Scenario(seed)
+  const scenario = new Scenario(seed, remedy)
   try {
     await scenario.fill(Math.floor(seed / remedies.length) % 2 === 0)
-    await scenario.apply(remedy)
+    await scenario.apply()
     await scenario.recover()
     return null
   } catch (error) {

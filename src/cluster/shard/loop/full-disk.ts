@@ -21,8 +21,8 @@ import type { Configuration } from '../replica/configuration.ts'
 /** A `short` shard accepts only writes that lead to free space, and an `exhausted` one only those that take none first. */
 export type ShardSpace = 'enough' | 'short' | 'exhausted'
 
-/** A snapshot is staged, and then installed in pages that are not full. */
-const snapshotSpaceFactor = 2.5
+/** A snapshot is staged and an entry is in the journal, and both are then stored in pages that are not full. */
+const spaceFactor = 2.5
 
 export function spaceOf(
   configuration: Configuration,
@@ -69,8 +69,20 @@ export function acceptsAppend(
 ): boolean {
   const isNeeded = !hasQuorumWithout(configuration, freeSpace, node => freeSpace.isNearlyFull(node))
   if (isNeeded && !freeSpace.isExhausted(nodeId)) return true
-  // Uncommitted entries are few, but a long backlog would leave no space for the node's other shards.
-  return entries.every(entry => (isNeeded && entry.index > commit) || !storesData(entry, table))
+  // A backlog that does not fit would unblock nothing, and leave no space for the deletions of the node's other shards.
+  if (isNeeded && spaceFactor * backlogBytesOf(entries, commit) <= freeSpace.freeBytes()) return true
+  return !entries.some(entry => storesData(entry, table))
+}
+
+/**
+ * Estimates the size of the committed entries that a follower lacks from the first ones. Uncommitted entries do not count: they
+ * are few, and the leader has decided on their space. Every append is checked again, so a low estimate cannot fill the disk.
+ */
+function backlogBytesOf(entries: readonly Entry[], commit: number): number {
+  const committed = entries.filter(({ index }) => index <= commit)
+  if (committed.length === 0) return 0
+  const bytes = committed.reduce((sum, { data }) => sum + data.length, 0)
+  return (bytes / committed.length) * (commit - committed[0]!.index + 1)
 }
 
 /** A snapshot that does not fit would take the space that deletions need. */
@@ -81,7 +93,7 @@ export function acceptsSnapshot(
   bytes: number,
 ): boolean {
   if (space === undefined || !space.isOfUsers(group) || !space.isNearlyFull(node)) return true
-  return snapshotSpaceFactor * bytes < space.freeBytesOf(node)
+  return spaceFactor * bytes < space.freeBytesOf(node)
 }
 
 const ownCommands = [sweep, clock, verify].map(({ name }) => name)

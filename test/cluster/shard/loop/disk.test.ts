@@ -160,9 +160,10 @@ describe('writes on full disks', () => {
       down: new Set<string>(),
       isFull: false,
       isExhausted: false,
+      freeBytes: Number.POSITIVE_INFINITY,
     }
     host.freeSpace = {
-      freeBytes: () => Number.POSITIVE_INFINITY,
+      freeBytes: () => reports.freeBytes,
       isFull: () => reports.isFull,
       isNearlyFull: node => reports.nearlyFull.has(node),
       isExhausted: () => reports.isExhausted,
@@ -316,7 +317,10 @@ describe('writes on full disks', () => {
       assert.equal(await appends('SET'), true)
     }
     reports.isExhausted = true
-    assert.deepEqual([await appends('SET', 100), await appends('SET')], [false, true])
+    reports.freeBytes = 1_000
+    assert.deepEqual([await appends('SET', 100), await appends('SET', 10)], [false, true])
+    reports.freeBytes = 0
+    assert.equal(await appends('SET'), true, 'it is not committed')
   })
 })
 
