@@ -101,9 +101,10 @@ export class DiskSpace {
     return this.options.reserveBytes / 2
   }
 
-  /** What can be written before the disk is nearly full. */
+  /** What can be written before the disk is nearly full. It is measured now, because a copy that does not fit fails other writes too. */
   get spareBytes(): number {
-    return Math.max(0, this.free + this.heldBytes - 2 * this.options.reserveBytes)
+    const { disk, reserveBytes } = this.options
+    return Math.max(0, disk.freeBytes() + this.heldBytes - 2 * reserveBytes)
   }
 
   /** Bytes of the reserve that are on the disk. */

@@ -27,6 +27,15 @@ function create(
 }
 
 describe('disk space', () => {
+  it('offers a copy no space that another file has taken since the last check', () => {
+    const { disk, open } = create(30 * mebibyte)
+    const space = open()
+    assert.equal(space.spareBytes, 14 * mebibyte)
+    disk.open('other', { create: true }).write(0, new Uint8Array(10 * mebibyte))
+    assert.equal(space.spareBytes, 4 * mebibyte)
+    space.close()
+  })
+
   it('has a reserve that is filled after startup and counts as free', async () => {
     const { disk, open, run } = create(30 * mebibyte)
     const space = open()
