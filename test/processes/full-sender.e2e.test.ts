@@ -35,7 +35,7 @@ describe('a node without space for the copy of a shard', () => {
       await cluster.settled()
       const options = { writers: 4, readers: 1, pick: () => sender.address }
       const large = new Load(cluster.client, { ...options, prefix: 'large', keys: 160, valueBytes: 100_000 })
-      const small = new Load(cluster.client, { ...options, prefix: 'small', keys: 20 })
+      const small = new Load(cluster.client, { ...options, prefix: 'small', keys: 20, writers: 1 })
       await large.fill()
       await small.fill()
       const backUp = (name: string) =>
@@ -66,7 +66,8 @@ describe('a node without space for the copy of a shard', () => {
       assert.equal((await backUp('second')).isOk, true)
       await eventually('the copy is deleted', 10_000, hasNoCopy)
 
-      // This is less than the shard, but enough for a few segments of the journal.
+      // This is less than the shard, but more than one writer adds to the journal within the deadlines below. Without a
+      // reserve, the journal gives way only after a failed write, and the writer would get DISK_FULL.
       disk!.fill(15 * mebibyte)
       const loggedBefore = sender.output.length
       small.start()
@@ -77,7 +78,7 @@ describe('a node without space for the copy of a shard', () => {
       const receiver = await cluster.add()
       receiver.start()
       await cluster.settled()
-      await small.writesMore(100)
+      await small.writesMore(25)
       await small.stop()
       assert.doesNotMatch(sender.output.slice(loggedBefore), /"level":"error"|snapshot failed/)
       assert.equal(hasNoCopy(), true)

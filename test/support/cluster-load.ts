@@ -84,6 +84,7 @@ export class Load {
         }
       } catch (error) {
         this.failure ??= error as Error
+        for (const listener of this.listeners) listener()
       }
     }
     this.isStopping = false
@@ -102,7 +103,7 @@ export class Load {
     this.running = Promise.all(clients)
   }
 
-  /** Resolves after `count` more acknowledged writes to registers or counters. */
+  /** Resolves after `count` more acknowledged writes to registers or counters. Rejects once a client has failed. */
   async writesMore(count: number): Promise<void> {
     const until = this.counts.writes + this.counts.increments + count
     await new Promise<void>((resolve, reject) => {
@@ -113,6 +114,7 @@ export class Load {
         else reject(this.failure)
       }
       this.listeners.add(check)
+      check()
     })
   }
 
