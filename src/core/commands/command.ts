@@ -1,3 +1,4 @@
+import type { Pausable } from '../../base/lib/pausable.ts'
 import type { KeyPositions, ResultKind } from '../../base/api/command-facts.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Random } from '../../base/lib/prng.ts'
@@ -72,8 +73,10 @@ export interface Command {
   readonly touchesAnyKey?: true
   /** True if the work grows with the stored data. From feature level 5, one node runs it, off the main thread if it is long. */
   readonly mayBeLarge?: true
-  /** True if it draws from the set or hash at its first key. Only one replica can do that (keyspace/draw-method.ts), so it needs `mayBeLarge`. */
-  readonly draws?: true
+  /** The same for a read that is large only with some arguments. */
+  readonly mayBeLargeOf?: (args: readonly Bytes[]) => boolean
+  /** For a command that draws from the collection at its first key: `run` in increments. See `drawing`. */
+  readonly draws?: (keyspace: Keyspace, args: readonly Bytes[]) => Pausable<Reply>
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean
   /** True if an argument holds many values. The value limit then applies to each of them, not to the argument. */
@@ -162,7 +165,7 @@ const blank: Record<keyof Command, undefined> = {
   touchesAnyKey: undefined, isReplyLong: undefined, bundlesValues: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
-  prepare: undefined, mayBeLarge: undefined, carriesElements: undefined, excerpt: undefined, draws: undefined,
+  prepare: undefined, mayBeLarge: undefined, mayBeLargeOf: undefined, carriesElements: undefined, excerpt: undefined, draws: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {

@@ -9,3 +9,11 @@ export type DrawMethod =
 
 export const bySample: DrawMethod = { kind: 'sample' }
 export const bySeed: DrawMethod = { kind: 'seed' }
+
+export const drawLimits = {
+  /** A draw can pause after this many elements, which take a few milliseconds. */
+  incrementElementsMax: 512,
+} as const
+
+/** Whether a draw pauses after it has done this many elements, if more follow. */
+export const isPauseDue = (done: number): boolean => done > 0 && done % drawLimits.incrementElementsMax === 0

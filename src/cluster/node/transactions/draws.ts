@@ -1,6 +1,9 @@
 /**
  * A piece must do the same on every replica, but a sample cannot be repeated. One replica therefore draws first, without locks,
  * and the piece carries the names. They are only proposals (keyspace/types/choice.ts), so no reply is wrong if they are stale.
+ *
+ * No draw blocks a node. A long TXN.DRAW or TXN.READ moves to a thread, an entry with a draw is applied in increments
+ * (large-requests.ts), and a trial leaves all but short draws to the leader (trial/local-shard.ts).
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
@@ -11,6 +14,7 @@ import { draw } from '../../../core/commands/transactions/commands.ts'
 import { decodeDrawn, encodeDraw } from '../../../core/commands/transactions/messages.ts'
 import {
   bytesOfOperation,
+  hasDrawn,
   isDraw,
   isWriting,
   type Piece,
@@ -49,10 +53,13 @@ export async function drawInShard(
   { shard, piece }: ShardPiece,
   scope: StepScope,
 ): Promise<PieceOperation[]> {
-  const operations = leadingToDraws(piece, steps.options.commands)
+  const { commands } = steps.options
+  const operations = leadingToDraws(piece, commands)
   const { reply } = await steps.send(shard, draw, encodeDraw({ ...piece, operations }), scope)
   const drawn = new Map(decodeDrawn(reply).map((names, i) => [operations[i]!, names]))
-  return piece.operations.map(each => (drawn.get(each)?.length ? { ...each, drawn: drawn.get(each)! } : each))
+  return piece.operations.map(each =>
+    isDraw(commands.get(each.command)!, piece.level) && !hasDrawn(each) ? { ...each, drawn: drawn.get(each)! } : each,
+  )
 }
 
 /** The draws, and the earlier writes that their collections depend on. */
@@ -61,7 +68,7 @@ function leadingToDraws({ operations }: Piece, table: CommandTable): PieceOperat
   const isNeeded = (operation: PieceOperation) => {
     const command = table.get(operation.command)!
     const keys = keysOf(command, operation.args).map(key => toLatin1(key))
-    if (command.draws !== true && !(isWriting(command) && keys.some(key => needed.has(key)))) return false
+    if (command.draws === undefined && !(isWriting(command) && keys.some(key => needed.has(key)))) return false
     for (const key of keys) needed.add(key)
     return true
   }

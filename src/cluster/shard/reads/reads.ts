@@ -22,6 +22,8 @@ const followerTicksMax = 3
 const followerPauseMs = 1_000
 const readsBetweenClockChecks = 8
 
+const mayBeLarge = ({ command, args }: Read) => command.mayBeLarge === true || command.mayBeLargeOf?.(args) === true
+
 /** The private parts of a replica that its reads need. */
 export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions, 'table'> {
   readonly level: () => number
@@ -238,8 +240,8 @@ export class Reads {
   }
 
   /** Called after each read. A halted replica never pauses, because it gets no further turn. */
-  private mustPause({ command }: Read, untilMs: number): boolean {
-    if (command.mayBeLarge !== true && ++this.servedSinceCheck < readsBetweenClockChecks) return false
+  private mustPause(read: Read, untilMs: number): boolean {
+    if (!mayBeLarge(read) && ++this.servedSinceCheck < readsBetweenClockChecks) return false
     this.servedSinceCheck = 0
     return this.options.clock.now() > untilMs && this.replica.halted === null
   }
@@ -287,7 +289,7 @@ export class Reads {
       read.settle({ ok: false, error: late ?? this.replica.clockUnknown(), isDefinite: true })
       return
     }
-    const longMs = read.command.mayBeLarge === true ? this.long.timeOf(read) : undefined
+    const longMs = mayBeLarge(read) ? this.long.timeOf(read) : undefined
     if (longMs !== undefined) {
       const isClockBehind = this.clockWanted.has(read) && this.options.machine.logClockMs < longMs
       if (isClockBehind) this.awaitClock(read, Math.max(longMs, wallNowMs))
@@ -325,7 +327,7 @@ export class Reads {
   private run(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
     const { command, args, database } = read
     const { machine, level } = this.options
-    if (command.mayBeLarge === true && level() >= featureLevels.effects)
+    if (mayBeLarge(read) && level() >= featureLevels.effects)
       return this.runSupervised(read, wallNowMs)
     return machine.read(command, args, { wallNowMs, database })
   }

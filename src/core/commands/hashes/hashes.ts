@@ -9,7 +9,7 @@ import { rejectHashValue, rejectOptions } from '../shared/errors.ts'
 import { addFloat, readFloat } from '../shared/float.ts'
 import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
 import { elementScan } from '../shared/paging.ts'
-import { checkChoice, readFittingChoice } from '../shared/random-choice.ts'
+import { drawing, checkChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { count, done, listOf, rowList, valueList, valueOrNil, valuesFor } from '../shared/replies.ts'
 import { fieldExpiryCommands } from './field-expiry.ts'
 import { hset } from './hset.ts'
@@ -202,8 +202,6 @@ const hincrbyfloat = write({
 
 const hrandfield = read({
   name: 'HRANDFIELD',
-  draws: true,
-  mayBeLarge: true,
   summary: 'Returns one random field, or count fields; a negative count allows repeats',
   usage: 'key [count [WITHVALUES]]',
   returns: { default: 'value', count: 'list', WITHVALUES: 'entries' },
@@ -215,14 +213,14 @@ const hrandfield = read({
   },
   since: 3,
   check: args => checkChoice(args.slice(1), 'WITHVALUES'),
-  run(keyspace, [key, count, option]) {
+  ...drawing(function* (keyspace, [key, count, option]) {
     const choice =
       count === undefined
         ? { count: 1, mayRepeat: false }
         : readFittingChoice(count, keyspace.keys, () => keyspace.hashes.count(key!))
     // If a wanted value is left out, the others already make the reply too large.
     const valueBytesMax = option === undefined ? 0 : keyspace.keys.limits.replyBytesMax
-    const chosen = keyspace.hashes.choose(key!, choice, valueBytesMax)
+    const chosen = yield* keyspace.hashes.choose(key!, choice, valueBytesMax)
     if (count === undefined) return valueOrNil(chosen[0]?.[0])
     return listOf(
       chosen,
@@ -230,7 +228,7 @@ const hrandfield = read({
       'ask for fewer',
       keyspace.keys.limits,
     )
-  },
+  }),
 })
 
 const hscan = elementScan('HSCAN', 'hash', 'the fields of a hash', ['MATCH', 'COUNT', 'NOVALUES'])

@@ -22,7 +22,7 @@ export function countAhead(rows: RowStore, table: CommandTable, envelopes: Envel
   for (const envelope of envelopes)
     if (envelope?.level === featureLevels.proportionalCosts)
       for (const { command } of envelope.operations)
-        if (table.get(command)?.draws === true) return count(rows, table, envelopes)
+        if (table.get(command)?.draws !== undefined) return count(rows, table, envelopes)
   return null
 }
 
@@ -32,7 +32,7 @@ function* count(rows: RowStore, table: CommandTable, envelopes: Envelopes): Paus
   keyspace.startRead(0, 0, null)
   for (const { operations, database = 0 } of envelopes.filter(each => each !== null))
     for (const { command, args } of operations) {
-      if (table.get(command)?.draws !== true) continue
+      if (table.get(command)?.draws === undefined) continue
       try {
         const header = keyspace.inDatabase(database).keys.find(toLatin1(args[0]!))
         if (header !== undefined && hasRows(header) && (header.type === 'set' || header.type === 'hash'))

@@ -8,7 +8,7 @@ import { readCountedKeys, readLimit } from '../shared/counted-keys.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { checkRedisCount, parseCount } from '../shared/lists.ts'
 import { elementScan } from '../shared/paging.ts'
-import { readChoice, readFittingChoice } from '../shared/random-choice.ts'
+import { drawing, readChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { count, nameList, rowList, valueOrNil } from '../shared/replies.ts'
 import { allOf, countingExcerpt, diff, inter, setAlgebra, storedSetAlgebra } from '../shared/set-algebra.ts'
 
@@ -98,8 +98,6 @@ const smove = write({
 
 const spop = write({
   name: 'SPOP',
-  draws: true,
-  mayBeLarge: true,
   summary: 'Removes and returns one random member, or count members',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },
@@ -116,20 +114,18 @@ const spop = write({
   since: 3,
   frees: true,
   check: ([, count]) => void (count === undefined || parseCount(count)),
-  run(keyspace, [key, countText]) {
+  ...drawing(function* (keyspace, [key, countText]) {
     const { sets } = keyspace
     const members = sets.count(key!)
     const count = Math.min(members, countText === undefined ? 1 : parseCount(countText))
-    const chosen = count === members ? sets.all(key!).names() : sets.choose(key!, { count, mayRepeat: false })
-    sets.remove(key!, chosen)
+    const chosen = count === members ? sets.all(key!).names() : yield* sets.choose(key!, { count, mayRepeat: false })
+    yield* sets.removeChosen(key!, chosen)
     return countText === undefined ? valueOrNil(chosen[0]) : nameList(chosen, 'take fewer at once')
-  },
+  }),
 })
 
 const srandmember = read({
   name: 'SRANDMEMBER',
-  draws: true,
-  mayBeLarge: true,
   summary: 'Returns one random member, or count members; a negative count allows repeats',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },
@@ -137,11 +133,11 @@ const srandmember = read({
   redis: { since: '1.0.0', group: 'set', reply: args => (args.length === 1 ? 'bulk' : 'array') },
   since: 3,
   check: ([, count]) => void (count === undefined || readChoice(count)),
-  run(keyspace, [key, count]) {
-    if (count === undefined) return valueOrNil(keyspace.sets.choose(key!, { count: 1, mayRepeat: false })[0])
+  ...drawing(function* (keyspace, [key, count]) {
+    if (count === undefined) return valueOrNil((yield* keyspace.sets.choose(key!, { count: 1, mayRepeat: false }))[0])
     const choice = readFittingChoice(count, keyspace.keys, () => keyspace.sets.count(key!))
-    return nameList(keyspace.sets.choose(key!, choice), 'ask for fewer', keyspace.keys.limits)
-  },
+    return nameList(yield* keyspace.sets.choose(key!, choice), 'ask for fewer', keyspace.keys.limits)
+  }),
 })
 
 const sinter = setAlgebra('SINTER', inter)

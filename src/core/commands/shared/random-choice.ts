@@ -1,7 +1,9 @@
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { runToEnd } from '../../../base/lib/pausable.ts'
 import type { Keys } from '../../keyspace/keys.ts'
 import type { Choice } from '../../keyspace/types/choice.ts'
+import type { Command } from '../command.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { int64Min, parseAmount } from './integer.ts'
 import { checkReplyElements } from './replies.ts'
@@ -9,6 +11,14 @@ import { checkReplyElements } from './replies.ts'
 /** More choices than this cannot fit in a reply. */
 const choicesMax = 2 ** 20 + 1
 const pairsMax = (2n ** 63n - 1n) / 2n
+
+/**
+ * Defines how a draw runs. Only one replica can sample (keyspace/draw-method.ts), which `mayBeLarge` ensures. The exception is the
+ * piece of a transaction across shards: every replica runs it on the main thread, in increments.
+ */
+export function drawing(draws: NonNullable<Command['draws']>): Pick<Command, 'draws' | 'mayBeLarge' | 'run'> {
+  return { draws, mayBeLarge: true, run: (keyspace, args) => runToEnd(draws(keyspace, args)) }
+}
 
 /** Checks `[count [word]]`. Throws NOT_INTEGER, SYNTAX. */
 export function checkChoice([count, option]: readonly Bytes[], word: string): void {

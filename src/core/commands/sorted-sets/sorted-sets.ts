@@ -1,6 +1,7 @@
 /** Sorted set commands. ZADD has its own file. */
 
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
+import { isPauseDue } from '../../keyspace/draw-method.ts'
 import { chooseIndexes } from '../../keyspace/types/choice.ts'
 import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type ListItem, read, write } from '../command.ts'
@@ -10,7 +11,7 @@ import { readLimit, readPop } from '../shared/counted-keys.ts'
 import { rejectNotANumber } from '../shared/errors.ts'
 import { elementScan } from '../shared/paging.ts'
 import { popMembers, popMembersCommand } from '../shared/pop-members.ts'
-import { checkChoice, readFittingChoice } from '../shared/random-choice.ts'
+import { drawing, checkChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { parseRange, rangeCommand, rangeReply, readRange } from '../shared/range-query.ts'
 import { byMember, byRank, byScore } from '../shared/ranges.ts'
 import { removeRange } from '../shared/remove-range.ts'
@@ -236,7 +237,6 @@ const zmpop = write({
 /** All members are equally likely, because the tree can find a member by a random rank. */
 const zrandmember = read({
   name: 'ZRANDMEMBER',
-  mayBeLarge: true,
   summary: 'Returns one random member, or count members; a negative count allows repeats',
   usage: 'key [count [WITHSCORES]]',
   returns: { default: 'value', count: 'list', WITHSCORES: 'scored' },
@@ -248,7 +248,7 @@ const zrandmember = read({
   },
   since: 3,
   check: args => checkChoice(args.slice(1), 'WITHSCORES'),
-  run(keyspace, [key, countText, option]) {
+  ...drawing(function* (keyspace, [key, countText, option]) {
     const { sortedSets, random } = keyspace
     const members = sortedSets.count(key!)
     const at = (rank: number) => sortedSets.slice(key!, rank, rank + 1)
@@ -256,15 +256,16 @@ const zrandmember = read({
       return members === 0 ? nil : valueOrNil(fromLatin1(at(random.below(members))[0]!.member))
     const choice = readFittingChoice(countText, keyspace.keys, () => members)
     if (members === 0) return { kind: 'list', items: [] }
-    const chosen = chooseIndexes(members, choice, random)
-    const entries =
-      chosen.length < members / 8 ? chosen.flatMap(at) : entriesAt(sortedSets.slice(key!, 0, members), chosen)
+    const chosen = yield* chooseIndexes(members, choice, random)
+    const all = chosen.length < members / 8 ? null : sortedSets.slice(key!, 0, members)
+    const entries = []
+    for (const rank of chosen) {
+      if (isPauseDue(entries.length)) yield
+      entries.push(...(all === null ? at(rank) : [all[rank]!]))
+    }
     return memberList(entries, option !== undefined, keyspace.keys.limits)
-  },
+  }),
 })
-
-const entriesAt = <Entry>(entries: readonly Entry[], ranks: readonly number[]) =>
-  ranks.map(rank => entries[rank]!)
 
 const zremrangebyrank = removeRange('ZREMRANGEBYRANK', byRank, {
   summary: 'Removes the members with a rank from start to stop, inclusive, and returns their number',

@@ -13,6 +13,7 @@ import {
   decodePrepare,
   decodeRead,
   encodeIds,
+  hasDraws,
   hasFlag,
 } from './messages.ts'
 import { participantOf } from './participant.ts'
@@ -73,6 +74,7 @@ export const readPiece = read({
   ...step,
   name: 'TXN.READ',
   summary: 'Runs a piece of a transaction without applying it or locking',
+  mayBeLargeOf: hasDraws,
   run: (keyspace, args) => participantOf(keyspace).read(decodeRead(args)),
 })
 
@@ -82,6 +84,7 @@ export const draw = read({
   summary: 'Chooses the random elements for a piece of a transaction',
   since: featureLevels.givenDraws,
   mayBeAtomic: false,
+  mayBeLarge: true,
   run: (keyspace, args) => participantOf(keyspace).draw(decodeDraw(args)),
 })
 

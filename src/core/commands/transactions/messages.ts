@@ -8,6 +8,7 @@ import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import {
+  hasDrawsAt,
   type KeyLocks,
   type Participants,
   readLocks,
@@ -77,6 +78,11 @@ const flagBits = { mayWait: 1, isDry: 2, frees: 4, takes: 8 } as const
 /** Reads one flag of an encoded request. */
 export function hasFlag([request]: readonly Bytes[], flag: keyof typeof flagBits): boolean {
   return ((request?.[transactionIdBytes] ?? 0) & flagBits[flag]) !== 0
+}
+
+/** Whether the piece of an encoded request has draws. */
+export function hasDraws([request]: readonly Bytes[]): boolean {
+  return request !== undefined && hasDrawsAt(request, transactionIdBytes + 1)
 }
 
 function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest): ByteWriter {

@@ -187,7 +187,7 @@ export class Participant {
       const runner = this.runner()
       runner.isCommitted = true
       for (const operation of piece.operations) {
-        runner.run(piece, operation)
+        yield* runner.increments(piece, operation)
         if (runner.endsIncrement(operation)) yield
       }
       this.noteTransacted()
@@ -242,8 +242,8 @@ export class Participant {
     const piece = { ...this.timed(given, 0), isIndependent: true }
     const runner = this.dryRunner()
     const lists = piece.operations.map(operation => {
-      const isOpen = this.table.get(operation.command)?.draws === true && !hasDrawn(operation)
-      const drawn = isOpen ? runner.draw(piece, operation) : []
+      const isOpen = this.table.get(operation.command)?.draws !== undefined && !hasDrawn(operation)
+      const drawn = isOpen ? runToEnd(runner.draw(piece, operation)) : []
       if (operation !== piece.operations.at(-1))
         runner.run(piece, isOpen ? { ...operation, drawn } : operation)
       return drawn

@@ -3,7 +3,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
-import type { Pausable } from '../../../base/lib/pausable.ts'
+import { type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import { Prng } from '../../../base/lib/prng.ts'
 import { bySeed, type DrawMethod } from '../../keyspace/draw-method.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
@@ -14,7 +14,7 @@ import { changedBytesMaxOf, WriteTooLarge } from '../../keyspace/rows/write-size
 import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
-import { type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
+import { flagDrawn, type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
@@ -36,7 +36,7 @@ import { partitionOf } from '../shared/stream-arguments.ts'
  *  varint count · each argument sized · [varint count · each drawn name sized]
  *
  *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial;
- *         bit 3: the operations have drawn names
+ *         bit 3: it has draws, and each operation has a list of names
  * ```
  */
 export interface Piece {
@@ -56,13 +56,13 @@ export interface Piece {
 export interface PieceOperation extends Operation {
   /** The operation's index in the whole transaction. */
   readonly position: number
-  /** The row names of the elements that one replica has drawn for it (node/transactions/draws.ts). */
+  /** Set on every draw: the row names that one replica has sampled for it (node/transactions/draws.ts), if it needs any. */
   readonly drawn?: readonly string[]
 }
 
 /** Whether the command needs `drawn` in a piece of this level. */
 export const isDraw = ({ draws }: Command, level: number): boolean =>
-  draws === true && level >= featureLevels.givenDraws
+  draws !== undefined && level >= featureLevels.givenDraws
 
 /** Approximate. */
 export function bytesOfOperation({ args, drawn }: Omit<PieceOperation, 'position'>): number {
@@ -83,7 +83,6 @@ export const emptyPiece: Piece = {
 const flagIndependent = 1
 const flagLevel = 2
 const flagTried = 4
-const flagDrawn = 8
 
 export function writePiece(
   writer: ByteWriter,
@@ -92,7 +91,7 @@ export function writePiece(
   writer.varint(timeMs)
   writer.varint(seed)
   const levelFlags = level > featureLevels.transactions ? flagLevel | (isTried === true ? flagTried : 0) : 0
-  const hasNames = operations.some(hasDrawn)
+  const hasNames = operations.some(({ drawn }) => drawn !== undefined)
   writer.byte((isIndependent ? flagIndependent : 0) | levelFlags | (hasNames ? flagDrawn : 0))
   if (levelFlags !== 0) writer.varint(level)
   writer.varint(operations.length)
@@ -193,6 +192,19 @@ export function isRejection(error: unknown): error is RoundhouseError {
   return !isContention(error) && isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED'
 }
 
+/** Ends a draw as soon as its names are known. */
+class Drawn {
+  readonly names: readonly string[]
+
+  constructor(names: readonly string[]) {
+    this.names = names
+  }
+}
+
+function endWithNames(names: readonly string[]): never {
+  throw new Drawn(names)
+}
+
 /** Runs the operations of pieces on a keyspace and records the keys that they access. */
 export class PieceRunner {
   /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
@@ -236,7 +248,7 @@ export class PieceRunner {
     const writer = new ByteWriter()
     let elements = 0
     for (const operation of piece.operations) {
-      const reply = this.run(piece, operation)
+      const reply = yield* this.increments(piece, operation)
       if (piece.level >= featureLevels.limitsRejectAll && piece.isTried !== true) checkNoLimitError(reply)
       writeReply(writer, reply)
       // The margin covers the framing of a reply that a single command may return.
@@ -254,61 +266,87 @@ export class PieceRunner {
   }
 
   /** Counts an operation that has run, and returns whether it is time for a pause. */
-  endsIncrement({ args }: Operation): boolean {
+  endsIncrement({ command, args }: Operation): boolean {
     this.incrementArguments += args.length
-    if (this.incrementArguments < transactionLimits.incrementItemsMax) return false
+    // The arguments of a draw say nothing about its work.
+    const isAfterDraw = this.table.get(command)!.draws !== undefined
+    if (this.incrementArguments < transactionLimits.incrementItemsMax && !isAfterDraw) return false
     this.incrementArguments = 0
     return true
   }
 
   /** Samples the names for a draw, and changes nothing. The result differs between replicas, so no entry may call this. */
-  draw(piece: Omit<Piece, 'operations'>, operation: PieceOperation): readonly string[] {
-    let drawn: readonly string[] = []
-    const onDrawn = (names: readonly string[]) => {
-      drawn = names
-    }
+  *draw(piece: Omit<Piece, 'operations'>, operation: PieceOperation): Pausable<readonly string[]> {
     const before = this.rows.savepoint()
     try {
-      this.run(piece, operation, null, { kind: 'sample', onDrawn })
-      return drawn
+      yield* this.increments(piece, operation, null, { kind: 'sample', onDrawn: endWithNames })
+      return []
+    } catch (error) {
+      if (error instanceof Drawn) return error.names
+      throw error
     } finally {
       this.rows.rollBack(before)
       this.rows.release(before)
     }
   }
 
-  run(
+  run(piece: Omit<Piece, 'operations'>, operation: PieceOperation, meter: RowMeter | null = null): Reply {
+    return runToEnd(this.increments(piece, operation, meter))
+  }
+
+  /** Like `run`. Only a draw pauses. */
+  *increments(
     piece: Omit<Piece, 'operations'>,
     operation: PieceOperation,
     meter: RowMeter | null = null,
     sampling: DrawMethod | null = null,
-  ): Reply {
+  ): Pausable<Reply> {
     const command = this.table.get(operation.command)
     if (command === undefined)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
     const { keys } = this.keyspace
     const { logNowMs, level, onAccess, drawMethod, limits: entryLimits } = keys
     const isExclusive = isWriting(command)
-    // The timestamps of a partition's records must never decrease, and they are in no reply.
-    if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
-    keys.level = piece.level
-    keys.limits = limitsOf(piece.level)
-    keys.expiryObserver = this.expiryObserver
     // Each operation has its own seed, so that omitting the reads does not change the writes.
     const random = new Prng(piece.seed + operation.position)
     keys.useRandom(random)
-    keys.drawMethod = isDraw(command, piece.level)
-      ? (sampling ?? { kind: 'given', rowNames: operation.drawn ?? [] })
-      : bySeed
-    keys.onAccess = key => this.access(key, isExclusive)
+    const enter = () => {
+      // The timestamps of a partition's records must never decrease, and they are in no reply.
+      if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
+      keys.level = piece.level
+      keys.limits = limitsOf(piece.level)
+      keys.expiryObserver = this.expiryObserver
+      keys.drawMethod = isDraw(command, piece.level)
+        ? (sampling ?? { kind: 'given', rowNames: operation.drawn ?? [] })
+        : bySeed
+      keys.onAccess = key => this.access(key, isExclusive)
+      this.rows.meter = meter
+      this.rows.bytesMax = this.isCommitted ? null : changedBytesMaxOf(piece.level)
+    }
+    const leave = () => {
+      this.rows.meter = this.rows.bytesMax = null
+      keys.logNowMs = logNowMs
+      keys.level = level
+      keys.drawMethod = drawMethod
+      keys.limits = entryLimits
+      keys.expiryObserver = null
+      keys.onAccess = onAccess
+    }
     const savepoint = this.rows.savepoint()
-    this.rows.meter = meter
-    this.rows.bytesMax = this.isCommitted ? null : changedBytesMaxOf(piece.level)
+    enter()
     try {
       const args =
         command.prepare?.(operation.args, { wallMs: piece.timeMs, random, level: piece.level }) ??
         operation.args
-      const reply = command.run(this.keyspace, args)
+      const work = command.draws?.(this.keyspace, args)
+      let next = work?.next()
+      for (; next?.done === false; next = work!.next()) {
+        // Whatever else uses the keyspace during the pause must not take locks for the piece, and a snapshot may end it here.
+        leave()
+        yield
+        enter()
+      }
+      const reply = next?.value ?? command.run(this.keyspace, args)
       if (!piece.isIndependent) checkCondition(reply, operation)
       this.events?.applied(command, args)
       return reply
@@ -322,13 +360,7 @@ export class PieceRunner {
     } finally {
       // Otherwise the buffer would hold every version of a row that the piece rewrites, such as a packed collection.
       this.rows.release(savepoint)
-      this.rows.meter = this.rows.bytesMax = null
-      keys.logNowMs = logNowMs
-      keys.level = level
-      keys.drawMethod = drawMethod
-      keys.limits = entryLimits
-      keys.expiryObserver = null
-      keys.onAccess = onAccess
+      leave()
     }
   }
 

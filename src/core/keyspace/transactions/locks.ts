@@ -2,9 +2,9 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import type { RowStore } from '../rows/row-store.ts'
-import { decodePrepared, type KeyLocks, type PreparedPiece, preparedIn } from './rows.ts'
+import { decodePrepared, hasDrawsAt, type KeyLocks, type PreparedPiece, preparedIn } from './rows.ts'
 
-export type Holder = Omit<PreparedPiece, 'writes'> & { readonly writeBytes: number }
+export type Holder = Omit<PreparedPiece, 'writes'> & { readonly writeBytes: number; readonly hasDraws: boolean }
 
 /** The only claim on a key. Most keys have one, and it costs a fraction of a Map. */
 type SoleClaim<Owner> = readonly [owner: Owner, isExclusive: boolean]
@@ -85,7 +85,8 @@ export class Locks {
   }
 
   private add(id: string, { primaryShard, revision, step, locks, writes }: PreparedPiece): void {
-    this.holders.set(id, { primaryShard, revision, step, locks, writeBytes: writes.length })
+    const hasDraws = hasDrawsAt(writes, 0)
+    this.holders.set(id, { primaryShard, revision, step, locks, writeBytes: writes.length, hasDraws })
     this.keys.add(id, locks)
   }
 

@@ -152,3 +152,13 @@ export function outcomeIn(rows: RowStore, id: string): Outcome | undefined {
 export function lastTransactedIn(rows: RowStore): number {
   return readCount(rows, systemRows.transacted)
 }
+
+/** The flag of a piece with draws. It follows two varints (commands/transactions/piece.ts). */
+export const flagDrawn = 8
+
+/** Whether the encoded piece that starts at this position has draws. Its size then says nothing about its work. */
+export function hasDrawsAt(bytes: Bytes, start: number): boolean {
+  let at = start
+  for (let varints = 0; varints < 2 && at < bytes.length; at++) if (bytes[at]! < 0x80) varints++
+  return ((bytes[at] ?? 0) & flagDrawn) !== 0
+}

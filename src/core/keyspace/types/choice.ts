@@ -1,7 +1,9 @@
 /** Chooses random elements, by one of the methods in draw-method.ts. */
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Random } from '../../../base/lib/prng.ts'
+import { drawLimits, isPauseDue } from '../draw-method.ts'
 import type { Keys } from '../keys.ts'
 import { sampledKeys } from '../rows/lots.ts'
 import type { RowStore } from '../rows/row-store.ts'
@@ -20,11 +22,14 @@ export interface Choice {
 }
 
 /** Chooses uniformly among the indexes below `size`. */
-export function chooseIndexes(size: number, { count, mayRepeat }: Choice, random: Random): number[] {
+export function* chooseIndexes(size: number, { count, mayRepeat }: Choice, random: Random): Pausable<number[]> {
   if (size === 0) return []
   const indexes = new RandomIndexes(size, mayRepeat, random)
   const chosen: number[] = []
-  for (let left = mayRepeat ? count : Math.min(count, size); left > 0; left--) chosen.push(indexes.next())
+  for (let left = mayRepeat ? count : Math.min(count, size); left > 0; left--) {
+if (isPauseDue(chosen.length)) yield
+chosen.push(indexes.next())
+}
   return chosen
 }
 
@@ -65,39 +70,45 @@ export const wholeRows: RowFilter = { isLive: () => true, retainer: () => row =>
 
 /**
  * Chooses random live rows among the `size` rows under `prefix`. Without `mayRepeat`, each is returned at most once.
+ * The rows must not change during a pause, and a sample may be resumed only in the same turn (rows/lots.ts).
  */
-export function chooseRows(
+export function* chooseRows(
   keys: Keys,
   prefix: string,
   size: number,
   choice: Choice,
   filter: RowFilter,
-): Row[] {
+): Pausable<Row[]> {
   const { rows, random, drawMethod } = keys
   if (choice.count === 0) return []
-  if (drawMethod.kind === 'seed') return chooseBySeed(keys, prefix, size, choice, filter)
+  if (drawMethod.kind === 'seed') return yield* chooseBySeed(keys, prefix, size, choice, filter)
   const inOrder = () => chooseInOrder(rows, prefix, choice, filter, random)
-  if (choice.count * rowsPerDraw >= size) return inOrder()
+  if (choice.count * rowsPerDraw >= size) {
+    if (drawMethod.kind === 'sample') drawMethod.onDrawn?.([])
+    return yield* inOrder()
+  }
   if (drawMethod.kind === 'given')
-    return chooseGiven(rows, prefix, drawMethod.rowNames, choice, filter) ?? inOrder()
-  const found = chooseBySample(keys, prefix, size, choice, filter) ?? inOrder()
+    return (yield* chooseGiven(rows, prefix, drawMethod.rowNames, choice, filter)) ?? (yield* inOrder())
+  const found = (yield* chooseBySample(keys, prefix, size, choice, filter)) ?? (yield* inOrder())
   drawMethod.onDrawn?.(found.map(([row]) => row.slice(prefix.length)))
   return found
 }
 
 /** Returns null if the rows cannot be sampled, or so many have expired that reading all of them costs less. */
-function chooseBySample(
+function* chooseBySample(
   { rows, random }: Keys,
   prefix: string,
   size: number,
   { count, mayRepeat }: Choice,
   filter: RowFilter,
-): Row[] | null {
+): Pausable<Row[] | null> {
   const found: Row[] = []
   const retain = filter.retainer()
   const taken = new Set<string>()
   let expired = 0
+  let tries = 0
   for (const row of sampledKeys(() => rows.lots?.(prefix, endOf(prefix)), random)) {
+    if (isPauseDue(tries++)) yield
     const value = taken.has(row) ? undefined : rows.get(row)
     if (value === undefined) continue
     if (filter.isLive(value)) {
@@ -112,19 +123,20 @@ function chooseBySample(
  * The names were drawn before the key was locked. If one is gone, the next row stands in for it, so that concurrent draws do not
  * conflict. Returns null if the collection has changed too much. The result depends only on the rows and the names.
  */
-function chooseGiven(
+function* chooseGiven(
   rows: RowStore,
   prefix: string,
   rowNames: readonly string[],
   { count, mayRepeat }: Choice,
   filter: RowFilter,
-): Row[] | null {
+): Pausable<Row[] | null> {
   if (rowNames.length !== count) return null
   const found: Row[] = []
   const retain = filter.retainer()
   const taken = new Set<string>()
   const isFree = ([row, value]: Row) => !taken.has(row) && filter.isLive(value)
   for (const name of rowNames) {
+    if (isPauseDue(found.length)) yield
     const row = firstFrom(rows, prefix + name, endOf(prefix), isFree)
     if (row === null) return null
     found.push(retain(row))
@@ -144,7 +156,7 @@ function firstFrom(rows: RowStore, from: string, to: string, isWanted: (row: Row
   return null
 }
 
-function chooseBySeed(keys: Keys, prefix: string, size: number, choice: Choice, filter: RowFilter): Row[] {
+function* chooseBySeed(keys: Keys, prefix: string, size: number, choice: Choice, filter: RowFilter): Pausable<Row[]> {
   const { rows, random, level } = keys
   const { count, mayRepeat } = choice
   if (level >= featureLevels.proportionalCosts) {
@@ -159,37 +171,53 @@ function chooseBySeed(keys: Keys, prefix: string, size: number, choice: Choice, 
       if (found.push(retain(row)) === count) return found
       tries--
     }
-    return chooseInOrder(rows, prefix, choice, filter, random)
+    return yield* chooseInOrder(rows, prefix, choice, filter, random)
   }
   if (size <= fairMax || (!mayRepeat && 4 * count >= size)) {
     const all = [...rows.range(prefix, endOf(prefix))].filter(([, value]) => filter.isLive(value))
-    return chooseIndexes(all.length, choice, random).map(index => all[index]!)
+    return (yield* chooseIndexes(all.length, choice, random)).map(index => all[index]!)
   }
   // Each descent reads `neighborsMax` rows and more, so many of them would block the node for longer than reading all.
   return level >= featureLevels.orderedChoices && count * neighborsMax >= size
-    ? chooseInOrder(rows, prefix, choice, filter, random)
+    ? yield* chooseInOrder(rows, prefix, choice, filter, random)
     : chooseByDescent(keys, prefix, choice, filter.isLive)
 }
 
 /** Chooses uniformly in two passes over the rows, and keeps only the chosen ones. */
-function chooseInOrder(
+function* chooseInOrder(
   rows: RowStore,
   prefix: string,
   choice: Choice,
   filter: RowFilter,
   random: Random,
-): Row[] {
+): Pausable<Row[]> {
   let size = 0
-  for (const [, value] of rows.range(prefix, endOf(prefix))) if (filter.isLive(value)) size++
-  const indexes = chooseIndexes(size, choice, random)
+  yield* visitAll(rows, prefix, ([, value]) => {
+    if (filter.isLive(value)) size++
+  })
+  const indexes = yield* chooseIndexes(size, choice, random)
   const wanted = new Set(indexes)
   const found = new Map<number, Row>()
   const retain = filter.retainer()
   let index = 0
-  for (const row of rows.range(prefix, endOf(prefix))) {
-    if (!filter.isLive(row[1])) continue
+  yield* visitAll(rows, prefix, row => {
+    if (!filter.isLive(row[1])) return
     if (wanted.has(index)) found.set(index, retain(row))
     index++
-  }
+  })
   return indexes.map(each => found.get(each)!)
+}
+
+/** Each increment opens a cursor of its own, because none may outlive a turn. */
+function* visitAll(rows: RowStore, prefix: string, visit: (row: Row) => void): Pausable<void> {
+  for (let from = prefix; ; yield) {
+    let left = rowsPerDraw * drawLimits.incrementElementsMax
+    for (const row of rows.range(from, endOf(prefix))) {
+      visit(row)
+      if (--left > 0) continue
+      from = `${row[0]}\0`
+      break
+    }
+    if (left > 0) return
+  }
 }

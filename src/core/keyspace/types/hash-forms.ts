@@ -4,6 +4,7 @@
  * Invariants of the rows: `fields` and `expiringFields` count the hash's 'f' and 'x' rows. The hash's 'f' entry in the due index is
  * no later than its earliest 'x' row.
  */
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../../../base/lib/bytes.ts'
@@ -38,7 +39,7 @@ export interface HashForm extends Form<'hash'> {
   all(): Cursor
   /** The number of live fields. */
   count(): number
-  choose(choice: Choice, valueBytesMax: number): FieldPair[]
+  choose(choice: Choice, valueBytesMax: number): Pausable<FieldPair[]>
 }
 
 export function newHash(generation: string): HashHeader {
@@ -100,9 +101,9 @@ class PackedHash implements HashForm {
     return this.header.items.count / 2
   }
 
-  choose(choice: Choice): FieldPair[] {
+  *choose(choice: Choice): Pausable<FieldPair[]> {
     const { items } = this.header
-    return chooseIndexes(this.count(), choice, this.keys.random).map(i => [
+    return (yield* chooseIndexes(this.count(), choice, this.keys.random)).map(i => [
       items.at(2 * i),
       items.at(2 * i + 1),
     ])
@@ -201,7 +202,7 @@ export class HashRows implements HashForm {
     return header.fields - expired
   }
 
-  choose(choice: Choice, valueBytesMax: number): FieldPair[] {
+  *choose(choice: Choice, valueBytesMax: number): Pausable<FieldPair[]> {
     const { keys, name: hash } = this
     const { prefix } = this.elements
     const filter: RowFilter = {
@@ -216,7 +217,7 @@ export class HashRows implements HashForm {
         }
       },
     }
-    return chooseRows(keys, prefix, this.header.fields, choice, filter).map(([row, bytes]) => {
+    return (yield* chooseRows(keys, prefix, this.header.fields, choice, filter)).map(([row, bytes]) => {
       const { name, value } = keys.fieldOf(hash, bytes)
       return [name ?? fromLatin1(row.slice(prefix.length)), value]
     })

@@ -1,3 +1,4 @@
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
 import { type Cursor, noRows } from '../rows/cursor.ts'
@@ -95,8 +96,9 @@ export class Hashes {
   }
 
   /** Random live fields. Once their values reach `valueBytesMax`, the other values may be left empty. Throws WRONG_TYPE. */
-  choose(key: Bytes, choice: Choice, valueBytesMax: number): FieldPair[] {
-    return this.forms.find(toLatin1(key))?.choose(choice, valueBytesMax) ?? []
+  *choose(key: Bytes, choice: Choice, valueBytesMax: number): Pausable<FieldPair[]> {
+    const hash = this.forms.find(toLatin1(key))
+    return hash === undefined ? [] : yield* hash.choose(choice, valueBytesMax)
   }
 
   /** Number of live fields, 0 when the key is missing. Throws WRONG_TYPE. */

@@ -1,5 +1,6 @@
 /** The two forms (forms.ts) of a set. In rows, adding, removing and testing a member touch O(1) of them. */
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Keys } from '../keys.ts'
 import type { Cursor } from '../rows/cursor.ts'
 import { ElementRows, isLongName, isMemberRow, nameOf, shortNameBytesMax } from '../rows/element-names.ts'
@@ -15,7 +16,7 @@ export interface SetForm extends Form<'set'> {
   remove(member: Bytes): void
   /** The members in order, as rows have them: the key of a long one is shortened, and `withFullNames` restores it. */
   members(): Cursor
-  choose(choice: Choice): Bytes[]
+  choose(choice: Choice): Pausable<Bytes[]>
 }
 
 export function withFullNames(members: Cursor): Cursor {
@@ -63,9 +64,9 @@ class PackedSet implements SetForm {
     return items.cursor(0, items.count, 1)
   }
 
-  choose(choice: Choice): Bytes[] {
+  *choose(choice: Choice): Pausable<Bytes[]> {
     const { items } = this.header
-    return chooseIndexes(items.count, choice, this.keys.random).map(index => items.at(index))
+    return (yield* chooseIndexes(items.count, choice, this.keys.random)).map(index => items.at(index))
   }
 }
 
@@ -114,10 +115,10 @@ class SetRows implements SetForm {
     )
   }
 
-  choose(choice: Choice): Bytes[] {
+  *choose(choice: Choice): Pausable<Bytes[]> {
     const { keys, name, header } = this
     const { prefix } = this.elements
-    const chosen = chooseRows(keys, prefix, header.members, choice, wholeRows)
+    const chosen = yield* chooseRows(keys, prefix, header.members, choice, wholeRows)
     if (chosen.length === 0 && choice.count > 0) keys.checkCount(name, 0, header.members, 'members')
     return chosen.map(([row, retained]) => {
       if (!isMemberRow(row.length - prefix.length, retained.length, 0))

@@ -1,5 +1,7 @@
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { isPauseDue } from '../draw-method.ts'
 import { checkGrowth, type Keys, sizeOf } from '../keys.ts'
 import { type Cursor, compareKeys, ListedRows, merged, noRows, type Row } from '../rows/cursor.ts'
 import { shortNameBytesMax } from '../rows/element-names.ts'
@@ -127,8 +129,24 @@ export class Sets {
   }
 
   /** Random members. Throws WRONG_TYPE. */
-  choose(key: Bytes, choice: Choice): Bytes[] {
-    return this.forms.find(toLatin1(key))?.choose(choice) ?? []
+  *choose(key: Bytes, choice: Choice): Pausable<Bytes[]> {
+    const set = this.forms.find(toLatin1(key))
+    return set === undefined ? [] : yield* set.choose(choice)
+  }
+
+  /** Like `remove` for members that were just chosen. It touches the same rows, because a script of level 4 pays for each. */
+  *removeChosen(key: Bytes, members: readonly Bytes[]): Pausable<void> {
+    const name = toLatin1(key)
+    const set = this.forms.find(name)
+    if (set === undefined) return
+    let removed = 0
+    for (const member of members) {
+      if (isPauseDue(removed)) yield
+      if (!set.has(member)) continue
+      set.remove(member)
+      removed++
+    }
+    if (removed > 0) this.keys.settle(name, set.header)
   }
 
   /** Overwrites the key, whatever its type, with these members, or deletes it if there are none. Returns the size. */

@@ -115,7 +115,7 @@ export class Data {
       if (result.kind === 'reply') return result.reply
       throw result.kind === 'rejected' ? result.error : new Error(result.kind)
     }
-    if (command.draws !== true) return this.apply(shard, [{ command: name, args }])
+    if (command.draws === undefined) return this.apply(shard, [{ command: name, args }])
     return runAsJob(this.rows[shard]!, [{ command: name, args }], supportedLevel, machine.revision + 1)[0]!
   }
 

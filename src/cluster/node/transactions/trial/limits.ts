@@ -8,6 +8,8 @@ export const trialLimits = {
   fetchedBytesMax: 1024 * 1024,
   /** A piece with more writes is not run again whenever the local replica applies an entry. */
   replayedWritesMax: 256,
+  /** The elements that draws may choose from a local replica, besides the first of each. The leader makes any others. */
+  localDrawnMax: 4_096,
   /** The keys that a leader visits for one page of a listing. */
   pageKeys: 2_000,
   /** The listed keys that one command checks. */

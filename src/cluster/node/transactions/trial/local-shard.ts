@@ -1,11 +1,17 @@
 /** Runs the commands of a trial on this node's replica of a shard, without applying them. */
 
 import { type Bytes, equalBytes, latin1Of } from '../../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../../base/lib/pausable.ts'
+import { Outlasted } from '../../../../core/commands/scripts/supervision.ts'
+import { elementsOf } from '../../../../core/commands/shared/replies.ts'
+import type { Reply } from '../../../../core/commands/command.ts'
 import type { Operation } from '../../../../core/commands/machine/envelope.ts'
 import {
   encodeReplies,
   isDraw,
   isWriting,
+  type Piece,
+  type PieceOperation,
   PieceRunner,
 } from '../../../../core/commands/transactions/piece.ts'
 import { prefixes } from '../../../../core/keyspace/rows/rows.ts'
@@ -29,6 +35,8 @@ interface View {
   readonly runner: PieceRunner
   /** Only in a view that outlasts entries: the replica's header of each written key, as it was before the write. */
   readonly headers: Map<string, string> | null
+  /** See `trialLimits.localDrawnMax`. */
+  drawnCount: number
 }
 
 /** A lasting view creates collections at a revision this far ahead, so that they share no rows with those of the replica. */
@@ -75,17 +83,17 @@ export class LocalShard {
     return logged
   }
 
-  /** `repeat` must have returned null. */
+  /** `repeat` must have returned null. Throws Outlasted if the draws are too long for the main thread, which ends this source. */
   run(replica: Replica, { command, args, keys, pair }: ShardRequest, cost: Cost | null): Tried {
     if (this.view === null || !this.isValid(this.view, replica, keys)) this.view = this.viewOf(replica)
     const call = { command: command.name, args, position: this.position++ }
     // The cost is that of the run alone, because the work of a sample depends on the replica.
     const operation = isDraw(command, this.header.level)
-      ? { ...call, drawn: this.view.runner.draw(this.header, call) }
+      ? { ...call, drawn: withoutPause(this.view.runner.draw(this.header, call)) }
       : call
     const stepsBefore = cost?.steps ?? 0
     const bytesBefore = cost?.writtenBytes ?? 0
-    const reply = this.view.runner.run(this.header, operation, cost?.rows)
+    const reply = this.runIn(this.view, this.header, operation, cost)
     const logged = {
       operation,
       reply,
@@ -120,11 +128,28 @@ export class LocalShard {
       runner.onLock = (key, isExclusive) => {
         if (isExclusive) headers.set(key, headerOf(rows, key))
       }
+    const view = { rows, revision, runner, headers, drawnCount: 0 }
     for (const earlier of this.recent.missingFrom(replica))
-      for (const operation of earlier.operations) runner.run(earlier, operation)
-    for (const { operation, isWrite } of this.log) if (isWrite) runner.run(this.header, operation)
-    return { rows, revision, runner, headers }
+      for (const operation of earlier.operations) this.runIn(view, earlier, operation, null)
+    for (const { operation, isWrite } of this.log) if (isWrite) this.runIn(view, this.header, operation, null)
+    return view
   }
+
+  private runIn(view: View, piece: Omit<Piece, 'operations'>, operation: PieceOperation, cost: Cost | null): Reply {
+    if (!isDraw(this.steps.options.commands.get(operation.command)!, piece.level))
+      return view.runner.run(piece, operation, cost?.rows)
+    const reply = withoutPause(view.runner.increments(piece, operation, cost?.rows))
+    view.drawnCount += Math.max(0, elementsOf(reply) - 1)
+    if (view.drawnCount > trialLimits.localDrawnMax) throw new Outlasted()
+    return reply
+  }
+}
+
+/** A command of a trial cannot pause, and the replica could change if it did. Throws Outlasted. */
+function withoutPause<Result>(work: Pausable<Result>): Result {
+  const next = work.next()
+  if (next.done !== true) throw new Outlasted()
+  return next.value
 }
 
 function headerOf(rows: View['rows'], key: string): string {

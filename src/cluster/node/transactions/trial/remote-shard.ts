@@ -23,8 +23,6 @@ export interface Lookup {
   tried: Tried | null
 }
 
-/** The reads that give another reply each time. */
-const draws: ReadonlySet<string> = new Set(['HRANDFIELD', 'SRANDMEMBER', 'ZRANDMEMBER'])
 const unhashedBytesMax = 256
 
 export class RemoteShard {
@@ -69,7 +67,8 @@ export class RemoteShard {
       }
     this.current.set(id, lookup)
     if (isExpected) this.expected.set(id, lookup)
-    if (!lookup.isWrite && !draws.has(command.name)) return lookup
+    // A draw gives another reply each time.
+    if (!lookup.isWrite && command.draws === undefined) return lookup
     if (keys === null) {
       versions.clear()
       this.baseVersion = lookup.operation.position

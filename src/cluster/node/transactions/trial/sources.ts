@@ -4,6 +4,7 @@ import { hasCode } from '../../../../base/errors.ts'
 import { type Bytes, emptyBytes } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
 import type { CursorSearch } from '../../../../core/commands/scripts/cursors.ts'
+import { Outlasted } from '../../../../core/commands/scripts/supervision.ts'
 import { scan } from '../../../../core/commands/server/scan.ts'
 import { elementsOf } from '../../../../core/commands/shared/replies.ts'
 import { readPiece } from '../../../../core/commands/transactions/commands.ts'
@@ -42,7 +43,7 @@ export class Sources {
   /** The ID under which this transaction holds locks, if it does. */
   private readonly holder: string | null
   private readonly shards = new Map<number, LocalShard | RemoteShard>()
-  /** The shards whose replica has become unusable. The trial does not return to it, so that its passes converge. */
+  /** The shards whose replica has become unusable, or has too much to draw. The trial does not return to it, so that its passes converge. */
   private readonly abandoned = new Set<number>()
   private readonly guesses: Guesses
   /** In the order in which this pass has met them. */
@@ -186,15 +187,19 @@ export class Sources {
 
   private runLocally(shard: number, source: LocalShard, request: ShardRequest, cost: Cost | null): Tried {
     const replica = this.replicaOf(shard)
-    if (replica === null) {
-      // A pass has one source for each shard, because the replica may be behind a revision that the leader has given.
-      this.abandoned.add(shard)
-      this.shards.set(shard, new RemoteShard(source.header))
-      this.missing.set(shard, async () => {})
-      throw new Interruption()
+    if (replica !== null) {
+      source.header.timeMs ||= Math.max(this.nowMs, replica.logClockMs)
+      try {
+        return source.run(replica, request, cost)
+      } catch (error) {
+        if (!(error instanceof Outlasted)) throw error
+      }
     }
-    source.header.timeMs ||= Math.max(this.nowMs, replica.logClockMs)
-    return source.run(replica, request, cost)
+    // A pass has one source for each shard, because the replica may be behind a revision that the leader has given.
+    this.abandoned.add(shard)
+    this.shards.set(shard, new RemoteShard(source.header))
+    this.missing.set(shard, async () => {})
+    throw new Interruption()
   }
 
   private lookUp(
