@@ -82,7 +82,14 @@ for (const line of ['HRANDFIELD h 64', 'HRANDFIELD h -500', 'HRANDFIELD h 64 WIT
     assert.equal(code, line.endsWith('WITHVALUES') ? 'REPLY_TOO_LARGE' : null)
   })
 
-for (const line of ['l ALPHA LIMIT 0 1', 'l BY nosort', '{n} BY {n}* ALPHA', '{n} GET {n}*'])
+for (const line of [
+  'l ALPHA LIMIT 0 1',
+  'l BY nosort',
+  'z ALPHA',
+  'z BY nosort',
+  '{n} BY {n}* ALPHA',
+  '{n} GET {n}*',
+])
   it(`SORT ${line} limits the values that it holds from level 10`, t => {
     t.after(setLimits(new Map([['core/keyspace/limits:largestLimits.movedBytesMax', 4 * value.length]])))
     const errorAt = (level: number, count: number) => {
@@ -90,6 +97,7 @@ for (const line of ['l ALPHA LIMIT 0 1', 'l BY nosort', '{n} BY {n}* ALPHA', '{n
       for (let i = 0; i < count; i++)
         shard.applyOperations([
           shard.operation('RPUSH', 'l', value),
+          shard.operation('ZADD', 'z', '1', value.with(0, i)),
           shard.operation('RPUSH', '{n}', `${i}`),
           shard.operation('SET', `{n}${i}`, value),
         ])

@@ -131,7 +131,7 @@ function unsortedPart(
   const elements =
     type === 'list'
       ? lists.range(key, first, last - 1).map(row => hold(row.value))
-      : [...sortedSets.range(key, first, last).members]
+      : [...sortedSets.range(key, first, last, hold).members]
   return query.isDescending ? elements.reverse() : elements
 }
 
@@ -146,8 +146,8 @@ function elementsOf(
   const type = keyspace.type(key)
   if (type === 'set') return keyspace.sets.all(key).map(row => hold(row.name))
   if (type === 'zset') {
-    const entries = keyspace.sortedSets.slice(key, 0, keyspace.sortedSets.count(key))
-    return turned(entries.map(({ member }) => fromLatin1(member)))
+    const { sortedSets } = keyspace
+    return turned([...sortedSets.range(key, 0, sortedSets.count(key), hold).members])
   }
   if (type === 'hash' || type === 'string')
     throw new RoundhouseError('WRONG_TYPE', { actual: type, wanted: 'list, set or zset' })

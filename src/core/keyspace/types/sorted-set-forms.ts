@@ -31,6 +31,8 @@ export interface ScoredRange {
   readonly scores: readonly number[]
 }
 
+export type OnMember = (member: Bytes) => void
+
 export interface SortedSetForm extends Form<'zset'> {
   score(member: Bytes): number | undefined
   /** `old` is what `score` has returned. */
@@ -40,7 +42,8 @@ export interface SortedSetForm extends Form<'zset'> {
   rank(member: Bytes, score: number): number
   countBefore(bound: Bound): number
   /** The ranks must be within the set. */
-  range(from: number, to: number): ScoredRange
+  /** `onMember` sees each member that has a row, before the next one is read. */
+  range(from: number, to: number, onMember?: OnMember): ScoredRange
   /** Must be called after the last change. */
   flush(): void
 }
@@ -179,7 +182,7 @@ class SortedSetRows implements SortedSetForm {
     return this.tree.countBefore(bound)
   }
 
-  range(from: number, to: number): ScoredRange {
+  range(from: number, to: number, onMember?: OnMember): ScoredRange {
     const inTree = new Slices(Math.max(0, to - from))
     const scores: number[] = []
     let hasLongName = false
@@ -188,15 +191,19 @@ class SortedSetRows implements SortedSetForm {
       scores.push(score)
       hasLongName ||= end - memberAt > shortNameBytesMax
     })
-    return { members: hasLongName ? this.withFullNames(inTree) : inTree, scores }
+    return {
+      members: hasLongName || onMember !== undefined ? this.withFullNames(inTree, onMember) : inTree,
+      scores,
+    }
   }
 
-  private withFullNames(inTree: Slices): Slices {
+  private withFullNames(inTree: Slices, onMember?: OnMember): Slices {
     const members = new Slices()
     for (const name of inTree) {
       const isLong = name.length > shortNameBytesMax
       const row = isLong ? this.keys.rows.get(this.elements.prefix + latin1Of(name, 0, name.length)) : name
       if (row === undefined) throw this.keys.damaged(this.name, 'one of its members is missing')
+      onMember?.(isLong ? row.subarray(scoreBytes) : name)
       members.add(row, isLong ? Math.min(scoreBytes, row.length) : 0, row.length)
     }
     return members

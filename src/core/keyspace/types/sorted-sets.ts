@@ -6,7 +6,7 @@ import type { Bound, Entry } from '../rows/counted-tree.ts'
 import { itemBytesOf } from '../rows/packed-items.ts'
 import { endOf, prefixes, type SortedSetHeader, scoreBytes } from '../rows/rows.ts'
 import { Forms } from './forms.ts'
-import { type ScoredRange, type SortedSetForm, sortedSetForms } from './sorted-set-forms.ts'
+import { type OnMember, type ScoredRange, type SortedSetForm, sortedSetForms } from './sorted-set-forms.ts'
 
 export interface AddRule {
   /** NX adds only, XX updates only. */
@@ -122,12 +122,12 @@ export class SortedSets {
   }
 
   /** Returns the members with ranks in [from, to). Throws WRONG_TYPE, REPLY_TOO_LARGE. */
-  range(key: Bytes, from: number, to: number): ScoredRange {
+  range(key: Bytes, from: number, to: number, onMember?: OnMember): ScoredRange {
     const set = this.forms.find(toLatin1(key))
     if (set === undefined || from >= to) return { members: new Slices(), scores: [] }
     const end = Math.min(to, sizeOf(set.header))
     this.keys.checkReplySize(end - from, 'the range', 'ask for a shorter one')
-    return set.range(Math.max(0, from), end)
+    return set.range(Math.max(0, from), end, onMember)
   }
 
   /** Like `range`, with an object for each member. */
