@@ -15,9 +15,14 @@ import { packEntries } from '../../../../src/cluster/shard/archive/excerpts.ts'
 import type { ReplicaState } from '../../../../src/cluster/shard/ports.ts'
 import type { Settled } from '../../../../src/cluster/shard/writes/proposal.ts'
 import type { Plan, Reply } from '../../../../src/core/commands/command.ts'
-import type { Operation } from '../../../../src/core/commands/machine/envelope.ts'
-import { StateMachine } from '../../../../src/core/commands/machine/machine.ts'
+import { encodeEnvelope, type Operation } from '../../../../src/core/commands/machine/envelope.ts'
+import { clockEnvelope, StateMachine } from '../../../../src/core/commands/machine/machine.ts'
 import { commands } from '../../../../src/core/commands/table.ts'
+import {
+  decodePrepare,
+  encodeFinish,
+  readResponse,
+} from '../../../../src/core/commands/transactions/messages.ts'
 import { Keyspace } from '../../../../src/core/keyspace/keyspace.ts'
 import { allRows } from '../../../../src/core/keyspace/rows/image.ts'
 import { systemRows } from '../../../../src/core/keyspace/rows/rows.ts'
@@ -26,7 +31,7 @@ import type { Entry } from '../../../../src/core/raft/types.ts'
 import { fileWith } from '../../../backup/archive/writers.ts'
 import { plain, sessionId } from '../../../core/commands/shard.ts'
 import { openStore, replicaId, type Settings, type StoredShard } from './stored-shard.ts'
-import { isDraw, type Round, startMs } from './workload.ts'
+import { isDraw, type Round, startMs, varyingReplies } from './workload.ts'
 
 /** Runs the rounds, and returns a line for the result of each call. */
 export async function lead(shard: StoredShard, rounds: readonly Round[]): Promise<string[]> {
@@ -47,7 +52,16 @@ export async function lead(shard: StoredShard, rounds: readonly Round[]): Promis
         else replica.enqueueWrite({ ...request, operations, session, isIndependent, level: supportedLevel })
         host.touch(replica)
       })
+    const prepareAndFinish = async (prepare: Operation): Promise<Settled> => {
+      const result = await send([prepare])
+      const response = result.ok ? readResponse(result.replies[0]!, 1) : null
+      if (response === null || response instanceof Error) return result
+      const { id } = decodePrepare(prepare.args)
+      const args = encodeFinish({ id, verdict: 'commit', revision: response.numbers[0]! })
+      return await send([{ command: 'TXN.FINISH', args }])
+    }
     const call = async (operation: Operation): Promise<Settled> => {
+      if (operation.command === 'TXN.PREPARE') return await prepareAndFinish(operation)
       let step: Plan | Reply | undefined = commands
         .get(operation.command)!
         .plan?.(operation.args, 1, random, supportedLevel)
@@ -95,6 +109,7 @@ function settle(shard: StoredShard): Promise<void> {
 /** Of a draw, only the number of elements is certain. */
 function textOf(operation: Operation, result: Settled): string {
   if (!result.ok) return result.error.message
+  if (varyingReplies.has(operation.command)) return 'done'
   const replies = result.replies.map(plain)
   if (isDraw(operation)) return `${replies.flat().filter(each => each !== null).length} drawn`
   const text = JSON.stringify(replies, (_, value) =>
@@ -109,7 +124,7 @@ export function contentsOf(state: ReplicaState): string[] {
   for (const [key, value] of state.range(...allRows))
     if (key !== systemRows.clock) lines.push(`${JSON.stringify(key)} ${value.length} ${crc32(value)}`)
   const { partitions } = new Keyspace(state)
-  for (const stream of [1, 2, 3]) {
+  for (const stream of [1, 2, 3, 4, 5]) {
     const id = { stream, partition: 0 }
     const start = partitions.find(id)?.start
     if (start === undefined) continue
@@ -165,6 +180,8 @@ export async function rollForward(
     const atMs = 2 * startMs
     const position = { index: entries[0]!.index - 1, term: 1 }
     const states = [store.open(replicaId), store.open(replicaId + 1)]
+    // The second shard is the primary of every prepared piece. Its clock is past their deadlines, so FINISH waits for nothing.
+    new StateMachine(states[1]!, commands).apply(1, encodeEnvelope(clockEnvelope(atMs)))
     for (const state of states) await state.checkpoint({ ...position, configuration: emptyBytes })
     const names = { cluster_id: 'c', archive_id: 'a', run: 'r' }
     const header = {

@@ -1,17 +1,28 @@
 /** Random rounds of calls to one shard. Their results do not depend on how the shard batches them. */
 
+import { createHash } from 'node:crypto'
 import { isError } from '../../../../src/base/errors.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { emptyBytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
-import { pack } from '../../../../src/base/lib/packed.ts'
+import { pack, unpack } from '../../../../src/base/lib/packed.ts'
+import { runToEnd } from '../../../../src/base/lib/pausable.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
+import { packWrite } from '../../../../src/core/commands/effects/packed-write.ts'
 import type { Operation } from '../../../../src/core/commands/machine/envelope.ts'
 import { keysOf } from '../../../../src/core/commands/shared/scatter.ts'
-import { commands, parseCall } from '../../../../src/core/commands/table.ts'
-import { encodeCommit } from '../../../../src/core/commands/transactions/messages.ts'
+import { commands, parseCall, parseSpanningCall } from '../../../../src/core/commands/table.ts'
+import {
+  encodeCommit,
+  encodeDraw,
+  encodePrepare,
+  encodeRead,
+} from '../../../../src/core/commands/transactions/messages.ts'
 import { encodeRecord } from '../../../../src/core/keyspace/streams/record.ts'
+import { noLocks } from '../../../../src/core/keyspace/transactions/rows.ts'
+import { encodeWhole } from '../../../../src/core/keyspace/types/whole-value.ts'
 import { randomCall } from '../../../core/commands/redis/random-calls.ts'
 import { sessionId } from '../../../core/commands/shard.ts'
+import { compressed } from '../../../sim/compression.ts'
 import { script } from '../leader.ts'
 
 export interface Round {
@@ -21,7 +32,7 @@ export interface Round {
   readonly writes: readonly (readonly Operation[])[]
   /** These form one entry of feature level 9, whose draws every replica repeats. */
   readonly draws: readonly Operation[]
-  /** These follow one by one: reads, and calls that take several steps. */
+  /** These follow one by one: reads, and calls that take several steps. PREPARE is followed by its FINISH. */
   readonly calls: readonly Operation[]
 }
 
@@ -34,12 +45,20 @@ const record = encodeRecord({
   headers: [],
   type: 0,
 })
+const batches = compressed(pack([record, record, record]))
 const shape = { kind: 'circle', latitude: 0, longitude: 0, meters: 200_000 }
 const events = { stream: 3, partition: 0, key: 'events/0' }
 const member = { member: 'm', instance: null }
 const words: Readonly<Record<string, string>> = {
   RECORD: toLatin1(record),
   RECORDS: toLatin1(pack([record, record, record]).bytes),
+  BATCHES: toLatin1(batches.bytes),
+  BATCH: toLatin1(unpack(batches.bytes)[0]!),
+  WHOLE: toLatin1(
+    encodeWhole({ type: 'list', how: 'replace', expiresAtMs: null, elements: Array(200).fill(record) }),
+  ),
+  SHA: createHash('sha1').update('return(1)').digest('hex'),
+  OLDID: toLatin1(sessionId(startMs)),
   FENCES: JSON.stringify([
     { id: 1, namespace: 'n', name: 'f', shape, detect: ['enter', 'exit'], isInitial: false, events },
   ]),
@@ -80,6 +99,14 @@ const forms = `
   GROUP.START|GROUP.RESET g|h 1 0 # ; GROUP.OFFSETS|GROUP.DESCRIBE|GROUP.DELETE g|h ; GROUP.LIST|GROUP.KAFKA.LIST
   GROUP.KAFKA.JOIN|GROUP.KAFKA.SYNC|GROUP.KAFKA.HEARTBEAT k JSON ; GROUP.KAFKA.COMMIT|GROUP.KAFKA.UNCOMMIT|GROUP.KAFKA.LEAVE k JSON
   GROUP.KAFKA.JOINED|GROUP.KAFKA.ASSIGNMENT|GROUP.KAFKA.OFFSETS k JSON ; GROUP.KAFKA.DESCRIBE k ; SCRIPT LOAD return(#)
+  GROUP.LOAD g|l 1 0 # a -1 ; SCRIPT.GET|SCRIPT.HAS SHA ; SCRIPT.PUT k return(1) 0 ; SCRIPT.CLEAR ; SHARD.CHECK 0 ; IMAGE.OPEN k
+  GETREV|KEY.REVISION|KEY.WATCH {k}s1|{k}s2 ; KEY.GUARD {k}s1|none 0 ; KEY.MATCH {k}s1 *|0 0|* ; KEY.RAISE ##### ; KEY.HASGROUP {k}x1 g
+  KEY.LOAD {k}l1|{k}l2 WHOLE ; TXN.DUMP {k}s1|{k}h1|{k}l1|{k}z1 ; TXN.PUT {k}s2|{k}l2 del ; TXN.LIST ; TXN.RESOLVE|TXN.FORGET OLDID
+  DATABASE.LIMIT ## 1|1|0 # 0 ; DATABASE.COUNT ## ; DATABASE.EVICT 0|99 999999999 {k}s2 {k}h2 ; DATABASE.SAMPLE ##
+  DATABASE.CHECK|DATABASE.EVICTIONS|DATABASE.USAGE ; STREAM.GONE ; STREAM.INFO|STREAM.LOADED s/0 1|2 0 ; STREAM.RETAIN s/0 2 0 ### -
+  STREAM.COMPRESSED s/0 1|2 0 BATCHES ; STREAM.PRODUCE.RESUME s/0 2 0 RECORDS 1# 0 # ; STREAM.COPY s/0 4 0 0|1|2 5 RECORD
+  STREAM.COPY.COMPRESSED s/0 4 0 0|1|2 5 BATCH ; STREAM.PLACE s/0 5 0 0 # 5 RECORD ; STREAM.REVISE s/0 2 0 #
+  STREAM.TRIM.CHECKED s/0 2 0 # # ; STREAM.COMPACTABLE s/0 2 0 0 0 ; STREAM.COMPACT s/0 2 0 0 # 0 ; STREAM.COMPACT.CHECKED s/0 2 0 # 0 0 # 0
 `
   .trim()
   .split(/\s*[\n;]\s*/)
@@ -94,23 +121,24 @@ const rewrites = [
   'GETEX @ EX 900000',
 ]
 
-/** The commands that no round has, and why. */
-export const omitted: readonly (readonly [names: RegExp, reason: string])[] = [
+/** The commands that no round has, and why. They are named one by one, so that a new command cannot be left out unnoticed. */
+export const omitted: readonly (readonly [names: string, reason: string])[] = [
   [
-    /^(EVAL|ATOMIC$|KEY\.(EXEC|PACKED)$|SCRIPT\.(READ|PUT|GET|HAS|CLEAR)|GEO\.FENCE\.|FLUSHALL)/,
-    'A node turns it into others.',
+    `ATOMIC KEY.EXEC EVAL EVALSHA EVAL_RO EVALSHA_RO
+    GEO.FENCE.CREATE GEO.FENCE.DELETE GEO.FENCE.LIST GEO.FENCE.NAMESPACES`,
+    'It never reaches a data shard: a node turns it into other commands.',
   ],
   [
-    /^(GETREV|KEY\.(GUARD|MATCH|REVISION|WATCH|RAISE)|TXN\.(?!COMMIT))/,
-    'It takes or returns a revision, which batching changes.',
-  ],
-  [/^DATABASE\.(?!SIZES)/, 'The leader chooses what to evict by chance.'],
-  [/^STREAM\.(INFO|RETAIN)$/, 'It depends on the sizes of files.'],
-  [
-    /^(IMAGE\.|.*\.(CHECK|LOAD|HASGROUP)|STREAM\.(COPY|PLACE|COMP|REVISE|GONE|PRODUCE\.RESUME))/,
-    'Only tools and nodes send it, with arguments that they have prepared.',
+    'IMAGE.MERGE IMAGE.CLOSE IMAGE.EXISTING STREAM.LOAD',
+    'It belongs to a restore, and takes the rows of a backup or the revision of its image.',
   ],
 ]
+
+/** Their replies have a revision, which batching changes, or depend on chance or on files. Only their success is compared. */
+export const varyingReplies: ReadonlySet<string> = new Set(
+  `GETREV KEY.REVISION KEY.WATCH IMAGE.OPEN SHARD.CHECK DATABASE.SAMPLE STREAM.INFO STREAM.RETAIN STREAM.LOADED
+  TXN.PREPARE TXN.READ TXN.DRAW TXN.DUMP`.split(/\s+/),
+)
 
 export const isDraw = ({ command }: Operation) => command.includes('RAND')
 
@@ -133,6 +161,7 @@ export class Workload {
 
   rounds(count: number): Round[] {
     const pools = ['pool1', 'pool2']
+    const flushed = this.round([[this.growth()]], [operationOf(['FLUSHALL'])])
     const filled = this.round([
       ...pools.map(key => [operationOf(['SADD', key, ...times(9_000, i => `drawn${i}`)])]),
       ...this.onLargeValues(`SETRANGE @ ${largeValues.bytes} a`),
@@ -144,7 +173,7 @@ export class Workload {
       if (i % 20 === 15) return this.round([], [operationOf(['FLUSHDB'])])
       return { ...this.mixedRound(), draws: i % 8 === 4 ? pools.map(key => operationOf(['SPOP', key])) : [] }
     })
-    return [filled, ...rounds]
+    return [flushed, filled, ...rounds]
   }
 
   private round(writes: Round['writes'], calls: Round['calls'] = []): Round {
@@ -157,7 +186,7 @@ export class Workload {
   }
 
   private mixedRound(): Round {
-    const writes = [[this.growth()]]
+    const writes = [[this.growth()], [this.packed(this.growth())]]
     const calls: Operation[] = []
     for (let left = this.pick([5, 40, 150]); left > 0; left--) {
       const operation = this.call()
@@ -165,7 +194,29 @@ export class Workload {
       if (access === 'read' || plan !== undefined) calls.push(operation)
       else writes.push(this.random.below(12) === 0 ? this.compound() : [operation])
     }
+    if (this.database === 0) calls.push(...this.steps())
+    calls.push({ command: 'SCRIPT.READ', args: script(`return redis.pcall('LRANGE', '{k}l1', 0, -1)`).args })
     return this.round(writes, calls)
+  }
+
+  /** The steps of a transaction at a shard that is not its primary. Its draws have no names, so they read their whole collections. */
+  private steps(): Operation[] {
+    const draws = [
+      'SPOP pool1|pool2 6##',
+      'SRANDMEMBER {k}S1 -6##',
+      'HRANDFIELD {k}h1 ##',
+      'ZRANDMEMBER {k}z1 -6##',
+    ]
+    const draw = { ...operationOf(this.expand(this.pick(draws))), drawn: [] }
+    const request = this.requestOf([...this.onKeys(), draw])
+    return [
+      { command: 'TXN.DRAW', args: encodeDraw(request.piece) },
+      { command: 'TXN.READ', args: encodeRead({ ...request, sinceRevision: 0, sinceMs: 0 }) },
+      {
+        command: 'TXN.PREPARE',
+        args: encodePrepare({ ...request, primaryShard: 1, step: 1, locks: noLocks }),
+      },
+    ]
   }
 
   /** Takes a key beyond its packed or short form. */
@@ -181,32 +232,41 @@ export class Workload {
     return operationOf(this.expand(`${form}${` ${element}`.repeat(160)}`.trim()))
   }
 
-  private compound(): Operation[] {
+  private packed({ command, args }: Operation): Operation {
+    return { command: 'KEY.PACKED', args: runToEnd(packWrite(parseSpanningCall(command, args, commands))) }
+  }
+
+  private onKeys(): Operation[] {
     const operations = times(8, () => this.call()).filter(each => {
       const command = commands.get(each.command)!
       const isOnKeys = command.redis !== undefined && keysOf(command, each.args).length > 0
       return isOnKeys && command.mayBeAtomic !== false && !isDraw(each) && each.command !== 'SPOP'
     })
-    if (operations.length < 2) return this.compound()
+    return operations.length < 2 ? this.onKeys() : operations
+  }
+
+  private compound(): Operation[] {
+    const operations = this.onKeys()
     const kind = this.random.below(this.database === 0 ? 3 : 2)
     return kind === 0 ? operations : kind === 1 ? scriptOf(operations) : [this.commitOf(operations)]
   }
 
   /** The primary piece of a transaction across shards. */
   private commitOf(calls: readonly Operation[]): Operation {
+    const rest = { participants: new Map(), expected: emptyBytes, note: emptyBytes }
+    return { command: 'TXN.COMMIT', args: encodeCommit({ ...this.requestOf(calls), ...rest }) }
+  }
+
+  private requestOf(calls: readonly Operation[]) {
     const operations = calls.map((each, position) => ({ ...each, position }))
-    const args = encodeCommit({
+    return {
       id: toLatin1(sessionId(this.nowMs + 100_000, ++this.transactions)),
       piece: { timeMs: 0, seed: 1, level: supportedLevel, isIndependent: true, operations },
       mayWait: false,
       isDry: false,
       frees: false,
       takes: false,
-      participants: new Map(),
-      expected: emptyBytes,
-      note: emptyBytes,
-    })
-    return { command: 'TXN.COMMIT', args }
+    }
   }
 
   private call(): Operation {
