@@ -840,9 +840,9 @@ export const mutations: readonly Mutation[] = [
     name: 'expire-by-own-clock',
     reason: 'Each replica decides expiry by its own clock, so the replicas diverge.',
     file: 'src/cluster/shard/replica/replica.ts',
-    find: 'results = this.machine.applyEntry(entry.index, entry.data, entry.term)',
+    find: 'results = this.machine.applyEntry(entry.index, entry.data, entry.term, this.earlierBatches)',
     replace:
-      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); results = this.machine.applyEntry(entry.index, entry.data, entry.term) }',
+      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); results = this.machine.applyEntry(entry.index, entry.data, entry.term, this.earlierBatches) }',
   },
   {
     name: 'stamp-by-any-clock',
@@ -879,7 +879,7 @@ export const mutations: readonly Mutation[] = [
     reason:
       'A replica of an idle shard returns long-expired keys to stale reads, because no entry has advanced its clock.',
     file: 'src/cluster/shard/reads/stale-reads.ts',
-    find: 'let result = machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs, database })',
+    find: 'let result = machine.read(command, args, { ...options, wallNowMs: clusterMs })',
     replace: 'let result = machine.read(command, args, { nowMs: 0, wallNowMs: null, database })',
   },
   {

@@ -65,9 +65,9 @@ const all: readonly Mutation[] = [
     name: 'finish-at-later-time',
     reason: 'A key expires between PREPARE and FINISH, so the piece does not do what its replies said.',
     file: participant,
-    find: 'runner.run(piece, operation)\n        if (runner.endsIncrement',
+    find: 'runner.increments(piece, operation)\n        if (runner.endsIncrement',
     replace:
-      'runner.run({ ...piece, timeMs: this.keyspace.nowMs }, operation)\n        if (runner.endsIncrement',
+      'runner.increments({ ...piece, timeMs: this.keyspace.nowMs }, operation)\n        if (runner.endsIncrement',
   },
   {
     name: 'steps-ignore-session',

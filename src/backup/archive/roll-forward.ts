@@ -232,7 +232,7 @@ export class RollForward {
         if (first.mayDepend && !machine.isSplit && !this.causality.allows(log, entry)) return null
         if (entry.kind === 'normal')
           do {
-            machine.applyEntry(entry.index, entry.data, entry.term, true)
+            machine.applyEntry(entry.index, entry.data, entry.term, 'split')
             if (machine.awaitedLoad !== null) return machine.awaitedLoad
           } while (machine.isPartial)
         if (entry.kind === 'normal' && machine.isSplit) return 'memory'

@@ -1,6 +1,6 @@
-import type { Pausable } from '../../base/lib/pausable.ts'
 import type { KeyPositions, ResultKind } from '../../base/api/command-facts.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Pausable } from '../../base/lib/pausable.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { RowMeter } from '../keyspace/rows/overlay.ts'

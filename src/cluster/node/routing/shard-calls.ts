@@ -9,6 +9,7 @@ import { parseSpanningCall } from '../../../core/commands/table.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import { slowDiskError } from '../../shard/loop/prefetcher.ts'
+import type { StaleRead } from '../../shard/reads/stale-reads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Pauses } from '../pauses.ts'
 import type { Call, CallResult } from '../ports.ts'
@@ -424,8 +425,14 @@ export class ShardCalls {
     const isStale = command.access === 'read' && call.read === 'stale'
     const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
     if (isStale && replica !== null) {
-      const { reply, index, lagMs } = replica.readStale(command, args, call.database)
-      return this.fitted(located, applied({ reply, revision: index, lagMs }))
+      const { database, order: client } = call
+      const read =
+        command.draws === undefined
+          ? replica.readStale(command, args, database)
+          : replica.drawStale({ command, args, database, client, deadline: located.deadline })
+      const outcomeOf = ({ reply, index, lagMs }: StaleRead) =>
+        this.fitted(located, applied({ reply, revision: index, lagMs }))
+      return read instanceof Promise ? read.then(outcomeOf, error => failureOf(error)) : outcomeOf(read)
     }
     const batch = this.takeBatch(located, ticket)
     // A deadline cannot be renewed once it has been passed on, and a call that has waited in line may have only a moment left.

@@ -7,8 +7,8 @@
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
-import { toLatin1 } from '../../../base/lib/bytes.ts'
-import type { CommandTable } from '../../../core/commands/command.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Command, CommandTable } from '../../../core/commands/command.ts'
 import { keysOf } from '../../../core/commands/shared/scatter.ts'
 import { draw } from '../../../core/commands/transactions/commands.ts'
 import { decodeDrawn, encodeDraw } from '../../../core/commands/transactions/messages.ts'
@@ -26,6 +26,11 @@ import { Rejected, type StepScope, type Steps } from './steps.ts'
 
 export const hasDraw = ({ level, operations }: Piece, table: CommandTable) =>
   operations.some(({ command }) => isDraw(table.get(command)!, level))
+
+/** The most elements that the command draws. A transaction gets as much time for each as for an argument. */
+export function drawnCountOf({ draws }: Command, [, count]: readonly Bytes[]): number {
+  return draws === undefined || count === undefined ? 0 : Math.abs(Number(toLatin1(count))) || 0
+}
 
 /** Returns the pieces with their names, or null if none draws. Rejects with Rejected, or the error of a shard that is unavailable. */
 export function withDraws(
@@ -58,7 +63,9 @@ export async function drawInShard(
   const { reply } = await steps.send(shard, draw, encodeDraw({ ...piece, operations }), scope)
   const drawn = new Map(decodeDrawn(reply).map((names, i) => [operations[i]!, names]))
   return piece.operations.map(each =>
-    isDraw(commands.get(each.command)!, piece.level) && !hasDrawn(each) ? { ...each, drawn: drawn.get(each)! } : each,
+    isDraw(commands.get(each.command)!, piece.level) && !hasDrawn(each)
+      ? { ...each, drawn: drawn.get(each)! }
+      : each,
   )
 }
 
@@ -68,7 +75,8 @@ function leadingToDraws({ operations }: Piece, table: CommandTable): PieceOperat
   const isNeeded = (operation: PieceOperation) => {
     const command = table.get(operation.command)!
     const keys = keysOf(command, operation.args).map(key => toLatin1(key))
-    if (command.draws === undefined && !(isWriting(command) && keys.some(key => needed.has(key)))) return false
+    if (command.draws === undefined && !(isWriting(command) && keys.some(key => needed.has(key))))
+      return false
     for (const key of keys) needed.add(key)
     return true
   }

@@ -20,6 +20,7 @@ import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import { AppliedInPart } from './attempt.ts'
 import { Coordinator, type ProcedureRun, type SplitResult } from './coordinator.ts'
+import { drawnCountOf } from './draws.ts'
 import { isScatteredWrite, plannedShardOf, scatterPrimaryFirst } from './level-switch.ts'
 import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
@@ -102,7 +103,7 @@ export class Transactions {
     // A leader checks the level of a step, but not that of the commands in its piece.
     rejectAbove(this.options.metadata(), operationsOf(split.statements), this.options.commands)
     checkPieces(split)
-    let deadline = this.deadlineOf(call)
+    let deadline = this.deadlineOf(call, split.statements)
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
     const isRead = !isStored && !split.statements.some(({ command }) => isWriting(command))
@@ -120,7 +121,7 @@ export class Transactions {
       for (const { previous } of tickets) if (previous !== null) await previous
       // As in one shard, the time behind earlier calls that make progress does not count.
       if (tickets.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
-        deadline = this.deadlineOf(call)
+        deadline = this.deadlineOf(call, split.statements)
       if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
       if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
       const run = () => {
@@ -151,8 +152,11 @@ export class Transactions {
     )
   }
 
-  private deadlineOf({ timeoutMs, args }: Call): number {
-    const addedMs = Math.min(addedMsMax, Math.floor(args.length * msPerArgument))
+  private deadlineOf({ timeoutMs, args }: Call, statements: readonly Statement[] = []): number {
+    let count = args.length
+    for (const each of statements)
+      if (each.command.draws !== undefined) count += drawnCountOf(each.command, each.args)
+    const addedMs = Math.min(addedMsMax, Math.floor(count * msPerArgument))
     return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax) + addedMs
   }
 

@@ -1,5 +1,5 @@
 /**
- * The confirmed reads that are too long for the main thread. Each runs in another thread on a snapshot of the rows, so the
+ * The confirmed reads, and the stale draws, that are too long for the main thread. Each runs in another thread on a snapshot of the rows, so the
  * shard's writes continue. The snapshot may be later than the confirmation: it is still from within the call.
  */
 
@@ -40,7 +40,7 @@ export class LongReads {
     return this.times.get(read)
   }
 
-  start(read: Read, wallNowMs: number): void {
+  start(read: Read, wallNowMs: number, isStale = false): void {
     const { replica, running } = this
     const { group, id, state: rows } = replica
     const { longRunner, serveAgain, clock, delays } = this.options
@@ -52,7 +52,7 @@ export class LongReads {
       return
     }
     const { command, args, database = 0, client } = read
-    const job: ReadJob = { operations: [{ command: command.name, args }], database, wallNowMs }
+    const job: ReadJob = { operations: [{ command: command.name, args }], database, wallNowMs, isStale }
     const why = `its replica of shard ${group} is applying a large write`
     let hasWaited = false
     const checkRows = () =>
@@ -63,7 +63,7 @@ export class LongReads {
     const cancel = longRunner.start({ group, replica: id, rows, job, client, checkRows }, outcome => {
       running.delete(read)
       delays.end(read.trace, 'execution', group, sinceMs)
-      if (isError(outcome, 'NOT_READY') && latenessOf(read) === null) serveAgain(read, false)
+      if (isError(outcome, 'NOT_READY') && latenessOf(read) === null && !isStale) serveAgain(read, false)
       else if (outcome instanceof Error) {
         if (isError(outcome, 'CORRUPT')) replica.halt(outcome.message)
         read.settle({ ok: false, error: outcome, isDefinite: true })

@@ -22,7 +22,8 @@ const followerTicksMax = 3
 const followerPauseMs = 1_000
 const readsBetweenClockChecks = 8
 
-const mayBeLarge = ({ command, args }: Read) => command.mayBeLarge === true || command.mayBeLargeOf?.(args) === true
+const mayBeLarge = ({ command, args }: Read) =>
+  command.mayBeLarge === true || command.mayBeLargeOf?.(args) === true
 
 /** The private parts of a replica that its reads need. */
 export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions, 'table'> {
@@ -64,7 +65,7 @@ export class Reads {
   private awaitingClock: Read[] = []
   /** The index of the clock entry in flight, or 0. */
   private clockEntryIndex = 0
-  private readonly long: LongReads
+  readonly long: LongReads
   /** The long reads whose run has met such a key. */
   private readonly clockWanted = new WeakSet<Read>()
   /** Confirmed reads that wait for the disk, and since when. */
@@ -327,8 +328,7 @@ export class Reads {
   private run(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
     const { command, args, database } = read
     const { machine, level } = this.options
-    if (mayBeLarge(read) && level() >= featureLevels.effects)
-      return this.runSupervised(read, wallNowMs)
+    if (mayBeLarge(read) && level() >= featureLevels.effects) return this.runSupervised(read, wallNowMs)
     return machine.read(command, args, { wallNowMs, database })
   }
 

@@ -12,8 +12,11 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import type { StateMachine } from '../../../core/commands/machine/machine.ts'
+import { Outlasted, type Supervisor, shortRun } from '../../../core/commands/scripts/supervision.ts'
 import type { Message } from '../../../core/raft/types.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
+import type { Read } from '../writes/proposal.ts'
+import type { LongReads } from './long-reads.ts'
 
 /** The maximum difference between two nodes' views of the cluster time. */
 const clocksApartMsMax = 1_000
@@ -28,6 +31,7 @@ export interface StaleRead {
 interface StaleReadsOptions {
   readonly machine: StateMachine
   readonly clock: Clock
+  readonly long: LongReads
   /** NaN while it is unknown. */
   readonly clusterMs: () => number
   /** The shortest election timeout. A leader that is reachable sends several messages in this time. */
@@ -140,24 +144,24 @@ export class StaleReads {
   }
 
   /** Throws NOT_READY until the replica is fresh, and while its rows are not whole. Also throws the command's errors. */
-  read(command: Command, args: readonly Bytes[], database: number): StaleRead {
+  read(command: Command, args: readonly Bytes[], database: number, supervisor?: Supervisor): StaleRead {
     const { replica } = this
-    const { machine, clock } = this.options
+    const { machine } = this.options
     this.checkReadable()
     const clusterMs = this.options.clusterMs()
     if (Number.isNaN(clusterMs)) throw replica.clockUnknown()
-    const nowMs = clock.now()
-    const { isCaughtUpLeader, isSettledLeader } = replica
-    let lagMs = isCaughtUpLeader ? 0 : Math.max(0, Math.round(nowMs - this.caughtUp.reachedMs))
+    const nowMs = this.options.clock.now()
+    const { isSettledLeader } = replica
+    let lagMs = this.lagMsAt(nowMs)
     const unsettledMs = Math.min(clusterMs - this.leaderSettledMs, nowMs - this.settled.reachedMs)
     const settledMs = isSettledLeader ? clusterMs : clusterMs - Math.max(0, unsettledMs)
     // The leader's clock may be behind this one, and the key would then still exist there.
     this.staleMs = Math.max(this.staleMs, Math.floor(settledMs - clocksApartMsMax))
-    let result = machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs, database })
+    const options = { nowMs: this.staleMs, database, supervisor }
+    let result = machine.read(command, args, { ...options, wallNowMs: clusterMs })
     if (result.kind === 'clock-wanted') {
-      result = machine.read(command, args, { nowMs: this.staleMs, wallNowMs: null, database })
-      const shownMs = Math.ceil(clusterMs - Math.max(this.staleMs, machine.logClockMs))
-      lagMs = Math.max(lagMs + clocksApartMsMax, shownMs)
+      result = machine.read(command, args, { ...options, wallNowMs: null })
+      lagMs = this.lagMsWithExpired(nowMs, clusterMs)
     }
     assert(result.kind !== 'clock-wanted', 'a stale read requested a clock entry')
     if (result.kind === 'rejected') {
@@ -165,6 +169,38 @@ export class StaleReads {
       throw result.error
     }
     return { reply: result.reply, index: result.revision, lagMs }
+  }
+
+  /** Like `read` for a draw, whose work no limit on rows bounds. A long one moves to a thread. */
+  draw(read: Omit<Read, 'settle'>): StaleRead | Promise<StaleRead> {
+    const { clock, clusterMs, long } = this.options
+    try {
+      return this.read(
+        read.command,
+        read.args,
+        read.database ?? 0,
+        shortRun(() => clock.now()),
+      )
+    } catch (error) {
+      if (!(error instanceof Outlasted)) throw error
+    }
+    // The thread may see later rows, which only makes the true lag smaller.
+    const lagMs = this.lagMsWithExpired(clock.now(), clusterMs())
+    return new Promise((resolve, reject) => {
+      const settle: Read['settle'] = result =>
+        result.ok ? resolve({ reply: result.replies[0]!, index: result.index, lagMs }) : reject(result.error)
+      long.start({ ...read, settle }, this.staleMs, true)
+    })
+  }
+
+  private lagMsAt(nowMs: number): number {
+    return this.replica.isCaughtUpLeader ? 0 : Math.max(0, Math.round(nowMs - this.caughtUp.reachedMs))
+  }
+
+  /** The lag of a reply that may show keys which have expired since `staleMs`. */
+  private lagMsWithExpired(nowMs: number, clusterMs: number): number {
+    const shownMs = Math.ceil(clusterMs - Math.max(this.staleMs, this.options.machine.logClockMs))
+    return Math.max(this.lagMsAt(nowMs) + clocksApartMsMax, shownMs)
   }
 
   private checkReadable(): void {

@@ -21,6 +21,7 @@ const readMs = 5_000
 /** The memtables of all replicas (upkeep/checkpointer.ts). */
 interface Memtables {
   readonly holdsUpApply: boolean
+  exceeds(fractionOfLimit: number): boolean
   noteApplied(replica: Replica): void
 }
 
@@ -108,6 +109,8 @@ export class Applier {
   /** Returns true if nothing more can be applied now. */
   private applyOrHold(replica: Replica, untilMs: number, budget: BackgroundBudget | null): boolean {
     if (!replica.hasCommitted) return true
+    // `run` releases it in every turn in which no checkpoint is awaited, so it sees when the level rises or the wait ends.
+    if (replica.awaitsLevel && this.memtables.exceeds(1)) return this.hold(replica)
     const isExempt =
       replica.rules.apply === 'finish' || this.options.freeSpace?.isOfUsers(replica.group) === false
     if (isExempt || !this.memtables.holdsUpApply) return this.apply(replica, untilMs, budget)
@@ -117,7 +120,11 @@ export class Applier {
       this.excessBytes += replica.unwrittenBytes - unwrittenBytes
       return isThrough
     }
-    // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
+    return this.hold(replica)
+  }
+
+  /** To Raft this is a slow state machine. The entries are in the journal, and their callers wait. */
+  private hold(replica: Replica): true {
     if (!this.held.has(replica)) this.held.set(replica, this.loop.delays.start('checkpoint', replica.group))
     return true
   }

@@ -122,7 +122,7 @@ export class ApplyQueue {
         }
         if (replica.isPartial) {
           if (machine.awaitedLoad !== null) return true
-          if (clock.now() >= untilMs || ++increments === incrementsMax) return false
+          if (machine.isSplit || clock.now() >= untilMs || ++increments === incrementsMax) return false
           continue
         }
         if (replica.halted === null && replica.appliedIndex < entry.index) {

@@ -108,7 +108,7 @@ export class Checkpointer {
     return this.nextMs !== 0
   }
 
-  private exceeds(fractionOfLimit: number): boolean {
+  exceeds(fractionOfLimit: number): boolean {
     const bytesMax = fractionOfLimit * this.memtablesBytesMax
     return this.countedBytes > bytesMax && this.recount() > bytesMax
   }

@@ -31,6 +31,8 @@ export interface ReadJob {
   readonly database: number
   /** The leader's clock at a moment after the read arrived, in ms since 1970. */
   readonly wallNowMs: number
+  /** A stale read ignores locks and never needs the clock. `wallNowMs` is then the time up to which it hides expired keys. */
+  readonly isStale?: boolean
 }
 
 export type LongJob = Job | ReadJob

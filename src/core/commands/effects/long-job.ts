@@ -21,10 +21,10 @@ export function runLongJob(
 
 /** The rows hold all that a read depends on: the log clock, the revision and the locks. */
 function runRead(view: RowStore, table: CommandTable, job: ReadJob, supervisor: Supervisor): Effects {
-  const { wallNowMs, database } = job
+  const { wallNowMs, database, isStale } = job
   const { command, args } = job.operations[0]
   const read = new StateMachine(view, table).read(table.get(command)!, args, {
-    wallNowMs,
+    ...(isStale === true ? { wallNowMs: null, nowMs: wallNowMs } : { wallNowMs }),
     database,
     supervisor,
   })

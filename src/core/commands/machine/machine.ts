@@ -46,7 +46,7 @@ import { countImage, decodeImageEntry, hasLoaded, isVacant } from './image-entry
 import { Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
 import { type Applied, bytesOfReply, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
-import { readSplit, type Split, splitLimits, writeSplit } from './split-batch.ts'
+import { type EarlierBatches, readSplit, type Split, splitLimits, writeSplit } from './split-batch.ts'
 
 export type { Applied }
 
@@ -61,7 +61,7 @@ export interface ReadOptions {
   readonly nowMs?: number
   readonly database?: number | undefined
   /** Whatever it throws ends the read. */
-  readonly supervisor?: Supervisor
+  readonly supervisor?: Supervisor | undefined
 }
 
 /** Namespaces of the rows that determine when a sweep has work. */
@@ -95,6 +95,8 @@ export class StateMachine {
   /** The next entry waits for `countAhead`. */
   private counting: Pausable<void> | null = null
   private split: Split | null = null
+  /** An earlier release could get the rows, so the split must stay in memory. */
+  private isSplitHidden = false
   /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
   awaitedLoad: AwaitedLoad | null = null
   private readonly watched: WatchedChanges
@@ -154,6 +156,7 @@ export class StateMachine {
   reload(): void {
     this.paused = null
     this.counting = null
+    this.isSplitHidden = false
     this.awaitedLoad = null
     this.watched.clear()
     this.rows.discard()
@@ -214,12 +217,17 @@ export class StateMachine {
    * Like `apply`, but returns the result of each write, and defers the clock row to `writeClock` and the rows of sessions to
    * `flush`. The rows must not be checkpointed until then. If `isPartial` is true afterward, it must be called again with
    * the same entry. So it must if `isSplit` is true, and each call then returns the results of the writes that it has applied.
-   * With `isPrivate`, no earlier release will read the rows, so that batches of any feature level can be split.
    */
-  applyEntry(index: number, bytes: Bytes, term: number, isPrivate = false): readonly Applied[] {
+  applyEntry(
+    index: number,
+    bytes: Bytes,
+    term: number,
+    earlier: EarlierBatches = 'whole',
+  ): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
     if (this.paused !== null) return this.resume(this.paused)
+    this.isSplitHidden = false
     // The batch was committed, so only a forced recovery can have put another entry in its place.
     if (this.split !== null && (this.split.index !== index || this.split.term !== term)) this.endSplit()
     if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
@@ -233,11 +241,13 @@ export class StateMachine {
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
     if (only != null && this.isIncremental(only))
       return this.resume(this.applyIncrementally(index, term, only))
-    const maySplit = only === null && (isPrivate || (envelopes[0]?.level ?? 1) >= featureLevels.boundedWrites)
+    const mode = (envelopes[0]?.level ?? 1) >= featureLevels.boundedWrites ? 'split' : earlier
     // A roll-forward ends with an entry of its own, which may have the index and term of a batch that it has left out.
     if (this.split !== null && envelopes.length <= this.split.writes) this.endSplit()
     const rest = this.split === null ? envelopes : envelopes.slice(this.split.writes)
-    return this.applyWrites(index, term, rest, maySplit)
+    const results = this.applyWrites(index, term, rest, only === null && mode !== 'whole')
+    this.isSplitHidden = mode === 'pause' && this.isSplit
+    return results
   }
 
   private applyWrites(
@@ -292,7 +302,7 @@ export class StateMachine {
 
   /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
   get isPartial(): boolean {
-    return this.paused !== null || this.counting !== null
+    return this.paused !== null || this.counting !== null || this.isSplitHidden
   }
 
   private resume(work: Pausable<readonly Applied[]>): readonly Applied[] {

@@ -118,7 +118,8 @@ const spop = write({
     const { sets } = keyspace
     const members = sets.count(key!)
     const count = Math.min(members, countText === undefined ? 1 : parseCount(countText))
-    const chosen = count === members ? sets.all(key!).names() : yield* sets.choose(key!, { count, mayRepeat: false })
+    const chosen =
+      count === members ? sets.all(key!).names() : yield* sets.choose(key!, { count, mayRepeat: false })
     yield* sets.removeChosen(key!, chosen)
     return countText === undefined ? valueOrNil(chosen[0]) : nameList(chosen, 'take fewer at once')
   }),
@@ -134,7 +135,8 @@ const srandmember = read({
   since: 3,
   check: ([, count]) => void (count === undefined || readChoice(count)),
   ...drawing(function* (keyspace, [key, count]) {
-    if (count === undefined) return valueOrNil((yield* keyspace.sets.choose(key!, { count: 1, mayRepeat: false }))[0])
+    if (count === undefined)
+      return valueOrNil((yield* keyspace.sets.choose(key!, { count: 1, mayRepeat: false }))[0])
     const choice = readFittingChoice(count, keyspace.keys, () => keyspace.sets.count(key!))
     return nameList(yield* keyspace.sets.choose(key!, choice), 'ask for fewer', keyspace.keys.limits)
   }),

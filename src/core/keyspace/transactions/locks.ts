@@ -4,7 +4,10 @@ import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { decodePrepared, hasDrawsAt, type KeyLocks, type PreparedPiece, preparedIn } from './rows.ts'
 
-export type Holder = Omit<PreparedPiece, 'writes'> & { readonly writeBytes: number; readonly hasDraws: boolean }
+export type Holder = Omit<PreparedPiece, 'writes'> & {
+  readonly writeBytes: number
+  readonly hasDraws: boolean
+}
 
 /** The only claim on a key. Most keys have one, and it costs a fraction of a Map. */
 type SoleClaim<Owner> = readonly [owner: Owner, isExclusive: boolean]

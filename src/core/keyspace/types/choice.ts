@@ -22,14 +22,18 @@ export interface Choice {
 }
 
 /** Chooses uniformly among the indexes below `size`. */
-export function* chooseIndexes(size: number, { count, mayRepeat }: Choice, random: Random): Pausable<number[]> {
+export function* chooseIndexes(
+  size: number,
+  { count, mayRepeat }: Choice,
+  random: Random,
+): Pausable<number[]> {
   if (size === 0) return []
   const indexes = new RandomIndexes(size, mayRepeat, random)
   const chosen: number[] = []
   for (let left = mayRepeat ? count : Math.min(count, size); left > 0; left--) {
-if (isPauseDue(chosen.length)) yield
-chosen.push(indexes.next())
-}
+    if (isPauseDue(chosen.length)) yield
+    chosen.push(indexes.next())
+  }
   return chosen
 }
 
@@ -156,7 +160,13 @@ function firstFrom(rows: RowStore, from: string, to: string, isWanted: (row: Row
   return null
 }
 
-function* chooseBySeed(keys: Keys, prefix: string, size: number, choice: Choice, filter: RowFilter): Pausable<Row[]> {
+function* chooseBySeed(
+  keys: Keys,
+  prefix: string,
+  size: number,
+  choice: Choice,
+  filter: RowFilter,
+): Pausable<Row[]> {
   const { rows, random, level } = keys
   const { count, mayRepeat } = choice
   if (level >= featureLevels.proportionalCosts) {

@@ -4,10 +4,11 @@
  * Invariants of the rows: `fields` and `expiringFields` count the hash's 'f' and 'x' rows. The hash's 'f' entry in the due index is
  * no later than its earliest 'x' row.
  */
-import type { Pausable } from '../../../base/lib/pausable.ts'
+
 import { RoundhouseError } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Keys } from '../keys.ts'
 import type { Cursor, Row } from '../rows/cursor.ts'
 import { ElementRows, isLongName } from '../rows/element-names.ts'

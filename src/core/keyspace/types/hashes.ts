@@ -1,5 +1,5 @@
-import type { Pausable } from '../../../base/lib/pausable.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
 import { type Cursor, noRows } from '../rows/cursor.ts'
 import { itemBytesOf } from '../rows/packed-items.ts'

@@ -1,6 +1,6 @@
-import type { Pausable } from '../../../base/lib/pausable.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { isPauseDue } from '../draw-method.ts'
 import { checkGrowth, type Keys, sizeOf } from '../keys.ts'
 import { type Cursor, compareKeys, ListedRows, merged, noRows, type Row } from '../rows/cursor.ts'

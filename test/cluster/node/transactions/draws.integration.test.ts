@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, it, mock } from 'node:test'
 import { Redis } from 'ioredis'
+import { LocalShard } from '../../../../src/cluster/node/transactions/trial/local-shard.ts'
+import { Participant } from '../../../../src/core/commands/transactions/participant.ts'
 import { BlockCounts } from '../../../../src/core/keyspace/rows/ranks.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 
@@ -57,4 +59,24 @@ it('a draw across shards sees the earlier writes of its transaction', async () =
     const early = drawn.filter(name => members.indexOf(name) < 1_500).length
     assert.ok(new Set(drawn).size === 100 && early > 15 && early < 85, `${early}`)
   }
+})
+
+it('large draws across shards are complete, and neither a read nor a trial finishes one on the main thread', async t => {
+  const many = Array.from({ length: 120_000 }, (_, i) => `m${i}`)
+  await clients[0]!.del(keys[0])
+  for (let at = 0; at < many.length; at += 20_000)
+    await clients[0]!.sadd(keys[0], many.slice(at, at + 20_000))
+  const reads = t.mock.method(Participant.prototype, 'read')
+  const trials = t.mock.method(LocalShard.prototype, 'run')
+  const popped: string[] = []
+  for (const redis of clients) {
+    const [drawn] = await repliesOf(redis.multi().srandmember(keys[0], 30_000).exists(keys[1]))
+    assert.equal(new Set(drawn).size, 30_000)
+    const body = `redis.call('EXISTS', KEYS[2]) return redis.call('SPOP', KEYS[1], 20000)`
+    popped.push(...((await redis.eval(body, 2, ...keys)) as string[]))
+  }
+  assert.equal(popped.length, 40_000)
+  assert.deepEqual([...popped, ...(await clients[1]!.smembers(keys[0]))].sort(), many.toSorted())
+  assert.ok(reads.mock.calls.every(({ result }) => result?.kind !== 'value' || result.value.length < 1_000))
+  assert.ok(trials.mock.calls.every(({ result }) => (result?.encoded.length ?? 0) < 1_000))
 })

@@ -45,8 +45,15 @@ describe('a batch that is split', () => {
 
   it('has feature level 10, unless no earlier release can get the rows', t => {
     t.after(withIncrement(0))
-    const applied = (isPrivate: boolean) => new Shard().machine.applyEntry(7, batchOf(9), 1, isPrivate).length
-    assert.deepEqual([applied(false), applied(true)], [4, 1])
+    const outcomes = (['whole', 'pause', 'split'] as const).map(earlier => {
+      const { machine } = new Shard()
+      return [machine.applyEntry(7, batchOf(9), 1, earlier).length, machine.isPartial]
+    })
+    assert.deepEqual(outcomes, [
+      [4, false],
+      [1, true],
+      [1, false],
+    ])
   })
 
   it('is forgotten if another entry takes its place', t => {
@@ -148,5 +155,62 @@ describe('a write that would change more than 65 MiB', () => {
       /too large/,
     )
     assert.equal(host.get(1, 'k1')?.length, 16 * kibibyte)
+  })
+})
+
+describe('a batch of level 9 in the journal', () => {
+  const [valueBytes, memtablesBytesMax, count] = [32 * kibibyte, 128 * kibibyte, 40]
+
+  /** Restarts before any checkpoint has the batch. Returns the most memory, and whether a checkpoint was within the batch. */
+  async function replay(levelAfter: (ms: number) => number) {
+    const { host, replica } = await leader(each =>
+      Object.assign(each, { level: 9, raft: { ...each.raft, limits: {} } }),
+    )
+    const append = op('APPEND', 'log', 'a')
+    const outcomes = [append, ...bitmaps(count, valueBytes)].map(each => {
+      const outcome: boolean[] = []
+      const settle = ({ ok }: { ok: boolean }) => void outcome.push(ok)
+      replica().enqueueWrite({
+        operations: [each],
+        session: null,
+        level: 9,
+        deadline: Number.POSITIVE_INFINITY,
+        settle,
+      })
+      return outcome
+    })
+    host.host.touch(replica())
+    await host.run(1_000, () => outcomes.at(-1)!.length > 0)
+    const { appliedIndex } = replica()
+    host.kill()
+    host.memtablesBytesMax = memtablesBytesMax
+    host.start()
+    const startMs = host.world.nowMs
+    const { state } = replica()
+    const { checkpoint } = state
+    const splitAtLevels = new Set<number>()
+    let bytes = 0
+    state.checkpoint = meta => {
+      if (replica().isSplit) splitAtLevels.add(host.level)
+      bytes = Math.max(bytes, replica().unwrittenBytes)
+      return checkpoint.call(state, meta)
+    }
+    await host.run(60_000, () => {
+      host.level = levelAfter(host.world.nowMs - startMs)
+      bytes = Math.max(bytes, replica().unwrittenBytes)
+      return replica().appliedIndex >= appliedIndex
+    })
+    assert.deepEqual([host.get(1, 'log'), host.get(1, `k${count - 1}`)?.length], ['a', valueBytes])
+    return { isBounded: bytes < 2 * memtablesBytesMax, splitAtLevels: [...splitAtLevels] }
+  }
+
+  it('waits for level 10, and is then split', async t => {
+    t.after(withIncrement(valueBytes))
+    assert.deepEqual(await replay(ms => (ms < 3_000 ? 9 : 10)), { isBounded: true, splitAtLevels: [10] })
+  })
+
+  it('is in no checkpoint in part while an earlier release could read that', async t => {
+    t.after(withIncrement(valueBytes))
+    assert.deepEqual(await replay(() => 9), { isBounded: false, splitAtLevels: [] })
   })
 })

@@ -139,7 +139,7 @@ it('a leader draws without a scan, also at level 9, and sees the earlier writes 
 
 it('every command that draws runs at the leader alone', () => {
   for (const { name, draws, mayBeLarge } of commands.values())
-    if (draws === true || name.includes('RANDOM')) assert.ok(mayBeLarge, name)
+    if (draws !== undefined || name.includes('RANDOM')) assert.ok(mayBeLarge, name)
 })
 
 it('a count that fits in no reply is rejected before anything is chosen, unless the key is missing', t => {

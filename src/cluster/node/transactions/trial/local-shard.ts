@@ -2,10 +2,10 @@
 
 import { type Bytes, equalBytes, latin1Of } from '../../../../base/lib/bytes.ts'
 import type { Pausable } from '../../../../base/lib/pausable.ts'
-import { Outlasted } from '../../../../core/commands/scripts/supervision.ts'
-import { elementsOf } from '../../../../core/commands/shared/replies.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
 import type { Operation } from '../../../../core/commands/machine/envelope.ts'
+import { Outlasted } from '../../../../core/commands/scripts/supervision.ts'
+import { elementsOf } from '../../../../core/commands/shared/replies.ts'
 import {
   encodeReplies,
   isDraw,
@@ -135,7 +135,12 @@ export class LocalShard {
     return view
   }
 
-  private runIn(view: View, piece: Omit<Piece, 'operations'>, operation: PieceOperation, cost: Cost | null): Reply {
+  private runIn(
+    view: View,
+    piece: Omit<Piece, 'operations'>,
+    operation: PieceOperation,
+    cost: Cost | null,
+  ): Reply {
     if (!isDraw(this.steps.options.commands.get(operation.command)!, piece.level))
       return view.runner.run(piece, operation, cost?.rows)
     const reply = withoutPause(view.runner.increments(piece, operation, cost?.rows))

@@ -28,6 +28,7 @@ import { keysByShard, type Statement } from '../../../../core/commands/transacti
 import { Keyspace } from '../../../../core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../../../core/keyspace/rows/memory-rows.ts'
 import { transactionLimits } from '../../../../core/keyspace/transactions/limits.ts'
+import { drawnCountOf } from '../draws.ts'
 import { isOnStream, mayTouchAnyKey } from '../lock-gate.ts'
 import { type KeyScan, KeyScans, keyScanOf } from './key-scans.ts'
 import type { Cost, PieceHeader, Trial } from './ports.ts'
@@ -189,6 +190,8 @@ export class Pass implements Trial {
       if (isExact) this.record(piece, { command: command.name, args, position: 0 }, encodeReplies([done]))
       return done
     }
+    // The time is needed before the reply is known.
+    if (isExact && command.draws !== undefined) this.countArguments(drawnCountOf(command, args))
     const pair = mayBeLong === true && !piece.writtenKeys.has(names[0]!) ? request : null
     // The revision is read first: if it is still current at commit, the value that was read after it is current too.
     const check =
@@ -219,7 +222,11 @@ export class Pass implements Trial {
     piece.bytes = piece.bytesWith(operation, reply.length)
     piece.operations.push(operation)
     piece.replies.push(reply)
-    this.argumentCount += operation.args.length
+    this.countArguments(operation.args.length)
+  }
+
+  private countArguments(count: number): void {
+    this.argumentCount += count
     this.scope.argumentCount = Math.max(this.scope.argumentCount, this.argumentCount)
   }
 }
