@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../core/metadata/metadata.ts'
 import {
   checkStreamName,
@@ -15,7 +15,11 @@ const lookupsMax = 256
 interface Lookup {
   /** Callers that need only earlier partitions do not wait for it. */
   readonly partitionMin: number
+  readonly run: () => Promise<StreamRecord>
   readonly result: Promise<StreamRecord>
+  /** The result for the callers that arrived after it had started, and the last partition that they need. */
+  late: Promise<StreamRecord> | null
+  latePartition: number
 }
 
 interface Listing {
@@ -30,7 +34,7 @@ interface Listing {
 export class StreamNames {
   private readonly context: Pick<NodeContext, 'metadata' | 'meta'>
   private readonly createDefault: (name: string) => Promise<StreamRecord>
-  /** Lookups in flight, by name. Concurrent callers share one result and receive it in the order of their calls. */
+  /** Lookups in flight, by name. Concurrent callers share them, and resume in the order of their calls. */
   private readonly lookups = new Map<string, Lookup>()
   /** Streams and changes that this node's copy of the metadata does not have yet. */
   private readonly early = new Map<string, StreamRecord>()
@@ -107,19 +111,20 @@ export class StreamNames {
   find(given: string, partition = 0): StreamRecord | Promise<StreamRecord> {
     const name = named(given)
     const pending = this.lookups.get(name)
-    if (pending !== undefined && partition >= pending.partitionMin) return pending.result
+    if (pending !== undefined && partition >= pending.partitionMin) return this.join(name, pending, partition)
     const known = this.known(name)
     if (known === undefined) {
       checkStreamName(name)
-      return this.once(name, 0, () => (name === defaultStream ? this.createDefault(name) : this.lookUp(name)))
+      const run = () => (name === defaultStream ? this.createDefault(name) : this.lookUp(name))
+      return this.once(name, 0, partition, run)
     }
     const mayExist = partition >= known.partitions && partition < streamLimits.partitionsMax
-    return mayExist ? this.once(name, known.partitions, () => this.lookUp(name)) : known
+    return mayExist ? this.once(name, known.partitions, partition, () => this.lookUp(name)) : known
   }
 
   /** Reads the stream's current record from the metadata shard. */
   refresh(name: string): Promise<StreamRecord> {
-    return this.once(name, 0, () => this.lookUp(name))
+    return this.once(name, 0, Number.POSITIVE_INFINITY, () => this.lookUp(name))
   }
 
   /**
@@ -135,15 +140,45 @@ export class StreamNames {
   private once(
     name: string,
     partitionMin: number,
-    lookUp: () => Promise<StreamRecord>,
+    partition: number,
+    run: Lookup['run'],
   ): Promise<StreamRecord> {
     const pending = this.lookups.get(name)
-    if (pending !== undefined) return pending.result
+    if (pending !== undefined) return this.join(name, pending, partition)
     if (this.lookups.size >= lookupsMax)
       throw new RoundhouseError('OVERLOADED', { what: 'concurrent stream lookups', max: lookupsMax })
-    const result = lookUp().finally(() => this.lookups.delete(name))
-    this.lookups.set(name, { partitionMin, result })
+    return this.start(name, partitionMin, run)
+  }
+
+  private start(name: string, partitionMin: number, run: Lookup['run']): Promise<StreamRecord> {
+    const result = run().finally(() => {
+      if (lookup.late === null) this.lookups.delete(name)
+    })
+    const lookup: Lookup = { partitionMin, run, result, late: null, latePartition: 0 }
+    this.lookups.set(name, lookup)
     return result
+  }
+
+  /**
+   * The stream or the partition may have been created between the lookup's read and this call. Only a lookup that starts after
+   * the call can prove that it is missing, so the late callers then share another one.
+   */
+  private join(name: string, lookup: Lookup, partition: number): Promise<StreamRecord> {
+    const repeat = () => this.start(name, lookup.partitionMin, lookup.run)
+    lookup.latePartition = Math.max(lookup.latePartition, partition)
+    lookup.late ??= lookup.result.then(
+      stream => {
+        if (lookup.latePartition >= stream.partitions) return repeat()
+        this.lookups.delete(name)
+        return stream
+      },
+      (error: unknown) => {
+        if (hasCode(error, 'NO_SUCH_STREAM')) return repeat()
+        this.lookups.delete(name)
+        throw error
+      },
+    )
+    return lookup.late
   }
 }
 
