@@ -34,7 +34,7 @@ export type Rights =
   /** The reply lists keys, geo namespaces or databases, and omits those that the caller may not read. */
   | { readonly kind: 'names'; readonly of: 'key' | 'geo' | 'database' }
   | { readonly kind: 'cluster-admin' }
-  /** Admin access to the cluster, and an action on the keys and geo namespaces in a slice of an image. */
+  /** Admin access to the cluster, and an action on the keys and geo namespaces in a part of an image. */
   | {
       readonly kind: 'image'
       readonly action: KeyAction

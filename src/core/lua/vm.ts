@@ -269,7 +269,7 @@ export class Vm {
     bytes.fill(0, heapEnd)
   }
 
-  /** The steps that are left of a supervised run's budget, less up to one slice. */
+  /** The steps that are left of a supervised run's budget, less up to one increment. */
   get stepsLeft(): number {
     return this.laterSteps
   }

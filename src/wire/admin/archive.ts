@@ -39,7 +39,7 @@ export const archiveCalls = {
         request
       archives.requireCluster(clusterId)
       if (terms.length !== indexes.length) throw invalid('terms', 'one for each index')
-      const slices = await archives.read({
+      const excerpts = await archives.read({
         id: checkedId(archiveId),
         writer: Number(writer),
         positions: indexes.map((index, log) => ({
@@ -53,7 +53,7 @@ export const archiveCalls = {
         throughMs: Number(throughMs),
         error: error.slice(0, errorMax),
       })
-      return { slices: Buffer.from(slices.buffer, slices.byteOffset, slices.length) }
+      return { slices: Buffer.from(excerpts.buffer, excerpts.byteOffset, excerpts.length) }
     },
   },
   recordArchiveGap: {

@@ -68,12 +68,12 @@ export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promi
   const ratio = shardCount / options.sourceCount
   // A key's new name has any slot, so the sources of an image would be too many to sort.
   const mayLoad = !options.filter.movesKeys && Math.max(ratio, 1 / ratio) <= ratioMax && !options.isDryRun
-  const span = options.filter.movesKeys ? shardCount : Math.max(1, ratio)
+  const targets = options.filter.movesKeys ? shardCount : Math.max(1, ratio)
   // The jobs cover all shards only if this divides their number, which is a power of two.
-  const width = mayLoad ? Math.min(span, 2 ** Math.floor(Math.log2(uploadsMax))) : span
+  const width = mayLoad ? Math.min(targets, 2 ** Math.floor(Math.log2(uploadsMax))) : targets
   const jobs = Array.from({ length: shardCount / width }, (_, i) => {
     const shards = Array.from({ length: width }, (_, j) => i * width + j)
-    return new Job(target, options, shardCount, shards, width / span)
+    return new Job(target, options, shardCount, shards, width / targets)
   })
   const atOnce = Math.max(
     1,

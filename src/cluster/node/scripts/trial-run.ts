@@ -24,7 +24,7 @@ import type { ScriptAccess } from './ports.ts'
 
 export const trialScriptLimits = {
   /** A script pauses after this many steps, which take a few tens of milliseconds. */
-  sliceSteps: 2_000_000,
+  incrementSteps: 2_000_000,
 }
 
 const totalStepsMax = 20 * scriptStepsMax
@@ -75,7 +75,7 @@ export async function runInTrial(
   // A pause copies the script's memory, so a larger one pauses less often.
   let heldBytes = 0
   const wantsPause = (stepsLeft: number) =>
-    scriptStepsMax - stepsLeft > trialScriptLimits.sliceSteps + heldBytes / 4 && trial.mayPause
+    scriptStepsMax - stepsLeft > trialScriptLimits.incrementSteps + heldBytes / 4 && trial.mayPause
   const run = runPausingScript(program, script, calls, budget, wantsPause)
   for (let next = run.next(); ; next = run.next()) {
     if (next.done === true) return calls.finish(next.value)

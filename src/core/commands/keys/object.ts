@@ -9,7 +9,7 @@ import { count, nil } from '../shared/replies.ts'
 export const object = read({
   name: 'OBJECT',
   summary:
-    'Returns the encoding that Redis 7.0 would use for a key; REFCOUNT is 1, and IDLETIME and FREQ fail because accesses are not tracked',
+    'Returns the encoding that Redis 7.0 would use for a key; REFCOUNT is 1, and IDLETIME and FREQ are not supported',
   usage: 'ENCODING | REFCOUNT | IDLETIME | FREQ key',
   returns: 'custom',
   keys: 'behind-first',

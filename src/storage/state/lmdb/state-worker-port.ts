@@ -7,7 +7,7 @@ import type { CheckpointMeta } from '../../../cluster/shard/ports.ts'
 import type { Image } from '../../../core/keyspace/rows/image.ts'
 import type { PartitionRows } from '../../images/image-partitions.ts'
 import type { SourceFiles } from '../../records/record-reuse.ts'
-import type { SpanRequest } from '../snapshots/retained-rows.ts'
+import type { SectionRequest } from '../snapshots/retained-rows.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
 import { newShareCell, storeShare } from './throttle.ts'
 
@@ -21,7 +21,7 @@ export type WorkerRequest =
   | { kind: 'snapshot'; replica: number; directory: string; partBytes: number }
   /** The methods of `RetainedRows`. `retain` returns the checkpoint's record. */
   | { kind: 'retain'; replica: number; id: number }
-  | { kind: 'span'; replica: number; id: number; request: SpanRequest }
+  | { kind: 'section'; replica: number; id: number; request: SectionRequest }
   | { kind: 'abandon'; replica: number }
   | { kind: 'release'; id: number }
   /** Hard-links record files into a snapshot's directory. */

@@ -550,7 +550,7 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
       }
     case 'retain':
       return writer.retain(request.replica, request.id)
-    case 'span':
+    case 'section':
       return writer.retained.read(request.id, request.request)
     case 'abandon':
       return writer.retained.abandon(request.replica)
@@ -602,7 +602,7 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
 function markOf(request: WorkerRequest): number {
   if (request.kind === 'sweep' || request.kind === 'release') return reading.leftovers
   if (request.kind === 'advance') return reading.shared
-  return ['commit', 'drop', 'snapshot', 'span', 'install', 'load', 'repack'].includes(request.kind) &&
+  return ['commit', 'drop', 'snapshot', 'section', 'install', 'load', 'repack'].includes(request.kind) &&
     'replica' in request
     ? request.replica!
     : reading.nothing
@@ -614,7 +614,7 @@ function isFatal(request: WorkerRequest, error: unknown): boolean {
   if (['measure', 'findSparse', 'punch', 'checkRecords'].includes(request.kind)) return false
   // The part is downloaded instead.
   if (request.kind === 'reuse') return false
-  const isRead = ['snapshot', 'retain', 'span', 'link', 'sum'].includes(request.kind)
+  const isRead = ['snapshot', 'retain', 'section', 'link', 'sum'].includes(request.kind)
   return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
 }
 

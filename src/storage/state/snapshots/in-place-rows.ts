@@ -1,8 +1,8 @@
 /**
  * The rows parts of a snapshot, produced from the state on demand (retained-rows.ts). They have the same bytes as a copy in files.
  *
- * The manifest needs the size and checksum of each part, so a first pass reads all rows, and notes the key at which each span
- * starts. A read then produces the spans that it touches again.
+ * The manifest needs the size and checksum of each part, so a first pass reads all rows, and notes the key at which each section
+ * starts. A read then produces the sections that it touches again.
  */
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../../base/errors.ts'
@@ -12,20 +12,20 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Part } from '../../../base/transfer/parts.ts'
 import type { RowsDigest, Snapshot, SnapshotManifest } from '../../../cluster/shard/ports.ts'
 import { RowDigest } from '../row-codec.ts'
-import type { Span, SpanRequest } from './retained-rows.ts'
+import type { Section, SectionRequest } from './retained-rows.ts'
 import { partHeader, rowsPartName } from './snapshot-format.ts'
 
 export const inPlaceLimits = {
-  /** Checkpoints wait while a span is produced. */
-  spanBytes: 1024 * 1024,
-  /** Per snapshot. A chunk often ends inside a span, and two receivers may share a snapshot. */
-  cachedSpansMax: 2,
+  /** Checkpoints wait while a section is produced. */
+  sectionBytes: 1024 * 1024,
+  /** Per snapshot. A chunk often ends inside a section, and two receivers may share a snapshot. */
+  cachedSectionsMax: 2,
 }
 
 /** Rejects with NO_SUCH_TRANSFER once the checkpoint is abandoned. */
-export type ReadSpan = (request: SpanRequest) => Promise<Span>
+export type ReadSection = (request: SectionRequest) => Promise<Section>
 
-interface SpanPosition {
+interface SectionPosition {
   readonly from: string
   readonly position: number
   readonly end: number
@@ -33,12 +33,12 @@ interface SpanPosition {
 
 export interface MeasuredPart extends Part {
   readonly header: Bytes
-  readonly spans: readonly SpanPosition[]
+  readonly sections: readonly SectionPosition[]
 }
 
 /** The first pass. Rejects with CORRUPT unless the rows add up to `totals`. */
 export async function measureParts(
-  read: ReadSpan,
+  read: ReadSection,
   replica: number,
   totals: RowsDigest,
   partBytes: number,
@@ -47,19 +47,19 @@ export async function measureParts(
   let digest: RowsDigest | null = null
   for (let from: string | null = '\x00'; from !== null; ) {
     const header = partHeader(parts.length, totals)
-    const spans: SpanPosition[] = []
+    const sections: SectionPosition[] = []
     let bytes = header.length
     let crc = crc32(header)
     do {
-      const bytesMin = Math.max(1, Math.min(inPlaceLimits.spanBytes, partBytes - bytes))
-      const span: Span = await read({ from, bytesMin, digest })
-      spans.push({ from, position: bytes, end: bytes + span.bytes.length })
-      bytes += span.bytes.length
-      if (span.bytes.length > 0) crc = crc32(span.bytes, crc)
-      digest = span.digest
-      from = span.next
+      const bytesMin = Math.max(1, Math.min(inPlaceLimits.sectionBytes, partBytes - bytes))
+      const section: Section = await read({ from, bytesMin, digest })
+      sections.push({ from, position: bytes, end: bytes + section.bytes.length })
+      bytes += section.bytes.length
+      if (section.bytes.length > 0) crc = crc32(section.bytes, crc)
+      digest = section.digest
+      from = section.next
     } while (from !== null && bytes < partBytes)
-    parts.push({ name: rowsPartName(parts.length), bytes, crc, header, spans })
+    parts.push({ name: rowsPartName(parts.length), bytes, crc, header, sections })
   }
   if (new RowDigest(digest).equals(totals)) return parts
   const what = `the digest of its ${digest?.count} rows differs from that of the expected ${totals.count}`
@@ -71,16 +71,16 @@ export class InPlaceSnapshot implements Snapshot {
   /** Has the record parts. */
   private readonly files: Required<Snapshot>
   private readonly parts: readonly MeasuredPart[]
-  private readonly readSpan: ReadSpan
-  private readonly cached = new Map<SpanPosition, Promise<Span>>()
+  private readonly readSection: ReadSection
+  private readonly cached = new Map<SectionPosition, Promise<Section>>()
   /** The outcome of each `load`, until its `read` takes it. */
   private readonly loaded: { readonly chunk: string; readonly outcome: Bytes | Error }[] = []
 
-  constructor(files: Required<Snapshot>, parts: readonly MeasuredPart[], readSpan: ReadSpan) {
+  constructor(files: Required<Snapshot>, parts: readonly MeasuredPart[], readSection: ReadSection) {
     this.manifest = files.manifest
     this.files = files
     this.parts = parts
-    this.readSpan = readSpan
+    this.readSection = readSection
   }
 
   load(name: string, position: number, length: number): Promise<void> | null {
@@ -105,24 +105,25 @@ export class InPlaceSnapshot implements Snapshot {
     this.files.release()
   }
 
-  private async produce({ header, spans }: MeasuredPart, from: number, to: number): Promise<Bytes> {
+  private async produce({ header, sections }: MeasuredPart, from: number, to: number): Promise<Bytes> {
     const pieces = [header.subarray(from, to)]
-    for (const span of spans.slice(firstWhere(0, spans.length, at => spans[at]!.end > from))) {
-      if (span.position >= to) break
-      const { bytes } = await this.widthAt(span)
-      pieces.push(bytes.subarray(Math.max(0, from - span.position), to - span.position))
+    for (const section of sections.slice(firstWhere(0, sections.length, at => sections[at]!.end > from))) {
+      if (section.position >= to) break
+      const { bytes } = await this.sectionAt(section)
+      pieces.push(bytes.subarray(Math.max(0, from - section.position), to - section.position))
     }
     return Buffer.concat(pieces)
   }
 
-  private widthAt(span: SpanPosition): Promise<Span> {
+  private sectionAt(section: SectionPosition): Promise<Section> {
     const { cached } = this
-    const { from, position, end } = span
-    const reading = cached.get(span) ?? this.readSpan({ from, bytesMin: end - position, digest: null })
-    reading.catch(() => cached.delete(span))
-    cached.delete(span)
-    cached.set(span, reading)
-    for (const oldest of cached.keys()) if (cached.size > inPlaceLimits.cachedSpansMax) cached.delete(oldest)
+    const { from, position, end } = section
+    const reading = cached.get(section) ?? this.readSection({ from, bytesMin: end - position, digest: null })
+    reading.catch(() => cached.delete(section))
+    cached.delete(section)
+    cached.set(section, reading)
+    for (const oldest of cached.keys())
+      if (cached.size > inPlaceLimits.cachedSectionsMax) cached.delete(oldest)
     return reading
   }
 }

@@ -16,16 +16,16 @@ import { BlockBuilder } from '../lmdb/row-blocks.ts'
 import { RowDigest, unpackRows } from '../row-codec.ts'
 import { blockHead, blockHeadBytes } from './snapshot-format.ts'
 
-export interface SpanRequest {
+export interface SectionRequest {
   readonly from: string
-  /** The span ends with the block that reaches this size, or with the last row. */
+  /** The section ends with the block that reaches this size, or with the last row. */
   readonly bytesMin: number
-  /** The digest of the rows before the span, if the caller wants the total. */
+  /** The digest of the rows before the section, if the caller wants the total. */
   readonly digest: RowsDigest | null
 }
 
 /** Consecutive blocks of a part (snapshot-format.ts). */
-export interface Span {
+export interface Section {
   readonly bytes: Bytes
   /** The key of the next row, or null after the last. */
   readonly next: string | null
@@ -94,7 +94,7 @@ export class RetainedRows {
   }
 
   /** The same request always returns the same bytes, or null once the checkpoint is abandoned. Throws CORRUPT. */
-  read(id: number, { from, bytesMin, digest: before }: SpanRequest): Span | null {
+  read(id: number, { from, bytesMin, digest: before }: SectionRequest): Section | null {
     const retained = this.byId.get(id)
     if (retained === undefined || retained.isAbandoned) return null
     const { root } = this

@@ -16,8 +16,8 @@ import { type RecordFile, recordPartName } from '../../records/record-logs.ts'
 import type { CheckpointRecord } from '../lmdb/checkpoint-record.ts'
 import type { StateWork } from '../lmdb/state-work.ts'
 import { restMsMax } from '../lmdb/throttle.ts'
-import { InPlaceSnapshot, measureParts, type ReadSpan } from './in-place-rows.ts'
-import type { Span } from './retained-rows.ts'
+import { InPlaceSnapshot, measureParts, type ReadSection } from './in-place-rows.ts'
+import type { Section } from './retained-rows.ts'
 import { FileSnapshot } from './snapshot-files.ts'
 
 interface MakerBase {
@@ -116,11 +116,11 @@ export class SnapshotMaker {
     const id = randomInt(2 ** 47)
     const isOpen = () => !this.isClosed && work.failure === null
     const record = await work.writer.request<CheckpointRecord>({ kind: 'retain', replica, id })
-    const read: ReadSpan = async request => {
-      const span =
-        isOpen() && (await work.writer.request<Span | null>({ kind: 'span', replica, id, request }))
-      if (!span) throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshotId })
-      return span
+    const read: ReadSection = async request => {
+      const section =
+        isOpen() && (await work.writer.request<Section | null>({ kind: 'section', replica, id, request }))
+      if (!section) throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshotId })
+      return section
     }
     const release = () =>
       work.track(base.retryWhileFull(async () => isOpen() && work.writer.request({ kind: 'release', id })))
@@ -136,13 +136,13 @@ export class SnapshotMaker {
     }
   }
 
-  private paced(read: ReadSpan): ReadSpan {
+  private paced(read: ReadSection): ReadSection {
     return async request => {
       const startedMs = performance.now()
-      const span = await read(request)
+      const section = await read(request)
       const restMs = Math.min(restMsMax, restMsAfter(performance.now() - startedMs, this.share))
       if (restMs >= 1) await pause(restMs)
-      return span
+      return section
     }
   }
 

@@ -168,7 +168,7 @@ function archiveSourceOf(nodes: Nodes, { clusterId, shardCount }: BackupSource):
     open: async ({ id: archiveId, ...request }) =>
       Number((await nodes.admin('openArchive', { clusterId, archiveId, ...request })).writer),
     async read({ id: archiveId, writer, positions, throughMs, error }) {
-      const { slices } = await nodes.admin('readLogs', {
+      const { slices: excerpts } = await nodes.admin('readLogs', {
         clusterId,
         archiveId,
         error,
@@ -179,7 +179,7 @@ function archiveSourceOf(nodes: Nodes, { clusterId, shardCount }: BackupSource):
         clocksMs: positions.map(({ clockMs = 0 }) => BigInt(clockMs)),
         fingerprints: positions.map(({ fingerprint = 0 }) => fingerprint),
       })
-      return slices
+      return excerpts
     },
     async noteGap({ id: archiveId, writer, why, throughMs }) {
       await nodes.admin('recordArchiveGap', {

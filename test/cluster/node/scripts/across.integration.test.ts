@@ -116,7 +116,7 @@ describe('what a script does after a wrong guess', () => {
 
 describe('a script across shards', () => {
   it('replies as in one shard, even if it pauses after every command', async t => {
-    limit(t, trialScriptLimits, { sliceSteps: -1e9 })
+    limit(t, trialScriptLimits, { incrementSteps: -1e9 })
     const [one, across] = [new ScriptedNode(), nodeWith(placements.some)]
     const own = [
       "math.randomseed(3) local a = math.random(1e6) redis.call('get', 'x') return {a, math.random(1e6)}",
@@ -142,7 +142,7 @@ describe('a script across shards', () => {
     it(`commits random commands at its first attempt with ${name} replicas and tiny limits`, async t => {
       const random = new Prng(7)
       limit(t, trialLimits, { fetchedOperationsMax: 3, replayedWritesMax: 1, pageKeys: 2, checkedKeysMax: 2 })
-      limit(t, trialScriptLimits, { sliceSteps: -1e9 })
+      limit(t, trialScriptLimits, { incrementSteps: -1e9 })
       const [one, across] = [new ScriptedNode(), nodeWith(isLocal)]
       across.onWait = () => across.shards[random.below(shardCount)]!.call('DEL', 'unrelated')
       const forms =
