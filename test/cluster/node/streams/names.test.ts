@@ -10,7 +10,7 @@ import type { StreamRecord } from '../../../../src/core/metadata/metadata.ts'
 function setUp() {
   const lookups: PendingLookup[] = []
   const meta = (() =>
-    new Promise((resolve, reject) => lookups.push({ resolve, reject }))) as NodeContext['meta']
+    new Promise<StreamRecord>((resolve, reject) => lookups.push({ resolve, reject }))) as NodeContext['meta']
   const names = new StreamNames({ metadata: () => null, meta }, () => assert.fail('no default stream'))
   /** The callers in the order in which they resume, each with the partitions or the error that it got. */
   const resumed: string[] = []
