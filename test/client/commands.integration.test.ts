@@ -663,7 +663,7 @@ describe('the client', () => {
     const reply = await client.with({ read: 'stale' }).execute('GET', 'old')
     assert.equal(reply.value, '1')
     assert.ok(reply.lagMs >= 0 && reply.lagMs < 10_000)
-    assert.equal(reply.node, cluster.addresses[0])
+    assert.ok(cluster.addresses.includes(reply.node), reply.node)
     assert.ok((await client.execute('SET', 'old', '2')).revision > reply.revision)
   })
 

@@ -1,5 +1,5 @@
 /**
- * With TEST_REMOTE_SHARDS=1, tests get this instead of src/testing.ts (bundle.mjs). Every cluster then has at least three nodes and
+ * With TEST_REMOTE_SHARDS=1, tests get this instead of src/testing.ts (bundle.mjs). A cluster then has at least three nodes and
  * one replica of each shard, so a node lacks most shards. Tests that count nodes or replicas, or stop a node, cannot pass.
  */
 import { unsettledReason } from '../../src/base/api/cluster-readiness.ts'
@@ -9,8 +9,8 @@ import { eventually } from './cluster-harness.ts'
 const nodesMin = 3
 
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
-  // The options have a certificate for only one node.
-  if (options.tls !== undefined) return start(options)
+  // A certificate identifies only one node, and a test that sets the replication factor places its replicas itself.
+  if (options.tls !== undefined || options.settings?.replication_factor !== undefined) return start(options)
   const settings: Record<string, string> = { ...options.settings, replication_factor: '1' }
   const cluster = await start({ ...options, settings })
   try {

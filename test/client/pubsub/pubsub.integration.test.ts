@@ -40,9 +40,14 @@ const post = (command: string, headers = {}) =>
     headers: { 'content-type': 'application/json', ...headers },
     body: JSON.stringify({ command }),
   })
+/** The sum over all nodes. */
 async function metric(name: string): Promise<number> {
-  const text = await (await fetch(url('/metrics'))).text()
-  return Number(new RegExp(`^roundhouse_${name}\\S* (\\d+)`, 'm').exec(text)![1])
+  let sum = 0
+  for (const address of cluster.addresses) {
+    const text = await (await fetch(`http://${address}/metrics`)).text()
+    sum += Number(new RegExp(`^roundhouse_${name}\\S* (\\d+)`, 'm').exec(text)![1])
+  }
+  return sum
 }
 const blocked = (count: number) =>
   until(`${count} pops wait`, async () => (await metric('blocked_pops')) === count, waitMs)

@@ -303,8 +303,10 @@ describe('a watch in the client', () => {
     await watcher.ready()
     const seen = take(watcher, 20)
     for (let i = 0; i < 10; i++) await client.set(`on:${i}`, i)
-    await cluster.nodes[0]!.stop()
-    await cluster.nodes[0]!.start()
+    for (const node of cluster.nodes) {
+      await node.stop()
+      await node.start()
+    }
     for (let i = 10; i < 20; i++) await client.set(`on:${i}`, i)
     assert.deepEqual((await seen).sort(), Array.from({ length: 20 }, (_, i) => `set on:${i}=${i}`).sort())
     // Change rings do not survive a node restart.

@@ -27,6 +27,7 @@ import { RawKafkaClient } from './raw-client.ts'
 import { batchOf } from './records/batches.ts'
 import { fetchFrom, offsetAt, produce } from './records/calls.ts'
 
+const replicas = process.env.TEST_REMOTE_SHARDS === '1' ? 1 : 3
 let cluster: Cluster
 let clients: RawKafkaClient[]
 let client: RawKafkaClient
@@ -93,7 +94,8 @@ describe('Kafka metadata', () => {
       const named = (await find('led')).partitions.map(({ leaderId }) => `node${leaderId}`)
       return named.join() === parts.map(({ leader }) => leader).join()
     })
-    assert.deepEqual([...(await find('led')).partitions[0]!.isrNodes].sort(), [1, 2, 3])
+    const { isrNodes, leaderId } = (await find('led')).partitions[0]!
+    assert.deepEqual([...isrNodes].sort(), replicas === 1 ? [leaderId] : [1, 2, 3])
   })
 
   it('creates a missing topic with murmur2 if the client allows it and the name is valid', async () => {
@@ -156,7 +158,7 @@ describe('Kafka topic administration', () => {
       [{ 'cleanup.policy': 'delete, compact', 'retention.ms': '5000' }, '5000 null 60000'],
     ]
     for (const [i, [configs, expected]] of cases.entries()) {
-      assert.equal((await create(`configured${i}`, configured(configs))).replicationFactor, 3)
+      assert.equal((await create(`configured${i}`, configured(configs))).replicationFactor, replicas)
       assert.deepEqual(await setConfigsOf(`configured${i}`), configs)
       const stream = await http<Record<string, unknown>>(`/streams/configured${i}`)
       assert.equal(`${stream.retention_ms} ${stream.retention_bytes} ${stream.compact_after_ms}`, expected)
@@ -409,12 +411,13 @@ describe('the cluster', () => {
     )
     await create('measured', { numPartitions: 2 })
     await produce(client, 'measured', batchOf(['x'.repeat(5_000)]), 1)
-    const { results } = await client.call(describeLogDirsSchema, {
-      topics: [{ name: 'measured', partitions: [0, 1] }],
-    })
+    const topics = [{ name: 'measured', partitions: [0, 1] }]
+    const responses = await Promise.all(clients.map(each => each.call(describeLogDirsSchema, { topics })))
+    const results = responses.flatMap(each => each.results)
+    const stored = results.flatMap(each => each.topics).flatMap(each => each.partitions)
     assert.deepEqual(
-      results[0]!.topics[0]!.partitions.map(({ bytes }) => bytes >= 5_000),
-      [false, true],
+      stored.map(({ partition, bytes }) => `${partition} ${bytes >= 5_000}`).sort(),
+      ['0 false', '1 true'].flatMap(each => Array(replicas).fill(each)),
     )
     assert.ok(results[0]!.usableBytes > 0 && results[0]!.usableBytes <= results[0]!.totalBytes)
   })

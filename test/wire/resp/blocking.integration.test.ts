@@ -37,9 +37,15 @@ describe('a blocking pop', () => {
 
   it('gets the first element that arrives, and clients are served in order', async () => {
     const first = await block('BLPOP jobs 10')
+    // A blocked call joins the queue only once it has found its keys empty.
+    await until('it is queued', async () => {
+      const metrics = await fetch(`http://${cluster.addresses[0]}/metrics`)
+      return /^roundhouse_blocked_pops\S* 1$/m.test(await metrics.text())
+    })
     const second = await block('BLPOP jobs urgent 10')
-    await call(other, 'RPUSH jobs a b c')
+    await call(other, 'RPUSH jobs a')
     assert.deepEqual(await first.response, ['jobs', 'a'])
+    await call(other, 'RPUSH jobs b c')
     assert.deepEqual(await second.response, ['jobs', 'b'])
     assert.deepEqual(await call(other, 'LRANGE jobs 0 -1'), ['c'])
   })

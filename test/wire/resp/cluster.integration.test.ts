@@ -5,6 +5,7 @@ import { freePort, RedisConnection } from '../../core/commands/redis/real-redis.
 import { until } from '../grpc/harness.ts'
 
 const names = Array.from({ length: 400 }, (_, i) => `user:${i}`).sort()
+const hasOneReplica = process.env.TEST_REMOTE_SHARDS === '1'
 const call = (connection: RedisConnection, line: string) => connection.call(line.split(' '))
 
 /** Scans to the end; `pageOf` gets the cursor and the number of the page. */
@@ -34,7 +35,11 @@ describe('Redis clients of three nodes', () => {
   before(async () => {
     for (let i = 0; i < 3; i++) clusterPorts.push(await freePort())
     // Each node reads its settings when it is added, and needs its own cluster port.
-    const settings = { redis_cluster_port: `${clusterPorts[0]}`, advertise_client_addr: '127.0.1.1' }
+    const settings = {
+      redis_cluster_port: `${clusterPorts[0]}`,
+      advertise_client_addr: '127.0.1.1',
+      replication_factor: hasOneReplica ? '1' : '3',
+    }
     cluster = await startCluster({ nodes: 1, shardCount: 4, settings })
     for (const port of clusterPorts.slice(1)) {
       settings.redis_cluster_port = `${port}`
@@ -145,7 +150,9 @@ describe('Redis clients of three nodes', () => {
     }
   })
 
-  it('get real replica counts from WAIT, and keep watches and cursors, while a node restarts', async () => {
+  it('get real replica counts from WAIT, and keep watches and cursors, while a node restarts', {
+    skip: hasOneReplica,
+  }, async () => {
     const [a, b, c] = all
     assert.deepEqual([await call(a, 'WAIT 2 0'), await call(b, 'WAITAOF 1 2 0')], [2, [1, 2]])
     const [cursor, firstPage] = (await call(c, 'SCAN 0 COUNT 30')) as [string, string[]]
