@@ -103,7 +103,7 @@ describe('the client of a failing cluster', () => {
   })
 
   it('preserves the order of calls on a key, and reconnects to a restarted node', async () => {
-    const cluster = await startCluster({ nodes: 3 })
+    const cluster = await startCluster({ nodes: 3, settings: { replication_factor: '3' } })
     const client = await connect({ addresses: cluster.addresses, timeout: 60_000 })
     try {
       const keys = Array.from({ length: 20 }, (_, number) => `order:${number}`)
