@@ -94,11 +94,14 @@ export class FollowerLag {
     this.bytesPerSecond = null
   }
 
-  /** Whether its next acknowledgment may be on its way: it is not behind, or it responds and has made progress within 6 s. */
+  /**
+   * Whether its next acknowledgment may be on its way: it is not behind, or it responds and has made progress within 6 s. That
+   * includes the first one to a new leader, whose probe may wait behind other shards' data.
+   */
   get isExpected(): boolean {
-    return (
-      this.sync !== 'behind' || (followsLog(this.seen) && this.reviewsSinceProgress <= expectedForReviews)
-    )
+    const { isResponsive, transfer } = this.seen
+    if (this.sync !== 'behind') return true
+    return isResponsive && transfer === null && this.reviewsSinceProgress <= expectedForReviews
   }
 
   /** The follower needs the entries after this index: directly, or once it has installed its snapshot. */

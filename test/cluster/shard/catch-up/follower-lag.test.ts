@@ -95,6 +95,14 @@ describe('a follower', () => {
     assert.equal(bench.follower.isExpected, false)
   })
 
+  it('is expected for 6 s by a new leader that does not know its position, if it responds', () => {
+    const bench = new Bench()
+    assert.equal(bench.review({ match: 0 }, 6_000 / reviewMs + 1), 'behind')
+    assert.equal(bench.follower.isExpected, true)
+    bench.review({ match: 0 })
+    assert.equal(bench.follower.isExpected, false)
+  })
+
   it('has a time remaining only while it gains on the writers', () => {
     const secondsLeft = (gainedBytes: number) => {
       const bench = new Bench()
