@@ -13,6 +13,8 @@ export const bySeed: DrawMethod = { kind: 'seed' }
 export const drawLimits = {
   /** A draw can pause after this many elements, which take a few milliseconds. */
   incrementElementsMax: 512,
+  /** The neighbors in a sorted set that a draw of many members reads together. */
+  lookupMembersMax: 8,
 } as const
 
 /** Whether a draw pauses after it has done this many elements, if more follow. */

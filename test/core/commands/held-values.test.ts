@@ -106,3 +106,65 @@ for (const line of [
     }
     assert.deepEqual([errorAt(10, 3), errorAt(10, 5), errorAt(9, 5)], [null, 'INVALID_ARGUMENT', null])
   })
+
+/** Returns the most bytes that were held while the command read rows, and its error. */
+function heldByDraw(shard: Shard, line: string): { bytes: number; code: string | null } {
+  const stored = shard.rows.copy()
+  const before = heldBytes()
+  let bytes = 0
+  const copyOf = (row: Uint8Array) => {
+    if (row.length < value.length) return row
+    bytes = Math.max(bytes, heldBytes() - before)
+    return new Uint8Array(row)
+  }
+  shard.rows.get = key => {
+    const row = stored.get(key)
+    return row && copyOf(row)
+  }
+  shard.rows.range = (from, to) =>
+    stored.range(from, to).filter(row => {
+      row.setValue(copyOf(row.value), 0, row.valueLength)
+      return true
+    })
+  const [command, ...args] = line.split(' ')
+  const applied = shard.applyOperations([shard.operation(command!, ...args)])
+  return { bytes, code: applied.kind === 'rejected' ? applied.error.code : null }
+}
+
+const longDraws = [
+  ['SADD c NAME', 'SRANDMEMBER c 60', 'REPLY_TOO_LARGE'],
+  ['SADD c NAME', 'SPOP c 60', 'REPLY_TOO_LARGE'],
+  ['SADD c NAME', 'SPOP c 64', 'REPLY_TOO_LARGE'],
+  ['HSET c NAME v', 'HRANDFIELD c 60', 'REPLY_TOO_LARGE'],
+  ['ZADD c 1 NAME', 'ZRANDMEMBER c 60', 'REPLY_TOO_LARGE'],
+  ['ZADD c 1 NAME', 'ZRANDMEMBER c 8', null],
+] as const
+
+for (const [add, line, expectedCode] of longDraws)
+  it(`${line} holds few long names`, t => {
+    const shard = Object.assign(new Shard(), { level: supportedLevel })
+    const [command, ...args] = add.split(' ')
+    for (const name of names) {
+      const filled = args.map(arg => (arg === 'NAME' ? name.padEnd(value.length, '.') : arg))
+      shard.applyOperations([shard.operation(command!, ...filled)])
+    }
+    t.after(setLimits(new Map(limits.map(name => [`core/keyspace/limits:${name}`, 9 * value.length]))))
+    const { bytes, code } = heldByDraw(shard, line)
+    assert.equal(code, expectedCode)
+    assert.ok(bytes < 32 * value.length, `held ${bytes} bytes`)
+  })
+
+for (const [add, draw] of [
+  ['SADD', 'SRANDMEMBER'],
+  ['HSET', 'HRANDFIELD'],
+] as const)
+  it(`${draw} does not copy a name that it repeats`, () => {
+    const shard = Object.assign(new Shard(), { level: supportedLevel })
+    const members = Array.from({ length: 600 }, (_, i) => `${i}`.padEnd(400, '.'))
+    shard.applyOperations([shard.operation(add, 'c', ...members)])
+    const applied = shard.applyOperations([shard.operation(draw, 'c', '-20000')])
+    assert.ok(applied.kind === 'replies' && applied.replies[0]?.kind === 'list')
+    const { items } = applied.replies[0]
+    assert.equal(items.length, 20_000)
+    assert.equal(new Set(items.map(({ key }) => key)).size, add === 'SADD' ? 600 : 300)
+  })

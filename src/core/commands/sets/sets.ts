@@ -1,6 +1,8 @@
 /** Set commands. */
 
 import { type Bytes, equalBytes } from '../../../base/lib/bytes.ts'
+import type { Cursor } from '../../keyspace/rows/cursor.ts'
+import type { Choice } from '../../keyspace/types/choice.ts'
 import { read, write } from '../command.ts'
 import { isRowOf, removal, removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
@@ -8,7 +10,7 @@ import { readCountedKeys, readLimit } from '../shared/counted-keys.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { checkRedisCount, parseCount } from '../shared/lists.ts'
 import { elementScan } from '../shared/paging.ts'
-import { drawing, readChoice, readFittingChoice } from '../shared/random-choice.ts'
+import { budgetOf, drawing, readChoice, readFittingChoice } from '../shared/random-choice.ts'
 import { count, nameList, rowList, valueOrNil } from '../shared/replies.ts'
 import { allOf, countingExcerpt, diff, inter, setAlgebra, storedSetAlgebra } from '../shared/set-algebra.ts'
 
@@ -96,6 +98,18 @@ const smove = write({
   },
 })
 
+const takeFewer = 'take fewer at once'
+
+function namesWithin(members: Cursor, newBudget: Choice['budget']): Bytes[] {
+  const budget = newBudget?.()
+  return members
+    .filter(({ keyLength }) => {
+      budget?.spendBytes(keyLength)
+      return true
+    })
+    .names()
+}
+
 const spop = write({
   name: 'SPOP',
   summary: 'Removes and returns one random member, or count members',
@@ -118,10 +132,13 @@ const spop = write({
     const { sets } = keyspace
     const members = sets.count(key!)
     const count = Math.min(members, countText === undefined ? 1 : parseCount(countText))
+    const budget = countText === undefined ? undefined : budgetOf(keyspace.keys.level, takeFewer)
     const chosen =
-      count === members ? sets.all(key!).names() : yield* sets.choose(key!, { count, mayRepeat: false })
+      count === members
+        ? namesWithin(sets.all(key!), budget)
+        : yield* sets.choose(key!, { count, mayRepeat: false, budget })
     yield* sets.removeChosen(key!, chosen)
-    return countText === undefined ? valueOrNil(chosen[0]) : nameList(chosen, 'take fewer at once')
+    return countText === undefined ? valueOrNil(chosen[0]) : nameList(chosen, takeFewer)
   }),
 })
 

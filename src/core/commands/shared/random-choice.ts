@@ -6,7 +6,7 @@ import type { Choice } from '../../keyspace/types/choice.ts'
 import type { Command } from '../command.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { int64Min, parseAmount } from './integer.ts'
-import { checkReplyElements } from './replies.ts'
+import { checkReplyElements, ReplyBudget } from './replies.ts'
 
 /** More choices than this cannot fit in a reply. */
 const choicesMax = 2 ** 20 + 1
@@ -47,5 +47,13 @@ export function readFittingChoice(text: Bytes, { level, limits }: Keys, size: ()
   const choice = readChoice(text)
   if (level >= featureLevels.orderedChoices && choice.mayRepeat && size() > 0)
     checkReplyElements(choice.count, limits.replyBytesMax, 'ask for fewer')
-  return choice
+  return { ...choice, budget: budgetOf(level, 'ask for fewer', limits) }
+}
+
+/** Returns the `budget` of a choice. Below level 10 there is none, because a script pays for each row that a draw reads. */
+export function budgetOf(
+  level: number,
+  ...args: ConstructorParameters<typeof ReplyBudget>
+): Choice['budget'] {
+  return level >= featureLevels.givenDraws ? () => new ReplyBudget(...args) : undefined
 }

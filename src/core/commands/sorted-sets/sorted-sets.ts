@@ -1,7 +1,8 @@
 /** Sorted set commands. ZADD has its own file. */
 
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
-import { isPauseDue } from '../../keyspace/draw-method.ts'
+import { drawLimits, isPauseDue } from '../../keyspace/draw-method.ts'
+import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { chooseIndexes } from '../../keyspace/types/choice.ts'
 import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type ListItem, read, write } from '../command.ts'
@@ -257,11 +258,25 @@ const zrandmember = read({
     const choice = readFittingChoice(countText, keyspace.keys, () => members)
     if (members === 0) return { kind: 'list', items: [] }
     const chosen = yield* chooseIndexes(members, choice, random)
-    const all = chosen.length < members / 8 ? null : sortedSets.slice(key!, 0, members)
+    const budget = choice.budget?.()
+    // The whole set can be far larger than any reply, so it is read at once only below level 10.
+    const width =
+      chosen.length < members / 8 ? 1 : budget === undefined ? members : drawLimits.lookupMembersMax
+    const wanted = new Set(chosen)
+    const found = new Map<number, Entry>()
     const entries = []
     for (const rank of chosen) {
       if (isPauseDue(entries.length)) yield
-      entries.push(...(all === null ? at(rank) : [all[rank]!]))
+      // Below level 10, a script pays for the lookup of a repeated rank.
+      if (!found.has(rank) || (width === 1 && budget === undefined)) {
+        const from = rank - (rank % width)
+        for (const [i, entry] of sortedSets.slice(key!, from, Math.min(members, from + width)).entries()) {
+          if (!wanted.has(from + i)) continue
+          budget?.spendBytes(entry.member.length)
+          found.set(from + i, entry)
+        }
+      }
+      entries.push(found.get(rank)!)
     }
     return memberList(entries, option !== undefined, keyspace.keys.limits)
   }),

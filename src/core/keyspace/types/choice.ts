@@ -19,6 +19,8 @@ export interface Choice {
   readonly count: number
   /** The same element may be chosen more than once. */
   readonly mayRepeat: boolean
+  /** Each attempt to choose rows gets a new budget, which throws as soon as their names cannot fit in the reply. */
+  readonly budget?: (() => { spendBytes(bytes: number): void }) | undefined
 }
 
 /** Chooses uniformly among the indexes below `size`. */
@@ -70,7 +72,16 @@ export interface RowFilter {
   retainer(): (row: Row) => Row
 }
 
-export const wholeRows: RowFilter = { isLive: () => true, retainer: () => row => row }
+/** Decodes a row only once however often it was chosen, so that repeats take no memory. */
+export function decodeChosen<Element>(
+  chosen: readonly Row[],
+  { mayRepeat }: Choice,
+  decode: (row: Row) => Element,
+): Element[] {
+  if (!mayRepeat) return chosen.map(decode)
+  const decoded = new Map<string, Element>()
+  return chosen.map(row => decoded.get(row[0]) ?? decoded.set(row[0], decode(row)).get(row[0])!)
+}
 
 /**
  * Chooses random live rows among the `size` rows under `prefix`. Without `mayRepeat`, each is returned at most once.

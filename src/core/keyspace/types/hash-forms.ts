@@ -25,7 +25,7 @@ import {
   prefixes,
   readNumberKey,
 } from '../rows/rows.ts'
-import { type Choice, chooseIndexes, chooseRows, type RowFilter } from './choice.ts'
+import { type Choice, chooseIndexes, chooseRows, decodeChosen, type RowFilter } from './choice.ts'
 import type { Form, FormMakers } from './forms.ts'
 
 export type FieldPair = readonly [field: Bytes, value: Bytes]
@@ -209,16 +209,19 @@ export class HashRows implements HashForm {
     const filter: RowFilter = {
       isLive: bytes => !keys.isExpired(keys.fieldOf(hash, bytes).expiresAtMs),
       retainer() {
+        const budget = choice.budget?.()
         let valueBytes = 0
         return ([row, bytes]) => {
           const { name, value } = keys.fieldOf(hash, bytes)
+          budget?.spendBytes(name?.length ?? row.length - prefix.length)
           if (valueBytes >= valueBytesMax) return [row, encodeField(emptyBytes, null, name)]
           valueBytes += value.length
           return [row, bytes]
         }
       },
     }
-    return (yield* chooseRows(keys, prefix, this.header.fields, choice, filter)).map(([row, bytes]) => {
+    const chosen = yield* chooseRows(keys, prefix, this.header.fields, choice, filter)
+    return decodeChosen(chosen, choice, ([row, bytes]) => {
       const { name, value } = keys.fieldOf(hash, bytes)
       return [name ?? fromLatin1(row.slice(prefix.length)), value]
     })

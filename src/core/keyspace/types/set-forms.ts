@@ -5,7 +5,7 @@ import type { Keys } from '../keys.ts'
 import type { Cursor } from '../rows/cursor.ts'
 import { ElementRows, isLongName, isMemberRow, nameOf, shortNameBytesMax } from '../rows/element-names.ts'
 import { emptyRow, endOf, isPacked, type PackedHeader, type SetHeader } from '../rows/rows.ts'
-import { type Choice, chooseIndexes, chooseRows, wholeRows } from './choice.ts'
+import { type Choice, chooseIndexes, chooseRows, decodeChosen, type RowFilter } from './choice.ts'
 import type { Form, FormMakers } from './forms.ts'
 
 export interface SetForm extends Form<'set'> {
@@ -118,9 +118,19 @@ class SetRows implements SetForm {
   *choose(choice: Choice): Pausable<Bytes[]> {
     const { keys, name, header } = this
     const { prefix } = this.elements
-    const chosen = yield* chooseRows(keys, prefix, header.members, choice, wholeRows)
+    const filter: RowFilter = {
+      isLive: () => true,
+      retainer() {
+        const budget = choice.budget?.()
+        return row => {
+          budget?.spendBytes(row[1].length || row[0].length - prefix.length)
+          return row
+        }
+      },
+    }
+    const chosen = yield* chooseRows(keys, prefix, header.members, choice, filter)
     if (chosen.length === 0 && choice.count > 0) keys.checkCount(name, 0, header.members, 'members')
-    return chosen.map(([row, retained]) => {
+    return decodeChosen(chosen, choice, ([row, retained]) => {
       if (!isMemberRow(row.length - prefix.length, retained.length, 0))
         keys.rejectDamage(name, undecodableText)
       return nameOf(row.slice(prefix.length), retained)
