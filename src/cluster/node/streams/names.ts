@@ -17,9 +17,15 @@ interface Lookup {
   readonly partitionMin: number
   readonly run: () => Promise<StreamRecord>
   readonly result: Promise<StreamRecord>
-  /** The result for the callers that arrived after it had started, and the last partition that they need. */
+  /** The result for the callers that arrived after it had started, and the most that one of them needs. */
   late: Promise<StreamRecord> | null
-  latePartition: number
+  lateNeed: Need
+}
+
+/** A record satisfies a caller if it has this partition, and at least this ID. */
+interface Need {
+  readonly partition: number
+  readonly id: number
 }
 
 interface Listing {
@@ -111,20 +117,21 @@ export class StreamNames {
   find(given: string, partition = 0): StreamRecord | Promise<StreamRecord> {
     const name = named(given)
     const pending = this.lookups.get(name)
-    if (pending !== undefined && partition >= pending.partitionMin) return this.join(name, pending, partition)
+    if (pending !== undefined && partition >= pending.partitionMin)
+      return this.join(name, pending, { partition, id: 0 })
     const known = this.known(name)
     if (known === undefined) {
       checkStreamName(name)
       const run = () => (name === defaultStream ? this.createDefault(name) : this.lookUp(name))
-      return this.once(name, 0, partition, run)
+      return this.once(name, 0, { partition, id: 0 }, run)
     }
     const mayExist = partition >= known.partitions && partition < streamLimits.partitionsMax
-    return mayExist ? this.once(name, known.partitions, partition, () => this.lookUp(name)) : known
+    return mayExist ? this.once(name, known.partitions, { partition, id: 0 }, () => this.lookUp(name)) : known
   }
 
-  /** Reads the stream's current record from the metadata shard. */
-  refresh(name: string): Promise<StreamRecord> {
-    return this.once(name, 0, Number.POSITIVE_INFINITY, () => this.lookUp(name))
+  /** Reads the stream's record from the metadata shard, for a caller that has seen a later ID than this node. */
+  refresh(name: string, need: Need): Promise<StreamRecord> {
+    return this.once(name, 0, need, () => this.lookUp(name))
   }
 
   /**
@@ -137,14 +144,9 @@ export class StreamNames {
   }
 
   /** Runs at most one lookup per name at a time. */
-  private once(
-    name: string,
-    partitionMin: number,
-    partition: number,
-    run: Lookup['run'],
-  ): Promise<StreamRecord> {
+  private once(name: string, partitionMin: number, need: Need, run: Lookup['run']): Promise<StreamRecord> {
     const pending = this.lookups.get(name)
-    if (pending !== undefined) return this.join(name, pending, partition)
+    if (pending !== undefined) return this.join(name, pending, need)
     if (this.lookups.size >= lookupsMax)
       throw new RoundhouseError('OVERLOADED', { what: 'concurrent stream lookups', max: lookupsMax })
     return this.start(name, partitionMin, run)
@@ -154,7 +156,7 @@ export class StreamNames {
     const result = run().finally(() => {
       if (lookup.late === null) this.lookups.delete(name)
     })
-    const lookup: Lookup = { partitionMin, run, result, late: null, latePartition: 0 }
+    const lookup: Lookup = { partitionMin, run, result, late: null, lateNeed: { partition: 0, id: 0 } }
     this.lookups.set(name, lookup)
     return result
   }
@@ -163,12 +165,13 @@ export class StreamNames {
    * The stream or the partition may have been created between the lookup's read and this call. Only a lookup that starts after
    * the call can prove that it is missing, so the late callers then share another one.
    */
-  private join(name: string, lookup: Lookup, partition: number): Promise<StreamRecord> {
+  private join(name: string, lookup: Lookup, need: Need): Promise<StreamRecord> {
     const repeat = () => this.start(name, lookup.partitionMin, lookup.run)
-    lookup.latePartition = Math.max(lookup.latePartition, partition)
+    const { partition, id } = lookup.lateNeed
+    lookup.lateNeed = { partition: Math.max(partition, need.partition), id: Math.max(id, need.id) }
     lookup.late ??= lookup.result.then(
       stream => {
-        if (lookup.latePartition >= stream.partitions) return repeat()
+        if (lookup.lateNeed.partition >= stream.partitions || lookup.lateNeed.id > stream.id) return repeat()
         this.lookups.delete(name)
         return stream
       },

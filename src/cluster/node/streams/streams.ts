@@ -271,7 +271,7 @@ export class Streams implements StreamService {
   async find(name: string, partition: number, id = 0): Promise<PartitionLocation> {
     let stream = await this.names.find(name, partition)
     // IDs only increase, so this node's metadata is stale.
-    if (stream.id < id) stream = await this.names.refresh(stream.name)
+    if (stream.id < id) stream = await this.names.refresh(stream.name, { partition, id })
     checkStreamId(stream, id)
     return this.locationOf(stream, partition)
   }
