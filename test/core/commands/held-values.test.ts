@@ -112,9 +112,11 @@ function heldByDraw(shard: Shard, line: string): { bytes: number; code: string |
   const stored = shard.rows.copy()
   const before = heldBytes()
   let bytes = 0
+  let reads = 0
   const copyOf = (row: Uint8Array) => {
     if (row.length < value.length) return row
-    bytes = Math.max(bytes, heldBytes() - before)
+    // A collection takes long in a process that has run other tests.
+    if (++reads % 16 === 0) bytes = Math.max(bytes, heldBytes() - before)
     return new Uint8Array(row)
   }
   shard.rows.get = key => {
