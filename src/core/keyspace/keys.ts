@@ -10,6 +10,7 @@ import { Flushes } from './flushes.ts'
 import { isOffsetRow } from './groups/rows.ts'
 import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
 import { LongRow } from './rows/long-row.ts'
+import type { RowMeter } from './rows/overlay.ts'
 import { getPaged, getReplaced, putRow, type RowStore } from './rows/row-store.ts'
 import {
   decodeField,
@@ -86,6 +87,8 @@ export class Keys {
   private hasStored = false
   private isEntry = false
   drawMethod: DrawMethod = bySample
+  /** Set while a supervisor may interrupt the call. It counts work that reads no rows, such as repeated choices. */
+  meter: RowMeter | null = null
   private entryRandom: Random | null = null
   private readRandom: Random | null = null
   /** Called with the header row of each key that the current entry writes, deletes or expires. `events` replaces the command's notifications. */
@@ -126,6 +129,7 @@ export class Keys {
   startRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
     this.isEntry = false
     this.drawMethod = bySample
+    this.meter = null
     this.level = readLevel
     this.limits = readLimits
     this.revision = revision

@@ -41,6 +41,7 @@ export class InnerCalls {
   supervise({ keys }: Keyspace, supervisor: Supervisor): void {
     keys.limits = withoutWorkLimits(keys.limits)
     this.rows.meter = new SupervisedRows(supervisor)
+    keys.meter = this.rows.meter
     this.budget = new Budget(supervisor)
   }
 

@@ -1,10 +1,12 @@
 import { type ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
 import type { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { indexIn } from '../../../base/lib/short-list.ts'
+import { Slices } from '../../../base/lib/slices.ts'
 import type { ListItem, Reply } from '../command.ts'
 import { readNested, writeNested } from '../redis/nested.ts'
 import { countOf } from '../shared/integer.ts'
 import { done } from '../shared/replies.ts'
+import { SlicedList } from '../shared/sliced-list.ts'
 
 /**
  * Replies as bytes, for a session's rows and for other nodes.
@@ -21,6 +23,10 @@ import { done } from '../shared/replies.ts'
  * ```
  */
 const kinds = ['nil', 'value', 'success', 'count', 'list', 'nested'] as const
+/** A longer list is decoded without an object per item, which would block the main thread for a second per million. */
+const objectItemsMax = 1_000
+/** By the flags of the items. */
+const holdings = [null, 'keys', 'values', 'both'] as const
 
 export function writeReply(writer: ByteWriter, reply: Reply): void {
   writer.byte(indexIn(kinds, reply.kind))
@@ -73,8 +79,11 @@ export function readReply(reader: ByteReader): Reply {
       return { kind, value: readNested(reader) }
     case 'list': {
       const cursor = readFlags(reader, 1) === 0 ? undefined : reader.sized()
+      const count = reader.varint()
+      const sliced = cursor === undefined && count > objectItemsMax ? readSliced(reader, count) : null
+      if (sliced !== null) return sliced
       const items: ListItem[] = []
-      for (let left = reader.varint(); left > 0; left--) {
+      for (let left = count; left > 0; left--) {
         const flags = readFlags(reader, 3)
         if (flags === 3) items.push({ key: reader.sized(), value: reader.sized() })
         else if (flags === 2) items.push({ value: reader.sized() })
@@ -83,6 +92,27 @@ export function readReply(reader: ByteReader): Reply {
       return cursor === undefined ? { kind, items } : { kind, items, cursor }
     }
   }
+}
+
+/** Returns null and consumes nothing unless all items have the same parts. */
+function readSliced(reader: ByteReader, count: number): SlicedList | null {
+  const { bytes, at: start } = reader
+  const flags = bytes[start] ?? 0
+  const holds = holdings[flags]
+  if (holds == null) return null
+  const slices = new Slices(count)
+  for (let left = count; left > 0; left--) {
+    if (reader.byte() !== flags) {
+      reader.reset(bytes, start)
+      return null
+    }
+    for (let parts = holds === 'both' ? 2 : 1; parts > 0; parts--) {
+      const length = reader.varint()
+      reader.skip(length)
+      slices.add(bytes, reader.at - length, reader.at)
+    }
+  }
+  return new SlicedList(slices, holds)
 }
 
 function readFlags(reader: ByteReader, known: number): number {

@@ -44,11 +44,11 @@ function isArray(shape: ReplyShape): boolean {
 }
 
 function listed(reply: Reply & { kind: 'list' }, shape: ReplyShape): RedisValue {
-  if (
-    reply instanceof SlicedList &&
-    (shape === 'array' || shape === 'set' || shape === 'map' || shape === 'pairs')
-  )
-    return new SlicedValue(shape, reply.slices, shape === 'pairs')
+  if (reply instanceof SlicedList) {
+    if (shape === 'field-pairs') return new SlicedValue('pairs', reply.slices, false)
+    if (shape === 'array' || shape === 'set' || shape === 'map' || shape === 'pairs')
+      return new SlicedValue(shape, reply.slices, shape === 'pairs')
+  }
   const { items, cursor } = reply
   switch (shape) {
     case 'integers':

@@ -1,6 +1,6 @@
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
-import { runToEnd } from '../../../base/lib/pausable.ts'
+import { drawLimits } from '../../keyspace/draw-method.ts'
 import type { Keys } from '../../keyspace/keys.ts'
 import type { Choice } from '../../keyspace/types/choice.ts'
 import type { Command } from '../command.ts'
@@ -10,6 +10,8 @@ import { checkReplyElements, ReplyBudget } from './replies.ts'
 
 /** More choices than this cannot fit in a reply. */
 const choicesMax = 2 ** 20 + 1
+/** A choice costs about as much as reading this much of a row. */
+const bytesPerChoice = 256
 const pairsMax = (2n ** 63n - 1n) / 2n
 
 /**
@@ -17,7 +19,15 @@ const pairsMax = (2n ** 63n - 1n) / 2n
  * piece of a transaction across shards: every replica runs it on the main thread, in increments.
  */
 export function drawing(draws: NonNullable<Command['draws']>): Pick<Command, 'draws' | 'mayBeLarge' | 'run'> {
-  return { draws, mayBeLarge: true, run: (keyspace, args) => runToEnd(draws(keyspace, args)) }
+  const run: Command['run'] = (keyspace, args) => {
+    const work = draws(keyspace, args)
+    for (let next = work.next(); ; next = work.next()) {
+      if (next.done === true) return next.value
+      // Repeats from a small collection read no rows, so nothing else would move them off the main thread.
+      keyspace.keys.meter?.read(drawLimits.incrementElementsMax * bytesPerChoice)
+    }
+  }
+  return { draws, mayBeLarge: true, run }
 }
 
 /** Checks `[count [word]]`. Throws NOT_INTEGER, SYNTAX. */

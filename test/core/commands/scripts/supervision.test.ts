@@ -5,8 +5,10 @@ import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { Budget, compile, runScript, scriptStepsMax } from '../../../../src/core/commands/scripts/engine.ts'
 import type { ScriptHost } from '../../../../src/core/commands/scripts/redis-library.ts'
 import { Outlasted, SupervisedRows, shortRun } from '../../../../src/core/commands/scripts/supervision.ts'
+import { parseCall } from '../../../../src/core/commands/table.ts'
 import type { Supervisor } from '../../../../src/core/lua/budget.ts'
 import { redisVersion } from '../../../../src/wire/resp/values.ts'
+import { Shard } from '../shard.ts'
 
 const host = { seed: () => 1 } as ScriptHost
 
@@ -92,4 +94,21 @@ describe('a run on the main thread', () => {
       for (; nowMs < 12; nowMs += 0.001) rows.read(10)
     }, Outlasted)
   })
+
+  for (const [add, draw] of [
+    ['SADD k a b', 'SRANDMEMBER'],
+    ['HSET k a 1', 'HRANDFIELD'],
+    ['ZADD k 1 a', 'ZRANDMEMBER'],
+  ] as const)
+    it(`ends inside ${draw} with many repeats, which read no rows`, () => {
+      const shard = new Shard()
+      const [name, ...words] = add.split(' ')
+      shard.call(name!, ...words)
+      const read = (count: string) => {
+        const { command, args } = parseCall(draw, ['k', count].map(fromUtf8))
+        return shard.machine.read(command, args, { wallNowMs: null, supervisor: shortRun(() => 0) })
+      }
+      assert.equal(read('-1000').kind, 'reply')
+      assert.throws(() => read('-1000000'), Outlasted)
+    })
 })
