@@ -17,6 +17,7 @@ import { type Release, thisRelease } from '../../src/core/commands/machine/relea
 import { systemRows } from '../../src/core/keyspace/rows/rows.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { planMemory } from '../../src/server/memory-plan.ts'
+import { pageBytes } from '../../src/storage/journal/frame.ts'
 import { Journal, type OpenedJournal } from '../../src/storage/journal/journal.ts'
 import { heapMapper } from '../../src/storage/log/mapped-file.ts'
 import { WarmSegments } from '../../src/storage/log/warm-segments.ts'
@@ -664,6 +665,8 @@ export class SimCluster {
       led: Map<Replica, { followers: Map<number, FollowerLag> }>
       advanced: WeakMap<Replica, { index: number; atMs: number }>
     }
+    // A follower that trails by fewer entries cannot explain a journal beyond its budget, although each may be padded to a page.
+    const trailingEntriesMin = Math.min(50, this.settings.journalBudgetBytes / pageBytes)
     // A follower may lead next, so it keeps a trailing member's entries for as long as a leader can.
     const isKeepingAsFollower = (replica: Replica) => {
       const { index = 0, atMs = 0 } = advanced.get(replica) ?? {}
@@ -896,8 +899,6 @@ export class SimCluster {
 
 /** The time that the journal may take to release its entries after a snapshot's pin is removed. */
 const pinReleaseMs = 3_000
-/** A follower that trails by fewer entries cannot explain a journal beyond its budget. */
-const trailingEntriesMin = 50
 /** The interval between scrubs of a node's rows. */
 const scrubMs = 2_500
 
