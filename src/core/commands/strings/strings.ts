@@ -194,6 +194,7 @@ const getset = write({
 /** The entry always stores an expiry as PXAT. */
 const getex = write({
   name: 'GETEX',
+  frees: 'later',
   isReplyLong: true,
   summary: 'Returns the value of a key, and sets or removes its expiry',
   usage:

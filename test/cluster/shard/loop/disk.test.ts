@@ -199,16 +199,20 @@ describe('writes on full disks', () => {
     await host.found(3, 7)
     reports.nearlyFull.add('n1')
     const outcomes = async () => {
-      const all = [host.propose(7, 'EXPIRE', 'k', '9'), host.propose(7, 'DEL', 'k')]
+      const all = [
+        host.propose(7, 'EXPIRE', 'k', '9'),
+        host.propose(7, 'GETEX', 'k', 'EX', '9'),
+        host.propose(7, 'DEL', 'k'),
+      ]
       assert.ok(await host.run(1_000, () => all.every(each => each.length > 0)))
       return all.flat().map(outcome)
     }
     host.level = 9
-    assert.deepEqual(await outcomes(), ['DISK_FULL', 'done'])
+    assert.deepEqual(await outcomes(), ['DISK_FULL', 'DISK_FULL', 'done'])
     host.level = 10
-    assert.deepEqual(await outcomes(), ['done', 'done'])
+    assert.deepEqual(await outcomes(), ['done', 'done', 'done'])
     reports.isExhausted = true
-    assert.deepEqual(await outcomes(), ['DISK_FULL', 'done'])
+    assert.deepEqual(await outcomes(), ['DISK_FULL', 'DISK_FULL', 'done'])
   })
 
   it('continue in system groups', async () => {
