@@ -58,6 +58,28 @@ describe('a leader whose followers have full disks too', () => {
   })
 })
 
+describe('a move to a node that could download a shard but not install it', () => {
+  it('is reported as blocked, leaves the disk alone, and continues after deletions', async () => {
+    const cluster = new SimCluster(1, { shardCount: 1, replicationFactor: 1 })
+    const { machines } = cluster
+    assert.ok(await cluster.boot(2, machine => SimVolume.mount(machine, 2 ** 25, 2 ** 16)))
+    const from = machines.find(replicaOf)!
+    const to = machines.find(each => each !== from)!
+    for (let key = 0; key < 10; key++) await call(cluster, from, 'SET', `${key}`, 'v'.repeat(100_000))
+    await wait(cluster, 35_000)
+    to.volume!.leave(1_500_000)
+    await wait(cluster, 2_000)
+    move(cluster, from, to)
+    await wait(cluster, 8_000)
+    const { state, blockedBy } = from.node!.status().rebalance
+    assert.equal(state, 'blocked')
+    assert.match(blockedBy!, new RegExp(`^${to.nodeId} cannot receive shard 0: it needs 2.4 MiB`))
+    assert.equal(to.volume!.space.state, 'ok')
+    for (let key = 0; key < 8; key++) await call(cluster, from, 'DEL', `${key}`)
+    assert.ok(await wait(cluster, settleMs, () => !replicaOf(from)))
+  })
+})
+
 describe('a move whose snapshot cannot be made', () => {
   it('is reported as blocked by every node, until it continues', async context => {
     const cluster = await boot(3, 1)

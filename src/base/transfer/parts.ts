@@ -8,6 +8,9 @@ export interface Part {
   readonly crc: number
 }
 
+/** Starts the name of a part that is a record file. A receiver links it into place, whereas it copies rows into its state. */
+export const recordPartPrefix = 'log.'
+
 export interface Chunk {
   readonly part: string
   readonly position: number

@@ -64,8 +64,8 @@ export interface MoveProgress {
   readonly doneBytes: number
   readonly leftBytes: number
   readonly bytesPerSecond: number
-  /** A shard that the node cannot send, and why. Releases before 0.10 neither send nor relay it. */
-  readonly unsent?: string
+  /** A shard that the node cannot send or receive, and why. Releases before 0.10 neither send nor relay it. */
+  readonly obstacle?: string
 }
 
 /** Where most of the replicas that move to a node are waiting. Gossip carries the position in this list. */
@@ -211,7 +211,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     overdueLocks.length <= leadsMax &&
     overdueLocks.every(({ shard, keys, primary }) => [shard, keys, primary].every(isUint32)) &&
     movesCells(record).every(isCount) &&
-    isText(record.moves?.unsent ?? '') &&
+    isText(record.moves?.obstacle ?? '') &&
     isPercent(record.pace?.sharePercent ?? 100) &&
     lags.length <= lagsMax &&
     lags.every(isWellFormedLag) &&
@@ -276,7 +276,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     compareTexts(locksText(a), locksText(b)) ||
     compareTexts(lagsText(a), lagsText(b)) ||
     compareTexts(movesCells(a).join(), movesCells(b).join()) ||
-    compareTexts(a.moves?.unsent ?? '', b.moves?.unsent ?? '') ||
+    compareTexts(a.moves?.obstacle ?? '', b.moves?.obstacle ?? '') ||
     compareTexts(paceCells(a).join(), paceCells(b).join()) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.failedReloads ?? '', b.failedReloads ?? '') ||

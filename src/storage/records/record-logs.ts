@@ -6,6 +6,7 @@ import { type Packed, PackedWalk } from '../../base/lib/packed.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import { Slices } from '../../base/lib/slices.ts'
 import type { HasFile } from '../../base/system/page-cache.ts'
+import { recordPartPrefix } from '../../base/transfer/parts.ts'
 import type { LogsLoad } from '../../core/keyspace/rows/image.ts'
 import type { RecordStore, StoredRun } from '../../core/keyspace/rows/row-store.ts'
 import { widthAt } from '../../core/keyspace/streams/compressed-batch.ts'
@@ -657,7 +658,7 @@ export function editionDirectory(replica: number, edition: number): string {
 
 /** The name of the snapshot part for a record file: `log.<stream>.<partition>-<birth>.<base offset>`. */
 export function recordPartName({ log, baseOffset }: Pick<RecordFile, 'log' | 'baseOffset'>): string {
-  return `log.${log.replace('/', '.')}.${baseOffset}`
+  return `${recordPartPrefix}${log.replace('/', '.')}.${baseOffset}`
 }
 
 const partName = /^log\.(\d+)\.(\d+-\d+)\.(\d+)$/

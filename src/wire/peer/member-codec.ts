@@ -8,7 +8,7 @@
  *    "unloaded":the kinds of credential files that it could not reload,
  *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
  *    "stuck":[group whose committed entries it does not apply, …],
- *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing), "unsent":"shard 3: why",
+ *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing), "obstacle":"cannot send shard 3: why",
  *    "pace":[share in percent, 1 if the disk lowers it or else 0, stage + 1 or 0],
  *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
  *
@@ -89,7 +89,7 @@ function nodeOf(record: MemberRecord): Node {
         : undefined,
       lags: record.lags?.length ? writeLags(record.lags) : undefined,
       moves: record.moves ? movesCells(record) : undefined,
-      unsent: record.moves?.unsent,
+      obstacle: record.moves?.obstacle,
       pace: record.pace ? paceCells(record) : undefined,
     }),
   }
@@ -205,7 +205,7 @@ function readHints(text: string): Hints {
     ...readStuck(hints?.stuck),
     ...readLocks(hints?.locks),
     ...readLags(hints?.lags),
-    ...readMoves(hints?.moves, hints?.unsent),
+    ...readMoves(hints?.moves, hints?.obstacle),
     ...readPace(hints?.pace),
   }
 }
@@ -216,7 +216,7 @@ function readBackups(value: unknown): Pick<MemberDetails, 'backups'> {
   return { backups: { location, keyIds, keep, intervalMs } }
 }
 
-function readMoves(value: unknown, unsent: unknown): Pick<MemberDetails, 'moves'> {
+function readMoves(value: unknown, obstacle: unknown): Pick<MemberDetails, 'moves'> {
   const cells = numbers(value, 3, 3)
   if (cells === null || !cells.every(Number.isSafeInteger)) return {}
   return {
@@ -224,7 +224,7 @@ function readMoves(value: unknown, unsent: unknown): Pick<MemberDetails, 'moves'
       doneBytes: cells[0]!,
       leftBytes: cells[1]!,
       bytesPerSecond: cells[2]!,
-      ...(isText(unsent) && { unsent }),
+      ...(isText(obstacle) && { obstacle }),
     },
   }
 }

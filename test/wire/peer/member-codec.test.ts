@@ -54,7 +54,7 @@ describe('an encoded member', () => {
       { ...plain, leads: [] },
       { ...plain, isSentinelQueried: true },
       { ...plain, moves: { doneBytes: 5e12, leftBytes: 0, bytesPerSecond: 7 } },
-      { ...plain, moves: { doneBytes: 0, leftBytes: 9, bytesPerSecond: 0, unsent: 'shard 3: EIO' } },
+      { ...plain, moves: { doneBytes: 0, leftBytes: 9, bytesPerSecond: 0, obstacle: 'shard 3: EIO' } },
       { ...plain, pace: { sharePercent: 25, waitsForDisk: true, stage: null } },
       { ...plain, pace: { sharePercent: 100, waitsForDisk: false, stage: 'offer' } } as const,
       {

@@ -48,21 +48,27 @@ export class MoveMeter {
     this.samples = [...this.samples.filter(each => atMs - each.atMs <= rateWindowMs), { atMs, doneBytes }]
     const first = this.samples[0]!
     const rate = atMs === first.atMs ? 0 : (1_000 * (doneBytes - first.doneBytes)) / (atMs - first.atMs)
-    return { doneBytes, leftBytes, bytesPerSecond: Math.round(rate), ...this.firstUnsent(moves) }
+    return { doneBytes, leftBytes, bytesPerSecond: Math.round(rate), ...this.firstObstacle(moves) }
   }
 
-  private firstUnsent(moves: readonly Move[]): Pick<MoveProgress, 'unsent'> {
-    const { snapshotter, checkpointer } = this.host
-    for (const { shard, replica } of moves) {
-      const leader = this.host.group(shard)
-      if (replica === null || leader?.isLeader !== true) continue
-      const lacksCheckpoint = checkpointer.isOutOfSpace && snapshotter.wantsCheckpoint(leader)
-      const why = lacksCheckpoint
-        ? 'its disk has no space for a checkpoint'
-        : snapshotter.failures.get(leader)
-      if (why !== undefined) return { unsent: `shard ${shard}: ${why}`.slice(0, textCharsMax) }
+  private firstObstacle(moves: readonly Move[]): Pick<MoveProgress, 'obstacle'> {
+    for (const move of moves) {
+      const obstacle = this.obstacleTo(move)
+      if (obstacle !== null) return { obstacle: obstacle.slice(0, textCharsMax) }
     }
     return {}
+  }
+
+  private obstacleTo({ shard, replica }: Move): string | null {
+    const { snapshotter, snapshotReceiver, checkpointer } = this.host
+    const local = this.host.group(shard)
+    if (replica === null || local === undefined) return null
+    const rejection = local.id === replica ? snapshotReceiver.rejections.get(local) : undefined
+    if (rejection !== undefined) return `cannot receive shard ${shard}: ${rejection}`
+    if (!local.isLeader) return null
+    const lacksCheckpoint = checkpointer.isOutOfSpace && snapshotter.wantsCheckpoint(local)
+    const why = lacksCheckpoint ? 'its disk has no space for a checkpoint' : snapshotter.failures.get(local)
+    return why === undefined ? null : `cannot send shard ${shard}: ${why}`
   }
 
   private updateLeftBytes(moves: readonly Move[]): number {

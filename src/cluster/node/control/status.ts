@@ -302,7 +302,7 @@ export class ClusterView {
       leftBytes > 0 && bytesPerSecond > 0
         ? leftBytes / bytesPerSecond
         : (seconds * plan.moves.length) / movesDone
-    const blockedBy = plan.blockedBy ?? this.senderFailure(plan.moves)
+    const blockedBy = plan.blockedBy ?? this.obstacleTo(plan.moves)
     const limitedBy = this.pace.limit()
     return {
       ...speed,
@@ -319,16 +319,16 @@ export class ClusterView {
     }
   }
 
-  private senderFailure(moves: readonly { readonly shard: number }[]): string | null {
+  private obstacleTo(moves: readonly { readonly shard: number }[]): string | null {
     const isLeaderless = (shard: number) =>
       this.leaderOf(shard) === null &&
       this.clock.now() - (this.leaderlessSince.get(shard) ?? this.clock.now()) > electionMsMax
     const stuck = moves.find(({ shard }) => isLeaderless(shard))
     if (stuck !== undefined) return `shard ${stuck.shard} has no leader`
-    const sender = this.detector.view
+    const member = this.detector.view
       .records()
-      .find(({ state, moves }) => moves?.unsent !== undefined && !isGone(state))
-    return sender === undefined ? null : `${sender.nodeId} cannot send ${sender.moves!.unsent}`
+      .find(({ state, moves }) => moves?.obstacle !== undefined && !isGone(state))
+    return member === undefined ? null : `${member.nodeId} ${member.moves!.obstacle}`
   }
 
   /** The sum of what the leaders report (move-meter.ts). */

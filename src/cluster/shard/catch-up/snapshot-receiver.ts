@@ -1,10 +1,11 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Durations } from '../../../base/lib/durations.ts'
+import { bytesText } from '../../../base/lib/units.ts'
 import { downloadStaged } from '../../../base/transfer/download.ts'
 import { type Chunk, isTransfer } from '../../../base/transfer/parts.ts'
 import type { Message, Snapshot as RaftSnapshot } from '../../../core/raft/types.ts'
-import { acceptsSnapshot } from '../loop/full-disk.ts'
+import { acceptsSnapshot, spaceForSnapshot } from '../loop/full-disk.ts'
 import type { HostOptions } from '../loop/host-options.ts'
 import type { SnapshotManifest, StagedSnapshot } from '../ports.ts'
 import { initialIndex } from '../replica/configuration.ts'
@@ -47,6 +48,8 @@ interface Incoming {
   readonly group: number
   readonly staged: StagedSnapshot
   readonly message: Message
+  /** The disk space that it takes until it is installed. */
+  readonly spaceBytes: number
   isCanceled: boolean
   /** True once Raft's log starts after this snapshot. No other snapshot may replace it then, from any leader. */
   isTaken: boolean
@@ -65,6 +68,8 @@ export class SnapshotReceiver {
   private readonly leftovers = new Map<Replica, number>()
   /** The chunks that have been asked for, including those that wait for their turn. Each download has at most one. */
   private pulling = 0
+  /** Why the replica has rejected its last offer, if waiting for other snapshots would not help. */
+  readonly rejections = new WeakMap<Replica, string>()
   readonly counters = { received: 0, bytesReceived: 0, bytesReused: 0 }
 
   constructor(options: SnapshotReceiverOptions, complete: (work: () => void) => void) {
@@ -124,10 +129,18 @@ export class SnapshotReceiver {
       return
     }
     const manifest = { ...offer.manifest, configuration: fromUtf8(offer.manifest.configuration) }
-    if (!this.hasSpaceFor(replica, manifest)) return
+    const spaceBytes = spaceForSnapshot(manifest.parts, replica.state.storedBytes)
+    if (!this.hasSpaceFor(replica, manifest, spaceBytes)) return
     const staged = this.stage(replica, manifest)
     if (staged === null) return
-    const incoming: Incoming = { group: replica.group, staged, message, isCanceled: false, isTaken: false }
+    const incoming: Incoming = {
+      group: replica.group,
+      staged,
+      message,
+      spaceBytes,
+      isCanceled: false,
+      isTaken: false,
+    }
     this.incoming.set(replica.id, incoming)
     this.options.log.debug('snapshot pull', {
       group: replica.group,
@@ -137,12 +150,27 @@ export class SnapshotReceiver {
     void this.pull(replica, offer.node, incoming)
   }
 
-  /** A full disk takes one snapshot at a time. After deletions that this node has missed, that is how it gets their space. */
-  private hasSpaceFor({ group }: Replica, { parts }: SnapshotManifest): boolean {
-    const { freeSpace, nodeId } = this.options
-    if (freeSpace?.isFull() !== true || !freeSpace.isOfUsers(group)) return true
+  /** An install cannot be abandoned once Raft has taken the snapshot, so its space must be there before the download starts. */
+  private hasSpaceFor(replica: Replica, { parts }: SnapshotManifest, spaceBytes: number): boolean {
+    const { freeSpace, nodeId, log } = this.options
+    const { group } = replica
+    if (freeSpace === undefined || !freeSpace.isOfUsers(group)) return true
+    const freeBytes = freeSpace.freeBytes()
+    const others = [...this.incoming.values()]
+    if (others.length === 0 && spaceBytes > freeBytes) {
+      const why = `it needs ${bytesText(spaceBytes)} of free disk space, and has ${bytesText(freeBytes)}`
+      if (!this.rejections.has(replica)) log.warn('a snapshot does not fit on the disk', { group, why })
+      this.rejections.set(replica, why)
+      // What an earlier attempt has left may be in the way.
+      replica.state.discardStaged()
+      return false
+    }
+    if (others.reduce((sum, other) => sum + other.spaceBytes, spaceBytes) > freeBytes) return false
+    this.rejections.delete(replica)
+    if (!freeSpace.isFull()) return true
+    // A full disk takes one snapshot at a time. After deletions that this node has missed, that is how it gets their space.
     const bytes = parts.reduce((sum, part) => sum + part.bytes, 0)
-    return this.incoming.size === 0 && acceptsSnapshot(freeSpace, group, nodeId, bytes)
+    return others.length === 0 && acceptsSnapshot(freeSpace, group, nodeId, bytes)
   }
 
   /** Returns null if the disk is full or the manifest is invalid. The sender then offers again. */

@@ -36,6 +36,8 @@ interface Transfer {
   /** Each receiver reads under an ID of its own, which shows whose download is progressing. */
   readonly id: string
   readonly snapshot: Snapshot
+  /** The size of the replica when the transfer started. */
+  readonly storedBytes: number
   bytesLeft: number
   /** When the copy was last offered or read, on the monotonic clock. */
   usedAtMs: number
@@ -60,6 +62,8 @@ interface Sender {
 export const idleMsMax = 5_000
 /** A leader keeps a copy for this long, so that a receiver that restarts can resume. */
 const unusedMsMax = 300_000
+/** A copy that is not being read is replaced once its replica has shrunk to this share. */
+const shrunkShare = 0.9
 /** A receiver reads nothing while it reuses, verifies or installs data. It gets this long, plus a second per MiB. */
 const silentMsMin = 30_000
 const silentMsPerByte = 1_000 / 2 ** 20
@@ -118,14 +122,15 @@ export class Snapshotter {
     if (own !== undefined && this.isUsable(replica, own.snapshot)) return own
     this.end(sender, to)
     const shared = [...sender.transfers.values()].find(({ snapshot }) => this.suits(replica, snapshot, to))
-    return shared === undefined ? null : this.start(sender, to, shared.snapshot)
+    return shared === undefined ? null : this.start(replica, sender, to, shared.snapshot)
   }
 
-  private start(sender: Sender, to: number, snapshot: Snapshot): Transfer {
+  private start(replica: Replica, sender: Sender, to: number, snapshot: Snapshot): Transfer {
     const nowMs = this.options.clock.now()
     const transfer: Transfer = {
       id: `${snapshot.manifest.id.slice(0, -8)}${(to >>> 0).toString(16).padStart(8, '0')}`,
       snapshot,
+      storedBytes: replica.state.storedBytes,
       bytesLeft: bytesFrom(snapshot, 0),
       usedAtMs: nowMs,
       activeUntilMs: nowMs + idleMsMax,
@@ -198,7 +203,7 @@ export class Snapshotter {
       this.sizes.copiedBytes += bytesFrom(snapshot, 0)
       this.sizes.storedBytes += replica.state.storedBytes
       durations.observe('make', clock.now() - startedMs)
-      for (const to of receivers) this.start(sender, to, snapshot)
+      for (const to of receivers) this.start(replica, sender, to, snapshot)
       for (const to of receivers) replica.raft.retry(to)
       touch(replica)
     }
@@ -293,13 +298,16 @@ export class Snapshotter {
     }
   }
 
-  private isOver(replica: Replica, to: number, { snapshot, usedAtMs, activeUntilMs }: Transfer): boolean {
+  private isOver(replica: Replica, to: number, transfer: Transfer): boolean {
+    const { snapshot, storedBytes, usedAtMs, activeUntilMs } = transfer
     const { clock, freeSpace, nodeId } = this.options
     const nowMs = clock.now()
     if (!replica.isLeader) return nowMs - usedAtMs >= idleMsMax
     if (!needsSnapshot(replica, to) || !this.isUsable(replica, snapshot)) return true
     // Offers alone must not retain a snapshot, which keeps the space of deleted data in use.
     if (nowMs >= activeUntilMs && !this.fits(replica, to, bytesFrom(snapshot, 0))) return true
+    // The receiver may lack the space for this one, and have it for a new one.
+    if (nowMs >= activeUntilMs && replica.state.storedBytes < shrunkShare * storedBytes) return true
     const keptMs = freeSpace?.isNearlyFull(nodeId) === true ? 2 * idleMsMax : unusedMsMax
     return nowMs >= activeUntilMs && nowMs - usedAtMs >= keptMs
   }

@@ -8,6 +8,7 @@
 
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import { type Part, recordPartPrefix } from '../../../base/transfer/parts.ts'
 import { type Command, type CommandTable, isFreeing } from '../../../core/commands/command.ts'
 import { headOf } from '../../../core/commands/effects/entry.ts'
 import { decodeEntry } from '../../../core/commands/machine/envelope.ts'
@@ -94,6 +95,15 @@ export function acceptsSnapshot(
 ): boolean {
   if (space === undefined || !space.isOfUsers(group) || !space.isNearlyFull(node)) return true
   return spaceFactor * bytes < space.freeBytesOf(node)
+}
+
+/** The space that downloading and installing a snapshot takes. A replica reuses its records, which are among its `ownBytes`. */
+export function spaceForSnapshot(parts: readonly Part[], ownBytes: number): number {
+  let [rowBytes, recordBytes] = [0, 0]
+  for (const { name, bytes } of parts)
+    if (name.startsWith(recordPartPrefix)) recordBytes += bytes
+    else rowBytes += bytes
+  return spaceFactor * rowBytes + Math.max(0, recordBytes - ownBytes)
 }
 
 const ownCommands = [sweep, clock, verify].map(({ name }) => name)

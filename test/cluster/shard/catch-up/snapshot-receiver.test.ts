@@ -5,6 +5,7 @@ import { Durations } from '../../../../src/base/lib/durations.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import { SnapshotReceiver } from '../../../../src/cluster/shard/catch-up/snapshot-receiver.ts'
 import type { OnNotice } from '../../../../src/cluster/shard/loop/notices.ts'
+import type { FreeSpace } from '../../../../src/cluster/shard/ports.ts'
 import { initialIndex, noConfState } from '../../../../src/cluster/shard/replica/configuration.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
 import type { Message } from '../../../../src/core/raft/types.ts'
@@ -14,6 +15,7 @@ class Bench {
   readonly staged: number[] = []
   readonly notices: Parameters<OnNotice>[0][] = []
   discards = 0
+  freeBytes = Number.POSITIVE_INFINITY
   readonly raft = { pendingSnapshotIndex: 0 }
   readonly replica = {
     id: 8,
@@ -25,6 +27,7 @@ class Bench {
       this.raft.pendingSnapshotIndex = snapshot!.meta.index
     },
     state: {
+      storedBytes: 50,
       stage: (manifest: { index: number }) => {
         this.staged.push(manifest.index)
         return {
@@ -41,6 +44,11 @@ class Bench {
   readonly receiver = new SnapshotReceiver(
     {
       nodeId: 'n1',
+      freeSpace: {
+        isOfUsers: () => true,
+        isFull: () => false,
+        freeBytes: () => this.freeBytes,
+      } as unknown as FreeSpace,
       clock: { now: () => 0, wall: () => 0, after: () => () => {} },
       log: silentLogger,
       durations: new Durations(),
@@ -55,11 +63,12 @@ class Bench {
     work => work(),
   )
 
-  offer(term: number, index: number): void {
-    const manifest = { id: 'a'.repeat(32), index, term, configuration: '', parts: [] }
+  offer(term: number, index: number, sizes: Record<string, number> = {}, replica = this.replica): void {
+    const parts = Object.entries(sizes).map(([name, bytes]) => ({ name, bytes, crc: 0 }))
+    const manifest = { id: 'a'.repeat(32), index, term, configuration: '', parts }
     const data = fromUtf8(JSON.stringify({ node: 'n2', manifest }))
     const snapshot = { meta: { index, term, confState: noConfState }, data }
-    this.receiver.receive(this.replica, { kind: 'MsgSnap', term, from: 7, snapshot } as unknown as Message)
+    this.receiver.receive(replica, { kind: 'MsgSnap', term, from: 7, snapshot } as unknown as Message)
   }
 
   install(index: number): Promise<Error | null> {
@@ -81,6 +90,31 @@ describe('an incoming snapshot', () => {
     }
     const all = await Promise.all([0, initialIndex, initialIndex + 1].map(reported))
     assert.deepEqual(all, [[true], [true], [false]])
+  })
+
+  it('is rejected with a reason unless its rows fit two and a half times, and its new records once', () => {
+    const bench = new Bench()
+    const sizes = { 'rows.0': 100, 'log.1.0-1.0': 150 }
+    bench.freeBytes = 349
+    bench.offer(1, 10, sizes)
+    assert.deepEqual([bench.staged, bench.discards], [[], 1])
+    assert.match(bench.receiver.rejections.get(bench.replica)!, /needs 350 B.* has 349 B/)
+    bench.freeBytes = 350
+    bench.offer(1, 10, sizes)
+    assert.deepEqual([bench.staged, bench.receiver.rejections.has(bench.replica)], [[10], false])
+  })
+
+  it('waits while another one needs the space', async () => {
+    const bench = new Bench()
+    const other = { ...bench.replica, id: 9 } as Replica
+    bench.freeBytes = 400
+    bench.offer(1, 10, { 'rows.0': 100 })
+    bench.offer(1, 20, { 'rows.0': 100 }, other)
+    assert.deepEqual([bench.staged, bench.receiver.rejections.has(other)], [[10], false])
+    await settled()
+    await bench.install(10)
+    bench.offer(1, 20, { 'rows.0': 100 }, other)
+    assert.deepEqual(bench.staged, [10, 20])
   })
 
   it('is superseded by that of a later leader while it is being pulled', () => {

@@ -144,6 +144,16 @@ describe('an outgoing snapshot', () => {
     }
   })
 
+  it('is made again after deletions if the receiver does not read it', async () => {
+    const bench = new Bench()
+    await bench.offered()
+    bench.tick(10_000)
+    assert.equal(bench.copies[0]!.isReleased, false)
+    bench.state.storedBytes = 200
+    bench.tick(50)
+    assert.deepEqual([bench.copies[0]!.isReleased, bench.offer(), bench.copies.length], [true, null, 2])
+  })
+
   it('is offered again under the same ID to a receiver that has restarted', async () => {
     const bench = new Bench()
     const id = await bench.offered()
