@@ -34,22 +34,24 @@ export class Copier {
   }
 
   /**
-   * Returns the next copies of the entries that reference `segment`, or none if it is too full for copying to pay off. If
-   * `read` throws CORRUPT, that replica's entries stay in place.
+   * Returns the next copies of the entries that reference `segment`, or none if it is too full for copying to pay off. With
+   * `isForced`, it always pays off. If `read` throws CORRUPT, that replica's entries stay in place.
    */
   next(
     { number: segment, bytes: segmentBytes }: Segment,
     logs: Iterable<ReplicaLog>,
     read: (log: ReplicaLog, from: number, to: number) => Entry[],
+    isForced: boolean,
   ): { records: CopyRecord[]; relocations: Relocation[] } {
     const key = segmentKey(segment)
     const count = this.references.count(key)
     const records: CopyRecord[] = []
     const relocations: Relocation[] = []
     if (count === 0) return { records, relocations }
-    if (this.rejected.segment === segment && count > this.rejected.count / 2) return { records, relocations }
+    const isRejected = this.rejected.segment === segment && count > this.rejected.count / 2
+    if (isRejected && !isForced) return { records, relocations }
     const users = [...logs].filter(log => log.index.references.count(key) > 0)
-    if (users.reduce((sum, log) => sum + bytesIn(log, key), 0) > segmentBytes / 2) {
+    if (!isForced && users.reduce((sum, log) => sum + bytesIn(log, key), 0) > segmentBytes / 2) {
       this.rejected = { segment, count }
       return { records, relocations }
     }

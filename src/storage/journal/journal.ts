@@ -137,6 +137,8 @@ export class Journal {
   private readonly seals: SealSchedule
   /** True if the last frame issued is the first of its segment. */
   private isSegmentNew = false
+  /** The size of all entries, which is counted at most once per segment. */
+  private live = { segment: -1, bytes: 0 }
   private inFlight: Frame | null = null
   /** Frames waiting to be written: at most one seal or removal, and the host's batch. */
   private readonly queue: Frame[] = []
@@ -634,7 +636,19 @@ export class Journal {
   private copies(): { records: FrameRecord<Entry>[]; relocations: Relocation[] } {
     if (!this.isSpent || this.isCopying) return { records: [], relocations: [] }
     const read = (log: ReplicaLog, from: number, to: number) => this.read(log, from, to)
-    return this.copier.next(this.files.inUse[0]!, this.logs.values(), read)
+    return this.copier.next(this.files.inUse[0]!, this.logs.values(), read, this.isMostlyUnused)
+  }
+
+  /** A halted replica is never compacted, so a segment that is full of its entries would keep all later ones from being freed. */
+  private get isMostlyUnused(): boolean {
+    const { usedBytes } = this.files
+    if (usedBytes < 2 * this.budgetBytes) return false
+    const segment = this.files.current!.number
+    if (this.live.segment !== segment) {
+      const bytes = [...this.logs.values()].reduce((sum, { index }) => sum + index.bytesAfter(0), 0)
+      this.live = { segment, bytes }
+    }
+    return this.live.bytes < usedBytes / 4
   }
 
   private pump(): void {

@@ -352,6 +352,22 @@ describe('the segments of the journal', () => {
     check()
   })
 
+  it('are released even if one is full of entries that are never compacted', () => {
+    const harness = opened()
+    const stuck = fill(harness, 7, 1, 8)
+    let last = 0
+    let peakBytes = 0
+    for (let round = 0; round < 400; round++) {
+      last = fill(harness, 1, last + 1, 1)
+      harness.journal.compact(1, last - 1, 1)
+      peakBytes = Math.max(peakBytes, harness.journal.stats().usedBytes)
+    }
+    assert.ok(peakBytes < 4 * harness.options.budgetBytes, `${peakBytes} bytes`)
+    const recovery = harness.crash().recovered.find(found => found.replica === 7)!
+    assert.deepEqual([recovery.lastIndex, recovery.damaged], [stuck, null])
+    assert.equal(harness.journal.entries(7, 1, stuck + 1, 1e9).length, stuck)
+  })
+
   it('hold copies that never truncate later appends on replay', () => {
     const harness = opened()
     harness.write(record(7, { entries: harness.entriesOf(1, 5, 1) }))
