@@ -4,11 +4,12 @@ import { createHash } from 'node:crypto'
 import { isError } from '../../../../src/base/errors.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { emptyBytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
-import { pack, unpack } from '../../../../src/base/lib/packed.ts'
+import { pack } from '../../../../src/base/lib/packed.ts'
 import { runToEnd } from '../../../../src/base/lib/pausable.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { packWrite } from '../../../../src/core/commands/effects/packed-write.ts'
 import type { Operation } from '../../../../src/core/commands/machine/envelope.ts'
+import { usesDatabase } from '../../../../src/core/commands/shared/databases.ts'
 import { keysOf } from '../../../../src/core/commands/shared/scatter.ts'
 import { commands, parseCall, parseSpanningCall } from '../../../../src/core/commands/table.ts'
 import {
@@ -53,7 +54,6 @@ const words: Readonly<Record<string, string>> = {
   RECORD: toLatin1(record),
   RECORDS: toLatin1(pack([record, record, record]).bytes),
   BATCHES: toLatin1(batches.bytes),
-  BATCH: toLatin1(unpack(batches.bytes)[0]!),
   WHOLE: toLatin1(
     encodeWhole({ type: 'list', how: 'replace', expiresAtMs: null, elements: Array(200).fill(record) }),
   ),
@@ -105,7 +105,7 @@ const forms = `
   DATABASE.LIMIT ## 1|1|0 # 0 ; DATABASE.COUNT ## ; DATABASE.EVICT 0|99 999999999 {k}s2 {k}h2 ; DATABASE.SAMPLE ##
   DATABASE.CHECK|DATABASE.EVICTIONS|DATABASE.USAGE ; STREAM.GONE ; STREAM.INFO|STREAM.LOADED s/0 1|2 0 ; STREAM.RETAIN s/0 2 0 ### -
   STREAM.COMPRESSED s/0 1|2 0 BATCHES ; STREAM.PRODUCE.RESUME s/0 2 0 RECORDS 1# 0 # ; STREAM.COPY s/0 4 0 0|1|2 5 RECORD
-  STREAM.COPY.COMPRESSED s/0 4 0 0|1|2 5 BATCH ; STREAM.PLACE s/0 5 0 0 # 5 RECORD ; STREAM.REVISE s/0 2 0 #
+  STREAM.COPY.COMPRESSED s/0 4 0 0|1|2 5 BATCHES ; STREAM.PLACE s/0 5 0 0 # 5 RECORD ; STREAM.REVISE s/0 2 0 #
   STREAM.TRIM.CHECKED s/0 2 0 # # ; STREAM.COMPACTABLE s/0 2 0 0 0 ; STREAM.COMPACT s/0 2 0 0 # 0 ; STREAM.COMPACT.CHECKED s/0 2 0 # 0 0 # 0
 `
   .trim()
@@ -276,8 +276,11 @@ export class Workload {
     const operation = operationOf(
       random.below(4) === 0 ? this.expand(this.pick(forms)) : randomCall(random, isKnown),
     )
+    const command = commands.get(operation.command)!
+    // A node routes the other commands to database 0.
+    if (database !== 0 && !usesDatabase(command)) return this.call()
     try {
-      if (database !== 0 || commands.get(operation.command)!.isInternal !== true)
+      if (database !== 0 || command.isInternal !== true)
         parseCall(operation.command, operation.args, commands, false, database)
       return operation
     } catch (error) {
