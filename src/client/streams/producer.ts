@@ -20,8 +20,9 @@ import { type AttemptResult, aborted, carriedBy, destroyedError, givenUp, lateFa
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import type { ActiveCall } from '../core/engine-options.ts'
-import { isOfSession } from '../core/failure.ts'
+import { type Failure, isOfSession } from '../core/failure.ts'
 import { type Deadline, deliver, type Outcome } from '../core/pending-call.ts'
+import { type Failures, recordFailure } from '../core/retry.ts'
 import type { Partitions } from './partitions.ts'
 import { bytesOf } from './record.ts'
 
@@ -292,7 +293,7 @@ class PartitionLine {
         isRepeatable: true,
         signal,
         deadlineMs: Math.max(...batch.map(({ call }) => call.deadlineMs)),
-        send: (link, timeoutMs) => {
+        send: async (link, timeoutMs) => {
           for (const { call } of batch) call.attempts++
           const request: ProduceRequest = {
             record: undefined,
@@ -302,7 +303,9 @@ class PartitionLine {
             records,
             ...carriedBy(number),
           }
-          return link.call(LogClient, log => log.produce, request, timeoutMs, signal)
+          const attempt = await link.call(LogClient, log => log.produce, request, timeoutMs, signal)
+          if (!attempt.ok) for (const { call } of batch) recordFailure(call, 'write', attempt.failure)
+          return attempt
         },
       })
     } finally {
@@ -342,12 +345,15 @@ interface Unit {
   readonly bytes: number
 }
 
-class ProduceCall implements ActiveCall {
+class ProduceCall implements ActiveCall, Failures {
   readonly options: ProduceInput
   deadlineMs = 0
   isSettled = false
   /** The number of units sent, including retries. */
   attempts = 0
+  /** Kept for a timeout during a retry, which must still report the cause. */
+  last: Failure | null = null
+  undecided: Failure | null = null
   onSettled: () => void = () => {}
   /** Called if the call settles before its units do. */
   readonly onAbandoned: (() => void)[] = []
@@ -434,17 +440,10 @@ class ProduceCall implements ActiveCall {
   }
 
   private late(): void {
-    const reason = this.attempts === 0 ? 'it was not sent in time' : 'no node responded'
-    const failure = { ...lateFailure(reason), outcome: this.attempts === 0 ? 'refused' : 'unknown' } as const
-    this.fail(
-      givenUp({
-        command: name,
-        startedMs: this.startedMs,
-        attempts: this.attempts,
-        last: failure,
-        undecided: this.attempts === 0 ? null : failure,
-      }),
-    )
+    const { startedMs, attempts } = this
+    if (attempts > 0)
+      recordFailure(this, 'write', { ...lateFailure('no node responded'), outcome: 'unknown' })
+    this.fail(givenUp({ command: name, startedMs, attempts, last: this.last, undecided: this.undecided }))
   }
 
   private get ending() {
