@@ -16,6 +16,8 @@ export interface Replicas {
   zoneGain(shard: number, from: number, to: number): number
   /** Whether the node has the shard's data today. */
   hasData(shard: number, node: number): boolean
+  /** The number of the shard's replicas that are planned on nodes without its data. */
+  movesOf(shard: number): number
   move(shard: number, from: number, to: number): void
 }
 
@@ -53,6 +55,8 @@ export class Relief {
   /** What each node still stores until the end of a chain has made space for it. */
   private readonly waitingBytes: Float64Array
   private readonly shareBytesMax: number
+  /** For each shard, 0 if it has more than half the size of the largest, 1 if more than a quarter, and so on. */
+  private readonly sizeClasses: readonly number[]
   private work = 0
   private workMax = 0
 
@@ -61,6 +65,8 @@ export class Relief {
     this.loads = loads
     this.nodes = [...loads.bytes.keys()]
     this.shareBytesMax = Math.max(...loads.shareBytes)
+    const largestBytes = Math.max(...loads.shardBytes)
+    this.sizeClasses = loads.shardBytes.map(bytes => Math.floor(Math.log2(largestBytes / bytes)))
     this.waitingBytes = new Float64Array(this.nodes.length)
   }
 
@@ -144,14 +150,26 @@ export class Relief {
     return true
   }
 
-  /** Planned replicas come first, because redirecting them copies nothing more. Then the largest come first. */
+  /**
+   * Planned replicas come first, because redirecting them copies nothing more. Then the largest come first, but among those of
+   * a similar size, the shards with the fewest moves. Otherwise, nodes with the same shards would all keep the same ones, and
+   * could never share their leaders with other nodes.
+   */
   private movableOn(node: number): number[] {
+    const { replicas, sizeClasses } = this
     const { shardBytes } = this.loads
     const moved = new Set(this.moves.map(({ shard }) => shard))
-    const hasData = (shard: number) => Number(this.replicas.hasData(shard, node))
-    return [...this.replicas.shardsOn(node)]
+    const hasData = (shard: number) => Number(replicas.hasData(shard, node))
+    return [...replicas.shardsOn(node)]
       .filter(shard => shardBytes[shard]! > 0 && !moved.has(shard))
-      .sort((a, b) => hasData(a) - hasData(b) || shardBytes[b]! - shardBytes[a]! || a - b)
+      .sort(
+        (a, b) =>
+          hasData(a) - hasData(b) ||
+          sizeClasses[a]! - sizeClasses[b]! ||
+          replicas.movesOf(a) - replicas.movesOf(b) ||
+          shardBytes[b]! - shardBytes[a]! ||
+          a - b,
+      )
   }
 
   /** A node that has space for the shard, or -1: one that has its data, or else the one that ends up emptiest. */

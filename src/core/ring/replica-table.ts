@@ -422,6 +422,12 @@ export class ReplicaTable implements Replicas {
     return this.heldToday[shard * this.nodeCount + node] === 1
   }
 
+  movesOf(shard: number): number {
+    let count = 0
+    for (const node of this.replicas[shard]!) if (!this.hasData(shard, node)) count++
+    return count
+  }
+
   /** The number of data copies that the move adds to the plan: -1 cancels one, and 0 redirects a planned one. */
   private moveCost(shard: number, from: number, to: number): number {
     return Number(this.hasData(shard, from)) - Number(this.hasData(shard, to))

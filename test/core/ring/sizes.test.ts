@@ -9,7 +9,7 @@ import {
 } from '../../../src/core/ring/placement.ts'
 import type { PlacementSizes } from '../../../src/core/ring/sizes.ts'
 import { votersAcrossZones, votersPerZoneMax } from '../../../src/core/ring/zones.ts'
-import { difference, hash64, member, members, replicasOn, zipfianBytes } from './cluster.ts'
+import { difference, hash64, leadersOn, member, members, replicasOn, zipfianBytes } from './cluster.ts'
 
 type Cluster = PlacementInput & { readonly sizes: PlacementSizes }
 
@@ -148,6 +148,27 @@ describe('placement by size', () => {
     assert.ok(sum(ratios) / ratios.length < 1.05, ratios.join())
     // The mean falls, so a node that holds little but the largest shard may have to exchange it.
     assert.ok(ratios.filter(ratio => ratio > 1.2).length <= 3 && Math.max(...ratios) < 1.8, ratios.join())
+  })
+
+  it('mixes old and new nodes if many join at once, so that leaders can be balanced', () => {
+    const random = new Prng(1)
+    const similar = Array.from({ length: 64 }, () => Math.round(1e6 * (1 + 0.4 * random.next())))
+    const today = place({ ...base, members: members(3) })
+    for (const shardBytes of [similar, zipfianBytes(random, 64, 0.8)])
+      for (const count of [6, 9, 12, 16]) {
+        const all = members(count)
+        const shards = place({
+          ...base,
+          members: all,
+          today,
+          sizes: { shardBytes, capacityBytes: new Map() },
+        })
+        for (const { nodeId } of all) {
+          const partners = new Set(nodesOf(shards).flatMap(nodes => (nodes.includes(nodeId) ? nodes : [])))
+          assert.ok(partners.size > 3, `${nodeId} of ${count} shares all its shards with the same two nodes`)
+          assert.ok(leadersOn(shards, nodeId) <= Math.ceil(64 / count), `${nodeId} of ${count}`)
+        }
+      }
   })
 
   it('balances the count as before if all shards have the same size', () => {
