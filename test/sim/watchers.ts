@@ -129,7 +129,9 @@ export class Watchers {
   async finish(): Promise<void> {
     const { world, machines } = this.cluster
     const untilMs = world.nowMs + finishMs
-    const isBehind = () => this.ends().filter(([shard, end]) => (this.positions.get(shard) ?? 0) < end)
+    // The ends are fixed, because idle shards keep applying entries without changes, which a cursor passes only with a delay.
+    const ends = this.ends()
+    const isBehind = () => ends.filter(([shard, end]) => (this.positions.get(shard) ?? 0) < end)
     while (isBehind().length > 0 && world.nowMs < untilMs) await this.pause(pauseMs)
     for (const [shard, end] of isBehind())
       this.violated(
