@@ -12,7 +12,7 @@ const read = (...path) => readFileSync(resolve(root, ...path), 'utf8')
 /** Writes the package into `folder`. `dist` is the compiler's output, which has the type declarations. */
 export async function buildClient(dist, folder) {
   const { version, license, engines } = JSON.parse(read('package.json'))
-  const inputs = await bundle(version, join(folder, 'index.js'))
+  const inputs = await bundle(join(folder, 'index.js'))
   copyTypes(dist, join(folder, 'types'))
   writeFileSync(join(folder, 'THIRD-PARTY-LICENSES'), licensesOf(inputs))
   copyFileSync(join(root, 'LICENSE'), join(folder, 'LICENSE'))
@@ -33,12 +33,9 @@ export async function buildClient(dist, folder) {
 }
 
 /** Returns the paths of the files that the bundle contains. */
-async function bundle(version, outfile) {
+async function bundle(outfile) {
   // Uses the esbuild that tsx depends on, so there is no second version to maintain.
   const esbuild = createRequire(createRequire(import.meta.url).resolve('tsx'))('esbuild')
-  // An application that bundles the client has no package.json next to it.
-  const contents = `export const programVersion = () => ${JSON.stringify(version)}`
-  const fixedVersion = build => build.onLoad({ filter: /src.base.lib.version\.ts$/ }, () => ({ contents }))
   // gRPC loads .proto files only for channelz and ORCA, which the client does not use.
   const noProtoLoader = build => build.onLoad({ filter: /@grpc.proto-loader/ }, () => ({ contents: '' }))
   const { metafile } = await esbuild.build({
@@ -53,7 +50,7 @@ async function bundle(version, outfile) {
     logLevel: 'error',
     // The `main` of jsonc-parser is a UMD wrapper, whose imports cannot be bundled.
     alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
-    plugins: [fixedVersion, noProtoLoader].map(setup => ({ name: setup.name, setup })),
+    plugins: [{ name: 'noProtoLoader', setup: noProtoLoader }],
   })
   await esbuild.stop()
   writeFileSync(outfile, withExportNames(read(outfile)))

@@ -3,7 +3,7 @@
  * each node from hundreds of small files, would take a large share of a run.
  *
  *     node_modules/.cache/roundhouse-tests/run-XXXXXX/
- *       package.json                where the program expects it, three directories above itself
+ *       package.json                marks the files as ES modules
  *       out/dist/program/main.js    the program with its dependencies, next to its worker threads and child processes
  *       out/dist/tests/*.js         one file per test file and helper program, plus shared chunks
  *

@@ -49,7 +49,7 @@ describe('a cluster of three node processes', () => {
       const { nodes } = await cluster.status(added)
       assert.deepEqual(
         nodes.map(({ version }) => version),
-        Array(4).fill(programVersion()),
+        Array(4).fill(programVersion),
       )
     }),
   )

@@ -8,7 +8,7 @@ import { programVersion } from '../../src/base/lib/version.ts'
 import { removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
 
 const skip = spawnSync('helm', ['version']).status !== 0 && 'helm is not installed'
-const version = programVersion()
+const version = programVersion
 
 it('the release script packs the chart, and publishes only a complete release of its tag', { skip }, t => {
   const out = temporaryDirectory()

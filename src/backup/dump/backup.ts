@@ -169,7 +169,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
   const { clusterId: cluster_id, shardCount: shard_count } = source
   const facts = {
     format: run.openState === null ? physicalFormat : 2,
-    version: programVersion(),
+    version: programVersion,
     cluster_id,
     shard_count,
     started,

@@ -1,7 +1,2 @@
-import { readFileSync } from 'node:fs'
-
-/** Returns the version in package.json, which is three levels up from both src/base/lib and dist/base/lib. */
-export function programVersion(): string {
-  const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8')
-  return (JSON.parse(manifest) as { readonly version: string }).version
-}
+/** Repeats the version of package.json, because a bundled client has no such file, and an upgrade may replace it. */
+export const programVersion = '0.10.0'

@@ -187,7 +187,7 @@ describe('the web UI in a browser', { skip }, () => {
       await fetch(`http://${address}/streams/orders/records?key=u1`, { method: 'POST', body: hostileKey })
       const phone = { viewport: { width: 390, height: 844 }, reducedMotion: 'reduce' } as const
       const page = await open(address, '', phone)
-      await page.getByText(`Live from node2 · ${programVersion()}`).waitFor()
+      await page.getByText(`Live from node2 · ${programVersion}`).waitFor()
       const ring = page.getByRole('slider')
       await ring.focus()
       await ring.press('ArrowRight')

@@ -10,7 +10,7 @@ export const versionSubcommand: Subcommand = {
   options: outputOption,
   async run(input, shell) {
     const about = {
-      version: programVersion(),
+      version: programVersion,
       node: process.version,
       platform: `${process.platform}-${process.arch}`,
     }
