@@ -26,20 +26,6 @@ const { version, files } = manifest
 
 const run = (program, args, cwd = root) => execFileSync(program, args, { cwd, stdio: 'inherit' })
 
-/**
- * The AWS SDK drops versions of Node.js in minor releases, and its packages depend on each other by ranges. As direct dependencies,
- * the tested versions are installed first, and then satisfy those ranges.
- */
-function lockedSdk() {
-  const locked = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')).packages
-  return Object.fromEntries(
-    Object.entries(locked).flatMap(([path, { version }]) => {
-      const name = /^node_modules\/(@(?:aws|aws-\w+|smithy)\/[^/]+)$/.exec(path)?.[1]
-      return name === undefined ? [] : [[name, version]]
-    }),
-  )
-}
-
 /** Builds in a temporary directory, so that a `dist` that is stale or in use does not matter. */
 async function packages({ out }) {
   const work = mkdtempSync(join(tmpdir(), 'roundhouse-release-'))
@@ -49,12 +35,7 @@ async function packages({ out }) {
   for (const name of ['README.md', 'LICENSE', ...files])
     if (!/^!?dist\b/.test(name)) cpSync(join(root, name), join(server, name), { recursive: true })
   // The scripts need the source, which the package does not have.
-  const installable = {
-    ...manifest,
-    dependencies: { ...manifest.dependencies, ...lockedSdk() },
-    scripts: undefined,
-    devDependencies: undefined,
-  }
+  const installable = { ...manifest, scripts: undefined, devDependencies: undefined }
   writeFileSync(join(server, 'package.json'), `${JSON.stringify(installable, null, 2)}\n`)
   const compiler = ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--declaration']
   const output = ['--outDir', dist, '--tsBuildInfoFile', join(work, 'build'), '--singleThreaded']

@@ -11,4 +11,15 @@ describe('package.json', () => {
   it('has the version that the program reports', () => {
     assert.equal(manifest.version, programVersion)
   })
+
+  // The AWS SDK drops versions of Node.js in minor releases, and its packages depend on each other by ranges. As direct
+  // dependencies, the tested versions are installed first, and then satisfy those ranges.
+  it('pins every package of the AWS SDK to its locked version', () => {
+    const isOfSdk = (name: string) => /^@(aws|aws-\w+|smithy)\//.test(name)
+    const locked = Object.entries<{ version: string }>(read('package-lock.json').packages)
+      .map(([path, { version }]) => [path.replace(/^.*node_modules\//, ''), version] as const)
+      .filter(([name]) => isOfSdk(name))
+    const pinned = Object.entries(manifest.dependencies).filter(([name]) => isOfSdk(name))
+    assert.deepEqual(pinned.sort(), locked.sort())
+  })
 })
