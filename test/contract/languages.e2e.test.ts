@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFile, execFileSync } from 'node:child_process'
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
@@ -25,10 +25,12 @@ const isLocal = (program: string) => {
 }
 /** Debian's packages are installed for Debian's Python, which may not be the first in PATH. */
 const python = ['python3', '/usr/bin/python3'].find(name => isLocal(`${name} && ${name} -c 'import grpc'`))
+const cppHeaders = ['/usr/include/google/protobuf/message.h', '/usr/include/grpcpp/grpcpp.h']
 const missing = (language: keyof typeof languages) => {
   const { plugin, compiler } = languages[language]
   const names = ['protoc', plugin, compiler].filter(name => !isLocal(name))
   if (language === 'Python' && python === undefined) names.push('grpcio')
+  if (language === 'C++' && !cppHeaders.every(path => existsSync(path))) names.push('the headers of gRPC')
   return names.length === 0 ? false : `${names.join(', ')} not installed`
 }
 const compiles = isFull ? missing : () => 'compiled by npm run test:full'
