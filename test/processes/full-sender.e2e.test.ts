@@ -64,6 +64,10 @@ describe('a node without space for the copy of a shard', () => {
       disk!.empty()
       await cluster.settled()
       assert.equal((await backUp('second')).isOk, true)
+      // After a failed write, a node counts as full for `noSpaceHoldMs`, which can outlast the backup.
+      await eventually('writes are accepted again', 20_000, () =>
+        cluster.client.run(sender.address, { command: 'SET', key: 'probe', args: ['x'] }),
+      )
       await eventually('the copy is deleted', 10_000, hasNoCopy)
 
       // This is less than the shard, but more than one writer adds to the journal within the deadlines below. Without a
