@@ -31,7 +31,13 @@ import { callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { nextStep } from './next-step.ts'
 import type { Once, QuarantineStore } from './ports.ts'
-import { planRebalance, type RebalanceInput, type RebalancePlan, targetPlacement } from './rebalancer.ts'
+import {
+  isLeaving,
+  planRebalance,
+  type RebalanceInput,
+  type RebalancePlan,
+  targetPlacement,
+} from './rebalancer.ts'
 
 /**
  * Carries out the decisions of the meta shard. The controller has three roles. Each is evaluated from scratch in every
@@ -298,7 +304,8 @@ export class Controller {
     if (!this.dropLogBeforeForced(replica)) return
     const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
     const { isDown, isDiskUnusable, isFull, isStopping } = this.options
-    const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, isDown, isDiskUnusable)
+    const isAbsent = (node: string) => isDown(node) || isLeaving(metadata, node)
+    const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, isAbsent, isDiskUnusable)
     switch (step.kind) {
       case 'wait':
         return

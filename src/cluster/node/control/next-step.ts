@@ -30,7 +30,8 @@ export function nextStep(
   configuration: Configuration,
   leader: number,
   isCaughtUp: (replica: number) => boolean,
-  isDown: (node: string) => boolean,
+  /** Whether the node is down or leaving. */
+  isAbsent: (node: string) => boolean,
   isDiskUnusable: (node: string) => boolean = () => false,
 ): Step {
   const { confState } = configuration
@@ -53,7 +54,7 @@ export function nextStep(
       return { kind: 'wait', for: `${behind[0]!.node} to catch up` }
     if (demoted.includes(leader)) {
       const successors = operation.voters
-        .filter(({ node, replica }) => voters.has(replica) && (isCaughtUp(replica) || !isDown(node)))
+        .filter(({ node, replica }) => voters.has(replica) && (isCaughtUp(replica) || !isAbsent(node)))
         .filter(({ node }) => promoted.length === 0 || !isDiskUnusable(node))
         .map(({ replica }) => replica)
       // No remaining voter can take over, so the leader keeps its vote until the new voters are promoted.
@@ -69,8 +70,8 @@ export function nextStep(
   if (unwanted !== undefined) {
     return { kind: 'change', changes: [{ kind: 'removeNode', replica: unwanted }], added: [] }
   }
-  // A learner on a node that is down catches up when the node returns. Waiting for it would block later operations.
-  const waiting = operation.learners.find(({ node, replica }) => !isDown(node) && !isCaughtUp(replica))
+  // A learner on an absent node catches up if the node returns. Waiting for it would block later operations.
+  const waiting = operation.learners.find(({ node, replica }) => !isAbsent(node) && !isCaughtUp(replica))
   // An operation takes at least one step before it closes. That step fences off older operations under any leader.
   if (waiting === undefined && configuration.operation < operation.id) {
     return { kind: 'change', changes: [{ kind: 'updateNode', replica: leader }], added: [] }

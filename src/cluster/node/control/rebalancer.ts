@@ -5,6 +5,7 @@ import {
   membersOf,
   metaGroup,
   namedBy,
+  type Operation,
   type ShardRecord,
 } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
@@ -180,6 +181,16 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
             zones,
           )
     if (request === null) continue
+    // Returning to the present members copies nothing, so it waits for no receiver and no pause. A later plan moves on from there.
+    if (current !== null && gainers(record, current).some(({ node }) => isLeaving(metadata, node))) {
+      operations.push({
+        group: shard,
+        replaces: current.id,
+        voters: record.voters,
+        learners: record.learners,
+      })
+      continue
+    }
     const added = addedBy(request, record)
     if (added.some(member => blockerOf(member.node) !== null)) continue
     // A shard has one open operation at a time. A new target waits for it to close, unless it is stuck on a dead node
@@ -211,6 +222,17 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     isRebuilding: moves.some(({ shard, node }) => hasLost(shard) && blockerOf(node) === null),
     blockedBy: blocked[0] ?? null,
   }
+}
+
+export function isLeaving({ nodes }: ClusterMetadata, node: string): boolean {
+  return nodes.some(({ nodeId, state }) => nodeId === node && state === 'leaving')
+}
+
+/** The members that get a replica or a vote from the operation. */
+function gainers(record: ShardRecord, { voters, learners }: Operation): Member[] {
+  const outside = (members: readonly Member[]) => (member: Member) =>
+    !members.some(({ replica }) => replica === member.replica)
+  return [...voters.filter(outside(record.voters)), ...learners.filter(outside(membersOf(record)))]
 }
 
 function hasLostReplica(record: ShardRecord | undefined, isGone: (node: string) => boolean): boolean {

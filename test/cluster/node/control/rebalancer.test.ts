@@ -553,3 +553,49 @@ describe('a shard that returns to the receiver of a replaced move', () => {
     assert.deepEqual(planned(), [])
   })
 })
+
+describe('the moves to a node that leaves', () => {
+  /** Opens the moves that the joiners cause, and then lets `leaver` leave. */
+  function interrupted(count: number, joiners: readonly string[], leaver: string) {
+    const meta = cluster(count).admit(...joiners)
+    for (const request of plan(meta.metadata).operations) meta.open(request)
+    meta.run('META.STATE', { nodeId: leaver, state: 'leaving' })
+    const groups = [...meta.metadata.shards]
+      .filter(
+        ([group, { operation }]) => group !== metaGroup && nodes(operation?.voters ?? []).includes(leaver),
+      )
+      .map(([group]) => group)
+    assert.ok(groups.length > 0)
+    const assertCanceled = (result: RebalancePlan) => {
+      for (const group of groups) {
+        const { operation, voters, learners } = meta.metadata.shards.get(group)!
+        const request = result.operations.find(each => each.group === group)
+        assert.deepEqual(request, { group, replaces: operation!.id, voters, learners })
+      }
+    }
+    return { meta, assertCanceled }
+  }
+
+  it('are canceled, whether or not its disk is full', () => {
+    for (const full of [[], ['node4']]) {
+      const { meta, assertCanceled } = interrupted(3, ['node4'], 'node4')
+      assertCanceled(plan(meta.metadata, { full }))
+      assert.equal(settle(meta, { full }), 1)
+      assert.equal(shares(meta.metadata).node4, undefined)
+    }
+  })
+
+  it('are canceled while the next receiver is full, or rebalancing is paused', () => {
+    const { meta, assertCanceled } = interrupted(3, ['node4', 'node5'], 'node4')
+    assertCanceled(plan(meta.metadata, { full: ['node4', 'node5'] }))
+    assertCanceled(plan({ ...meta.metadata, isPaused: true }))
+  })
+
+  it('include the promotion of its learners, and are canceled only once', () => {
+    const { meta, assertCanceled } = interrupted(2, ['node3'], 'node2')
+    const result = plan(meta.metadata)
+    assertCanceled(result)
+    for (const request of result.operations) meta.open(request)
+    assert.deepEqual(plan(meta.metadata).operations, [])
+  })
+})
