@@ -322,6 +322,27 @@ const definitions = {
     f =>
       `ERR producer ${f.producer} sent sequence ${f.sequence}, but the partition may have forgotten its earlier batches: it must start again at 0`,
   ),
+  TRANSACTION_ENDED: define<{ producer: number }>(
+    'precondition',
+    f => `ERR the transaction of producer ${f.producer} has ended or timed out`,
+  ),
+  TRANSACTION_FENCED: define<{ id: string; why: string }>(
+    'precondition',
+    f => `ERR the producer of transactional ID ${f.id} is fenced: ${f.why}`,
+  ),
+  TRANSACTION_STATE: define<{ id: string; why: string }>(
+    'precondition',
+    f => `ERR invalid request for transactional ID ${f.id}: ${f.why}`,
+  ),
+  TRANSACTIONAL_ID_UNKNOWN: define<{ id: string; producer: number }>(
+    'precondition',
+    f =>
+      `ERR transactional ID ${f.id} has expired or does not belong to producer ${f.producer}: initialize it again`,
+  ),
+  TRANSACTIONS_FULL: define<{ what: string; max: number }>(
+    'exhausted',
+    f => `ERR too many ${f.what}: the limit is ${f.max}`,
+  ),
   FENCE_EXISTS: define<{ fence: string }>(
     'precondition',
     f => `ERR fence exists: ${f.fence} has a different area, stream or event list; delete it first`,

@@ -174,4 +174,7 @@ export const featureLevels = {
   givenDraws: 10,
   /** EXPIRE, compaction and consumer groups on nearly full disks. A full follower of an earlier release would drop them. */
   laterFreeing: 10,
+
+  /** Kafka's transactions. */
+  kafkaTransactions: 11,
 } as const

@@ -71,6 +71,8 @@ export interface Command {
   readonly isIdempotent?: true
   /** True if the command may access keys that it does not declare. It may then meet any lock in its shard. */
   readonly touchesAnyKey?: true
+  /** The lock that the command takes instead of those of its keys. Such a command can be in a transaction across shards. */
+  readonly lockOf?: (args: readonly Bytes[]) => string
   /** True if the work grows with the stored data. From feature level 5, one node runs it, off the main thread if it is long. */
   readonly mayBeLarge?: true
   /** The same for a read that is large only with some arguments. */
@@ -166,6 +168,7 @@ const blank: Record<keyof Command, undefined> = {
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
   prepare: undefined, mayBeLarge: undefined, mayBeLargeOf: undefined, carriesElements: undefined, excerpt: undefined, draws: undefined,
+  lockOf: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {

@@ -4,8 +4,8 @@ import { type Bytes, quote } from '../../../base/lib/bytes.ts'
 import type { Command } from '../command.ts'
 
 /** Geo objects, consumer groups and the administration of streams have state that locks on keys do not protect. */
-export function maySpanShards({ name }: Pick<Command, 'name'>): boolean {
-  return !/^(GEO|GROUP|FENCE|STREAM)\./.test(name) || name === 'STREAM.APPEND'
+export function maySpanShards({ name, lockOf }: Pick<Command, 'name' | 'lockOf'>): boolean {
+  return !/^(GEO|GROUP|FENCE|STREAM)\./.test(name) || name === 'STREAM.APPEND' || lockOf !== undefined
 }
 
 /** Checks that two keys can be in one entry. Throws CROSS_SHARD, which names both. */

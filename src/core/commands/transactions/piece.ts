@@ -173,7 +173,8 @@ export function addLocksOfCall(
   { command, args, keys }: Pick<ResolvedCall, 'command' | 'args' | 'keys'>,
   locks: Map<string, boolean>,
 ): void {
-  if (command.keys === 'first' && command.name.startsWith('STREAM.'))
+  if (command.lockOf !== undefined) addLock(locks, command.lockOf(args), isWriting(command))
+  else if (command.keys === 'first' && command.name.startsWith('STREAM.'))
     addLock(locks, lockOf(partitionOf(args)), isWriting(command))
   else for (const key of keys) addLock(locks, toLatin1(key), isWriting(command))
 }

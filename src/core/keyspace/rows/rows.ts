@@ -21,6 +21,7 @@ import { PackedItems } from './packed-items.ts'
  * ```
  *  row key                         value
  *  'A' …, 'c' size                 the size of a database with a limit, see eviction/size.ts
+ *  'T' …                           Kafka's transactional IDs, see producers/rows.ts
  *  'a' 'b' 'q' …                   geo objects, see geo/objects.ts
  *  'c' clock                       log clock ms(8) revision(8)
  *  'c' keys | sessions | groups    count(8)
@@ -90,6 +91,7 @@ import { PackedItems } from './packed-items.ts'
  */
 export const prefixes = {
   generationSize: 'A',
+  transactionalId: 'T',
   absence: 'w',
   geoObject: 'a',
   cell: 'b',
