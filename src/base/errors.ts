@@ -136,9 +136,10 @@ const definitions = {
     'invalid',
     f => `ERR invalid expire time in '${f.command.toLowerCase()}' command: ${f.what}`,
   ),
-  TOO_LARGE: define<{ what: string; bytes: number; max: number }>(
+  TOO_LARGE: define<{ what: string; bytes: number; max: number; hint?: string }>(
     'invalid',
-    f => `ERR ${f.what} too large: ${f.bytes} bytes, the limit is ${f.max}`,
+    f =>
+      `ERR ${f.what} too large: ${f.bytes} bytes, the limit is ${f.max}${f.hint === undefined ? '' : `; ${f.hint}`}`,
   ),
   EMPTY_KEY: define<{ command: string }>('invalid', f => `ERR empty key: '${f.command}' needs a key`),
   MIRROR: define<{ partition: string; why: string }>(

@@ -177,4 +177,8 @@ export const featureLevels = {
 
   /** Kafka's transactions. */
   kafkaTransactions: 11,
+  /** Envelopes and pieces record how much memory a write may take (keyspace/rows/write-size.ts). */
+  writeMemory: 11,
+  /** A script asks its node for the position of an unknown cursor. */
+  sharedCursors: 11,
 } as const

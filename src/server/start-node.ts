@@ -328,6 +328,7 @@ async function bind(
     tickMs: settings.raftTickMs,
     slowlogThresholdMs: settings.slowlogThresholdMs,
     memory: plan,
+    memoryBytes: Math.min(totalmem(), memoryLimitOf(settings.memoryBytes, cgroupMemoryBytes(), totalmem())),
     journal,
     recovered,
     state,

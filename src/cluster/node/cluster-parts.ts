@@ -231,6 +231,7 @@ export abstract class ClusterParts {
       commands,
       hash64: options.hash64,
       subscribers,
+      writeMebibytes: () => nodes.writeMebibytes,
       metadata: () => this.controller.metadata,
       shardCount: () => this.controller.metadata?.settings.shardCount ?? null,
       meta: (command, request) => this.metaRequests.execute(command, request),

@@ -37,6 +37,8 @@ export interface NodeOptions {
   readonly passwordUse?: () => readonly PasswordUse[]
   /** When the first of the current TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: () => number
+  /** The node's memory limit, or else the memory of its machine. */
+  readonly memoryBytes?: number
   /** Addresses to contact to find a cluster. */
   readonly seeds: readonly string[]
   readonly isBootstrap: boolean

@@ -118,6 +118,8 @@ export interface MemberDetails {
   readonly failedReloads?: string
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: number
+  /** Its memory limit, or else the memory of its machine. Absent before release 0.11. */
+  readonly memoryBytes?: number
   /** Where a second process with a copy of its data directory was recently rejected. Empty or absent if none was. */
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */
@@ -198,6 +200,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     ) &&
     isCount(record.redisClusterPort ?? 0) &&
     isCount(record.certificateExpiresMs ?? 0) &&
+    isCount(record.memoryBytes ?? 0) &&
     isCount(record.releaseLevel ?? 0) &&
     isCount(record.divergedReplicas ?? 0) &&
     (record.duplicateAddress ?? '').length <= textCharsMax &&
@@ -270,6 +273,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     Number(a.isSentinelQueried ?? false) - Number(b.isSentinelQueried ?? false) ||
     (a.redisClusterPort ?? 0) - (b.redisClusterPort ?? 0) ||
     (a.certificateExpiresMs ?? 0) - (b.certificateExpiresMs ?? 0) ||
+    (a.memoryBytes ?? 0) - (b.memoryBytes ?? 0) ||
     (a.releaseLevel ?? 0) - (b.releaseLevel ?? 0) ||
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
     compareTexts(a.stuckGroups?.join() ?? '', b.stuckGroups?.join() ?? '') ||

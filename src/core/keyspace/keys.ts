@@ -75,6 +75,8 @@ export class Keys {
   limits: ApplyLimits = firstLimits
   /** The feature level recorded in the entry or piece being applied, or `readLevel`. */
   level = 1
+  /** See `WriteLimit`. */
+  writeMebibytes = 0
   /** Whether deleting a key or a group leaves the rows of another that has its generation (damage.ts). */
   sparesSharedRows = false
   /** Raft term of the entry that is being applied. */
@@ -113,13 +115,14 @@ export class Keys {
     this.absences = new Absences(rows)
   }
 
-  startEntry(revision: number, logNowMs: number, term: number, level = 1): void {
+  startEntry(revision: number, logNowMs: number, term: number, level = 1, writeMebibytes = 0): void {
     this.startRead(revision, logNowMs, null)
     this.term = term
     this.births = this.smallDeletions = 0
     this.hasStored = false
     this.isEntry = true
     this.level = level
+    this.writeMebibytes = writeMebibytes
     this.sparesSharedRows = level >= featureLevels.damagedKeys
     this.limits = limitsOf(level)
     this.entryRandom = null
@@ -131,6 +134,7 @@ export class Keys {
     this.drawMethod = bySample
     this.meter = null
     this.level = readLevel
+    this.writeMebibytes = 0
     this.limits = readLimits
     this.revision = revision
     this.logNowMs = logNowMs

@@ -135,11 +135,11 @@ export class Keyspace {
   }
 
   /** `revision` and `term` are those of the entry. `logNowMs` is the log clock, including the entry's timestamp. */
-  startEntry(revision: number, logNowMs: number, term = 0, level = 1): void {
+  startEntry(revision: number, logNowMs: number, term = 0, level = 1, writeMebibytes = 0): void {
     this.turn++
     this.isEntry = true
     if (this.root === this) this.flushes.refresh()
-    this.keys.startEntry(revision, logNowMs, term, level)
+    this.keys.startEntry(revision, logNowMs, term, level, writeMebibytes)
   }
 
   /** `wallNowMs` is the leader's wall clock for a linearizable read, null for a stale one. */
@@ -157,8 +157,8 @@ export class Keyspace {
     const other = root.others[database] ?? root.open(database)
     // It begins once per entry, because beginning again would reuse the generations of new collections.
     if (other.turn === root.turn) return other
-    const { revision, logNowMs, wallNowMs, term, level } = root.keys
-    if (root.isEntry) other.startEntry(revision, logNowMs, term, level)
+    const { revision, logNowMs, wallNowMs, term, level, writeMebibytes } = root.keys
+    if (root.isEntry) other.startEntry(revision, logNowMs, term, level, writeMebibytes)
     else other.startRead(revision, logNowMs, wallNowMs)
     other.turn = root.turn
     return other

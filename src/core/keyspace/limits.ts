@@ -125,7 +125,7 @@ export const commandLimits = {
   /** 64 MiB of values with their keys and options. */
   argumentBytesMax: 65 * 1024 * 1024,
   operationsMax: 100_000,
-  /** The rows that it changes in one shard (rows/write-size.ts). Entries depend on it. */
+  /** The least limit on the rows that it changes in one shard (rows/write-size.ts). Entries depend on it. */
   changedBytesMax: 65 * 1024 * 1024,
   /** A transaction is passed as one call, with a key and two more arguments per command (server/atomic.ts). */
   framedArgumentsMax: 1024 * 1024 + 200_001,

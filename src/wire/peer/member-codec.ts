@@ -5,6 +5,7 @@
  *    "disk":"full" (omitted if ok), "stops":true (if the node is shutting down),
  *    "redis":port (if it serves Redis Cluster), "rules":digest (if it has access rules),
  *    "expires":earliest expiry of its TLS certificates, in ms since 1970,
+ *    "memory":its memory in bytes,
  *    "unloaded":the kinds of credential files that it could not reload,
  *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
  *    "stuck":[group whose committed entries it does not apply, …],
@@ -16,6 +17,7 @@
  * the predecessors' heartbeats) is dropped. Gossip validates the remaining records and checks their membership.
  */
 import type { Node } from '../../base/gen/clusterpb/cluster.ts'
+import { isCount } from '../../base/lib/shape.ts'
 import {
   type BackupSettings,
   diskStates,
@@ -79,6 +81,7 @@ function nodeOf(record: MemberRecord): Node {
       sentinel: record.isSentinelQueried || undefined,
       version: record.version,
       expires: record.certificateExpiresMs,
+      memory: record.memoryBytes,
       backups: record.backups,
       unloaded: record.failedReloads || undefined,
       duplicate: record.duplicateAddress || undefined,
@@ -197,6 +200,7 @@ function readHints(text: string): Hints {
     ...(isLevel(hints?.release) ? { releaseLevel: hints.release } : {}),
     ...(isDigest(hints?.rules) ? { rules: hints.rules } : {}),
     ...(isVersion(hints?.version) ? { version: hints.version } : {}),
+    ...(isCount(hints?.memory) ? { memoryBytes: Number(hints?.memory) } : {}),
     ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
     ...(isText(hints?.unloaded) ? { failedReloads: hints.unloaded } : {}),
     ...(isText(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),

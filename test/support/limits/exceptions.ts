@@ -46,6 +46,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
       'keyspace/limits:*',
       'keyspace/keyspace:reportedKeysMax',
       'keyspace/scan:probesMax',
+      'write-size:writeMebibytesMax',
       'keyspace/geo/fences:*',
       'keyspace/streams/(partitions|producers):*',
       'types/(choice|descent|sets|list-rows):*',

@@ -34,7 +34,7 @@ describe('an encoded member', () => {
   it('round-trips', () => {
     for (const record of [
       plain,
-      { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12 } as const,
+      { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12, memoryBytes: 2 ** 34 } as const,
       {
         ...plain,
         duplicateAddress: 'copy:1',

@@ -80,6 +80,7 @@ export class Heartbeats {
         moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
         pace: this.options.pace.report(),
         ...tls,
+        ...(node.memoryBytes === undefined ? {} : { memoryBytes: node.memoryBytes }),
         ...this.accidents(),
       }),
     )
@@ -184,6 +185,7 @@ export class Heartbeats {
       clusterClock.receive(sender.nodeId, wallMs, clusterMs)
     const changes = detector.receive(view, node.clock.now())
     nodes.logChanges(changes)
+    nodes.noteMemory()
     // If the local metadata is stale, the sender's address may be the only way to update it.
     if (this.isMetadataStale() && sender.nodeId !== node.nodeId) nodes.note([sender])
     for (const change of changes) {

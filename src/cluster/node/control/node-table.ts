@@ -1,6 +1,7 @@
 import type { Detector } from '../../../core/gossip/detector.ts'
 import type { DiskState } from '../../../core/gossip/member.ts'
 import type { Change } from '../../../core/gossip/view.ts'
+import { writeMebibytesOf } from '../../../core/keyspace/rows/write-size.ts'
 import { type ClusterMetadata, type NodeRecord, storeExpected } from '../../../core/metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
 
@@ -9,6 +10,8 @@ import type { NodeOptions } from '../node-options.ts'
  * defines the membership, and gossip supplies each member's more recent reports about itself.
  */
 export class NodeTable {
+  /** The memory that one write may take, as of the last `noteMemory`. */
+  writeMebibytes = 0
   private readonly options: NodeOptions
   private readonly detector: Detector
   private readonly metadata: () => ClusterMetadata | null
@@ -62,6 +65,13 @@ export class NodeTable {
     }
     this.addresses.clear()
     this.note(members)
+    this.noteMemory()
+  }
+
+  /** A member that is down counts, because it will apply the same entries. One that has never reported to this node cannot. */
+  noteMemory(): void {
+    const reported = this.others.flatMap(node => this.detector.view.member(node)?.memoryBytes ?? [])
+    this.writeMebibytes = writeMebibytesOf(Math.min(this.options.memoryBytes ?? 0, ...reported))
   }
 
   logChanges(changes: readonly Change[]): void {

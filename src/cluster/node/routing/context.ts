@@ -26,6 +26,8 @@ export interface ShardContext {
   readonly clientAddressOf: (node: string) => string | null
   /** `message_timeout`: the longest that a call may take. */
   readonly timeoutMsMax: number
+  /** The memory that one write may take on every member (keyspace/rows/write-size.ts). */
+  readonly writeMebibytes?: (() => number) | undefined
 }
 
 /** The dependencies shared by most components of a node. */

@@ -23,6 +23,7 @@ export interface ReplicaCallsOptions {
   readonly host: Host
   readonly commands: CommandTable
   readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
+  readonly writeMebibytes?: (() => number) | undefined
   readonly gate: LockGate
   readonly replies: ReplyBudget
   /** Drops the reply of a read if there is no memory for it. */
@@ -142,6 +143,7 @@ export class ReplicaCalls {
         operations,
         session: readSession ?? call.session,
         level,
+        writeMebibytes: this.options.writeMebibytes?.(),
         isIndependent,
         database,
         isOnlyCopy: command.name === internalNames.run && isOnlyCopy(args),

@@ -99,6 +99,7 @@ export class ShardCalls {
     this.replies = new ReplyBudget(clock, options.replyBytesMax)
     this.readSessions = new ReadSessions(options)
     this.local = new ReplicaCalls({
+      writeMebibytes: options.writeMebibytes,
       host: options.host,
       commands: options.commands,
       metadata: options.metadata,

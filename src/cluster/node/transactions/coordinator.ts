@@ -192,9 +192,10 @@ export class Coordinator {
 
   private piecesOf(split: Split, isIndependent: boolean): ShardPiece[] {
     const seed = this.steps.options.random.below(2 ** 32)
+    const { level, writeMebibytes } = this.steps
     return [...split.pieces].map(([shard, operations]) => ({
       shard,
-      piece: { timeMs: 0, seed, level: this.steps.level, isIndependent, isTried: false, operations },
+      piece: { timeMs: 0, seed, level, writeMebibytes, isIndependent, isTried: false, operations },
     }))
   }
 
@@ -432,11 +433,11 @@ export class Coordinator {
       if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
       const revision = shard === primary ? committed : prepared.get(shard)!
       const timeMs = piece.timeMs || this.steps.timeMs
-      const { seed, level, isTried = false } = piece
+      const { seed, level, writeMebibytes = 0, isTried = false } = piece
       this.recent.add(shard, {
         id,
         revision,
-        piece: { timeMs, seed, level, isIndependent: true, isTried, operations },
+        piece: { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried, operations },
       })
     }
   }

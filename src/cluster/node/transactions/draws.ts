@@ -6,7 +6,6 @@
  * (large-requests.ts), and a trial leaves all but short draws to the leader (trial/local-shard.ts).
  */
 
-import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable } from '../../../core/commands/command.ts'
 import { keysOf } from '../../../core/commands/shared/scatter.ts'
@@ -22,7 +21,7 @@ import {
 } from '../../../core/commands/transactions/piece.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import type { ShardPiece } from './attempt.ts'
-import { Rejected, type StepScope, type Steps } from './steps.ts'
+import type { StepScope, Steps } from './steps.ts'
 
 export const hasDraw = ({ level, operations }: Piece, table: CommandTable) =>
   operations.some(({ command }) => isDraw(table.get(command)!, level))
@@ -32,7 +31,7 @@ export function drawnCountOf({ draws }: Command, [, count]: readonly Bytes[]): n
   return draws === undefined || count === undefined ? 0 : Math.abs(Number(toLatin1(count))) || 0
 }
 
-/** Returns the pieces with their names, or null if none draws. Rejects with Rejected, or the error of a shard that is unavailable. */
+/** Returns the pieces with their names, or null if none draws. Rejects with the error of a shard that is unavailable. */
 export function withDraws(
   steps: Steps,
   pieces: readonly ShardPiece[],
@@ -43,10 +42,6 @@ export function withDraws(
   const drawn = pieces.map(async each => {
     if (!hasDraw(each.piece, commands)) return each
     const operations = await drawInShard(steps, each, scope)
-    const bytes = operations.reduce((sum, operation) => sum + bytesOfOperation(operation), 0)
-    const max = transactionLimits.pieceBytesMax
-    if (bytes > max)
-      throw new Rejected(new RoundhouseError('TOO_LARGE', { what: 'transaction in one shard', bytes, max }))
     return { ...each, piece: { ...each.piece, operations } }
   })
   return Promise.all(drawn)
@@ -61,7 +56,17 @@ export async function drawInShard(
   const { commands } = steps.options
   const operations = leadingToDraws(piece, commands)
   const { reply } = await steps.send(shard, draw, encodeDraw({ ...piece, operations }), scope)
-  const drawn = new Map(decodeDrawn(reply).map((names, i) => [operations[i]!, names]))
+  // Without names, a draw passes over its collection. That is slower, but needs no space in the piece.
+  let bytesLeft = piece.operations.reduce(
+    (left, each) => left - bytesOfOperation(each),
+    transactionLimits.pieceBytesMax as number,
+  )
+  const fitting = decodeDrawn(reply).map(names => {
+    // The piece of a trial also holds them as a reply, whose framing is larger.
+    bytesLeft -= (piece.isTried === true ? 3 : 1) * bytesOfOperation({ command: '', args: [], drawn: names })
+    return bytesLeft >= 0 ? names : []
+  })
+  const drawn = new Map(fitting.map((names, i) => [operations[i]!, names]))
   return piece.operations.map(each =>
     isDraw(commands.get(each.command)!, piece.level) && !hasDrawn(each)
       ? { ...each, drawn: drawn.get(each)! }

@@ -94,6 +94,11 @@ export class Steps {
     return Math.floor(this.options.timeMs?.() || this.options.clock.wall())
   }
 
+  /** The memory that new pieces may take (`WriteLimit`). */
+  get writeMebibytes(): number {
+    return this.options.writeMebibytes?.() ?? 0
+  }
+
   /** The feature level of new pieces. */
   get level(): number {
     return Math.max(featureLevels.transactions, this.options.metadata()?.level ?? 1)

@@ -138,6 +138,7 @@ export class BatchRunner {
         isIndependent,
         database,
         level,
+        writeMebibytes: envelope.writeMebibytes,
         revision,
         term,
         nowMs,

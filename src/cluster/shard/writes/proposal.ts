@@ -13,6 +13,7 @@ export interface Write {
   readonly session: SessionUse | null
   /** See `Envelope`. */
   readonly level?: number
+  readonly writeMebibytes?: number | undefined
   readonly isIndependent?: boolean
   readonly database?: number | undefined
   /** No other copy of the request has been sent, and none will be once this one has a response. */

@@ -305,8 +305,16 @@ export class Writes {
       const { command, args } = write.operations[i]!
       operations[i] = prepareOperation(this.commandOf(command), args, context)
     }
-    const { session, level = 1, isIndependent = false, database = 0 } = write
-    return { timestampMs: context.wallMs, session, operations, level, isIndependent, database }
+    const { session, level = 1, isIndependent = false, database = 0, writeMebibytes = 0 } = write
+    return {
+      timestampMs: context.wallMs,
+      session,
+      operations,
+      level,
+      isIndependent,
+      database,
+      writeMebibytes,
+    }
   }
 
   private commandOf(name: string): Command {

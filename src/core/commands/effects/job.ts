@@ -11,6 +11,8 @@ export interface Job {
   readonly isIndependent: boolean
   readonly database: number
   readonly level: number
+  /** See `WriteLimit`. */
+  readonly writeMebibytes?: number | undefined
   /** The revision that the write will have, and the term of its entry. */
   readonly revision: number
   readonly term: number

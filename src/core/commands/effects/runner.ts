@@ -109,7 +109,7 @@ export class JobRunner {
     const { rows, operations } = this
     const { inner } = operations
     rows.discard()
-    this.keyspace.startEntry(job.revision, job.nowMs, job.term, job.level)
+    this.keyspace.startEntry(job.revision, job.nowMs, job.term, job.level, job.writeMebibytes)
     this.events.start()
     this.participant.start('entry')
     const keyspace = this.keyspace.inDatabase(job.database)

@@ -2,7 +2,7 @@
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { changedBytesMaxOf, WriteTooLarge } from '../../keyspace/rows/write-size.ts'
+import { checkChangedBytes } from '../../keyspace/rows/write-size.ts'
 import { type Command, type Reply, read, write } from '../command.ts'
 import { removal, removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
@@ -43,7 +43,6 @@ function setExpiries(
   const isOver = keyspace.keys.isExpired(wantedMs)
   const changed = new Map<string, readonly [field: Bytes, value: Bytes]>()
   const rowOf = hashes.rowsIn(key)
-  const bytesMax = changedBytesMaxOf(keyspace.level)
   let bytes = 0
   const results = fields.map(field => {
     const row = rowOf(field)
@@ -53,7 +52,7 @@ function setExpiries(
     if (!isMet(isRepeated ? wantedMs : row.expiresAtMs)) return result.unmet
     // The values are held here before they reach the write buffer and its limit.
     if (!isOver && !isRepeated) bytes += row.value.length
-    if (bytesMax !== null && bytes > bytesMax) throw new WriteTooLarge(bytes, bytesMax)
+    checkChangedBytes(bytes, keyspace.keys)
     changed.set(name, [field, isOver ? emptyBytes : row.value])
     return isOver ? result.deleted : result.changed
   })

@@ -20,6 +20,7 @@ import type { Command, PrepareContext } from '../command.ts'
  *           bit 4 (only with bit 3): a database follows; bit 6 (only with bit 3): feature level 5;
  *           bit 7 (only with bit 6): feature level 6
  *  stamp    varint, ms since 1970
+ * [memory   varint, MiB; from feature level 11]
  * [database 1 byte, 1 to 15]
  * [session  16 bytes, varint sequence, varint acked_below]
  *  count    varint, then that many operations:
@@ -45,6 +46,8 @@ export interface Envelope {
    * Level 2 changed nothing in that respect and is decoded as 1.
    */
   readonly level?: number
+  /** See `WriteLimit`. Absent: 0. */
+  readonly writeMebibytes?: number
   /** A rejected operation does not prevent the others from being applied (server/exec.ts). */
   readonly isIndependent?: boolean
   /** The database of all operations. Absent: 0. */
@@ -124,6 +127,7 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
       (database === 0 ? 0 : flagDatabase),
   )
   writer.varint(envelope.timestampMs)
+  if (level >= featureLevels.writeMemory) writer.varint(envelope.writeMebibytes ?? 0)
   if (database !== 0) {
     assert(level >= featureLevels.databases, 'a database in an entry below feature level 4')
     writer.byte(database)
@@ -144,7 +148,7 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
 
 /** An upper bound on the encoded size. */
 export function envelopeBytes(envelope: Envelope): number {
-  let bytes = 49
+  let bytes = 51
   for (const { command, args } of envelope.operations) {
     bytes += command.length + 6
     for (const arg of args) bytes += arg.length + 4
@@ -161,6 +165,7 @@ export function sessionlessCommandOf(bytes: Bytes): string | null {
     reader.byte()
     reader.byte()
     reader.varint()
+    if (bytes[0]! >= featureLevels.writeMemory) reader.varint()
     if ((bytes[1]! & flagDatabase) !== 0) reader.byte()
     return reader.count() === 0 ? null : reader.name()
   } catch (error) {
@@ -208,6 +213,7 @@ function readEnvelope(reader: ByteReader): Envelope {
   if (seen !== version && (flags & flagLevel6) === 0)
     throw new Malformed(`flags ${flags} at feature level ${seen}`)
   const timestampMs = reader.varint()
+  const writeMebibytes = seen >= featureLevels.writeMemory ? reader.varint() : 0
   const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
   const session =
     (flags & flagSession) === 0
@@ -223,6 +229,8 @@ function readEnvelope(reader: ByteReader): Envelope {
   }
   const level = seen === version ? levelOfFlags(flags) : seen
   const isIndependent = (flags & flagIndependent) !== 0
+  if (writeMebibytes > 0)
+    return { timestampMs, session, operations, level, isIndependent, database, writeMebibytes }
   return database === 0
     ? { timestampMs, session, operations, level, isIndependent }
     : { timestampMs, session, operations, level, isIndependent, database }

@@ -431,7 +431,7 @@ export class StateMachine {
   /** Returns the time of the write. */
   private startWrite(revision: number, term: number, envelope: Envelope | null): number {
     const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
-    this.keyspace.startEntry(revision, nowMs, term, envelope?.level)
+    this.keyspace.startEntry(revision, nowMs, term, envelope?.level, envelope?.writeMebibytes)
     this.events.start()
     this.participant.start(isSweepEnvelope(envelope) ? 'sweep' : 'entry')
     return nowMs

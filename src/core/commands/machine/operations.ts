@@ -5,7 +5,6 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
-import { changedBytesMaxOf } from '../../keyspace/rows/write-size.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
@@ -80,7 +79,7 @@ export class OperationRunner {
           })
         // Steps of transactions and background work have limits of their own, and some of them must not fail.
         const isOfClient = command.isInternal !== true || command.isRouted === true
-        this.rows.bytesMax = isOfClient ? changedBytesMaxOf(keyspace.level) : null
+        this.rows.limit = isOfClient ? keyspace.keys : null
         const reply = isIndependent
           ? this.runAlone(keyspace, command, operations[i]!.args)
           : command.run(keyspace, operations[i]!.args, this.inner)
@@ -113,7 +112,7 @@ export class OperationRunner {
         isDuplicate: false,
       }
     } finally {
-      this.inner.budget = this.rows.bytesMax = null
+      this.inner.budget = this.rows.limit = null
     }
     return { kind: 'replies', replies, revision, isDuplicate: false }
   }

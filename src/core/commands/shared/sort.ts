@@ -1,8 +1,9 @@
 import { slotOf } from '../../../base/api/slot.ts'
-import { LimitError, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { checkSortedBytes } from '../../keyspace/rows/write-size.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { parseIndex } from './lists.ts'
 import { valueList } from './replies.ts'
@@ -76,20 +77,15 @@ export class SortPatternError extends RoundhouseError<'SYNTAX'> {
   }
 }
 
-/** Counts a value that stays in memory until the sort ends, and returns it. Throws INVALID_ARGUMENT. */
+/** Counts a value that stays in memory until the sort ends, and returns it. Throws what `checkSortedBytes` throws. */
 type Hold = <Value extends Bytes | undefined>(value: Value) => Value
 
 /** In a transaction across shards, every replica sorts, and nothing else limits its memory. */
-function holderOf({ level, keys }: Keyspace): Hold {
-  const max = keys.limits.movedBytesMax
+function holderOf({ keys }: Keyspace): Hold {
   let bytes = 0
   return value => {
     bytes += value?.length ?? 0
-    if (bytes > max && level >= featureLevels.boundedWrites)
-      throw new LimitError('INVALID_ARGUMENT', {
-        what: 'sort of large values',
-        accepted: `at most ${max} bytes`,
-      })
+    checkSortedBytes(bytes, keys.limits.movedBytesMax, keys)
     return value
   }
 }

@@ -266,9 +266,17 @@ export class Participant {
   }
 
   private timed(piece: Piece, storedMs: number): Piece {
-    const { seed, level, isIndependent, isTried = false, operations } = piece
+    const { seed, level, writeMebibytes = 0, isIndependent, isTried = false, operations } = piece
     return piece.timeMs === 0
-      ? { timeMs: storedMs || this.keyspace.nowMs, seed, level, isIndependent, isTried, operations }
+      ? {
+          timeMs: storedMs || this.keyspace.nowMs,
+          seed,
+          level,
+          writeMebibytes,
+          isIndependent,
+          isTried,
+          operations,
+        }
       : piece
   }
 
@@ -313,8 +321,8 @@ export class Participant {
     const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
     if (operations.length === 0) return emptyBytes
     const writer = new ByteWriter()
-    const { timeMs, seed, level, isTried = false } = piece
-    writePiece(writer, { timeMs, seed, level, isIndependent: true, isTried, operations })
+    const { timeMs, seed, level, writeMebibytes = 0, isTried = false } = piece
+    writePiece(writer, { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried, operations })
     return writer.finish(transactionArena)
   }
 

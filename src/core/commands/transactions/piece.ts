@@ -10,7 +10,7 @@ import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits, limitsOf } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import { changedBytesMaxOf, WriteTooLarge } from '../../keyspace/rows/write-size.ts'
+import { WriteTooLarge } from '../../keyspace/rows/write-size.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
@@ -32,8 +32,8 @@ import { partitionOf } from '../shared/stream-arguments.ts'
  * revisions, notifications and counters belong to the entry that applies it.
  *
  * ```
- *  varint time · varint seed · flags(1) · [varint level] · varint count · each: varint position · sized command ·
- *  varint count · each argument sized · [varint count · each drawn name sized]
+ *  varint time · varint seed · flags(1) · [varint level] · [from level 11: varint MiB] · varint count ·
+ *  each: varint position · sized command · varint count · each argument sized · [varint count · each drawn name sized]
  *
  *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial;
  *         bit 3: it has draws, and each operation has a list of names
@@ -45,6 +45,8 @@ export interface Piece {
   readonly seed: number
   /** It replaces the level of the entry, which may rise between PREPARE and FINISH. */
   readonly level: number
+  /** See `WriteLimit`. Absent: 0. */
+  readonly writeMebibytes?: number
   /** A rejected operation does not fail the piece, unless it is a guard (server/exec.ts). */
   readonly isIndependent: boolean
   /** The piece repeats a trial, whose body has seen the error of each limit and has decided what it means. */
@@ -86,7 +88,7 @@ const flagTried = 4
 
 export function writePiece(
   writer: ByteWriter,
-  { timeMs, seed, level, isIndependent, isTried, operations }: Piece,
+  { timeMs, seed, level, writeMebibytes = 0, isIndependent, isTried, operations }: Piece,
 ): void {
   writer.varint(timeMs)
   writer.varint(seed)
@@ -94,6 +96,7 @@ export function writePiece(
   const hasNames = operations.some(({ drawn }) => drawn !== undefined)
   writer.byte((isIndependent ? flagIndependent : 0) | levelFlags | (hasNames ? flagDrawn : 0))
   if (levelFlags !== 0) writer.varint(level)
+  if (level >= featureLevels.writeMemory) writer.varint(writeMebibytes)
   writer.varint(operations.length)
   for (const { position, command, args, drawn } of operations) {
     writer.varint(position)
@@ -122,6 +125,7 @@ export function readPiece(reader: ByteReader): Piece {
   const seed = reader.varint()
   const flags = reader.byte()
   const level = (flags & flagLevel) === 0 ? featureLevels.transactions : reader.varint()
+  const writeMebibytes = level >= featureLevels.writeMemory ? reader.varint() : 0
   const operations = new Array<PieceOperation>(reader.count())
   for (let at = 0; at < operations.length; at++) {
     const position = reader.varint()
@@ -134,7 +138,15 @@ export function readPiece(reader: ByteReader): Piece {
         : { position, command, args, drawn: readNames(reader) }
   }
   const isIndependent = (flags & flagIndependent) !== 0
-  return { timeMs, seed, level, isIndependent, isTried: (flags & flagTried) !== 0, operations }
+  return {
+    timeMs,
+    seed,
+    level,
+    writeMebibytes,
+    isIndependent,
+    isTried: (flags & flagTried) !== 0,
+    operations,
+  }
 }
 
 /** The encoding is canonical, so two runs gave the same replies if these bytes are equal. */
@@ -306,7 +318,7 @@ export class PieceRunner {
     if (command === undefined)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
     const { keys } = this.keyspace
-    const { logNowMs, level, onAccess, drawMethod, limits: entryLimits } = keys
+    const { logNowMs, level, writeMebibytes, onAccess, drawMethod, limits: entryLimits } = keys
     const isExclusive = isWriting(command)
     // Each operation has its own seed, so that omitting the reads does not change the writes.
     const random = new Prng(piece.seed + operation.position)
@@ -315,6 +327,7 @@ export class PieceRunner {
       // The timestamps of a partition's records must never decrease, and they are in no reply.
       if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
       keys.level = piece.level
+      keys.writeMebibytes = piece.writeMebibytes ?? 0
       keys.limits = limitsOf(piece.level)
       keys.expiryObserver = this.expiryObserver
       keys.drawMethod = isDraw(command, piece.level)
@@ -322,12 +335,13 @@ export class PieceRunner {
         : bySeed
       keys.onAccess = key => this.access(key, isExclusive)
       this.rows.meter = meter
-      this.rows.bytesMax = this.isCommitted ? null : changedBytesMaxOf(piece.level)
+      this.rows.limit = this.isCommitted ? null : keys
     }
     const leave = () => {
-      this.rows.meter = this.rows.bytesMax = null
+      this.rows.meter = this.rows.limit = null
       keys.logNowMs = logNowMs
       keys.level = level
+      keys.writeMebibytes = writeMebibytes
       keys.drawMethod = drawMethod
       keys.limits = entryLimits
       keys.expiryObserver = null

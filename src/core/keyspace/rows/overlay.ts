@@ -17,7 +17,7 @@ import {
   type RowStore,
 } from './row-store.ts'
 import { endOf, isPackedAt, prefixes } from './rows.ts'
-import { type Growth, growthOfRows, WriteTooLarge } from './write-size.ts'
+import { checkChangedBytes, type Growth, growthOfRows, type WriteLimit } from './write-size.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
@@ -84,9 +84,9 @@ export class Overlay implements RowStore {
   private ranked: Map<string, BlockCounts> | null = null
   private bufferedRecords: RecordStore | null = null
   private readonly growthOf: Growth
-  /** The size of the buffered rows. A write that would take it beyond `bytesMax` throws WriteTooLarge. */
+  /** The size of the buffered rows. A write that would take it beyond `limit` throws WriteTooLarge. */
   bytes = 0
-  bytesMax: number | null = null
+  limit: WriteLimit | null = null
   /** About how much the base has copied for lookups. It differs between replicas, and its user resets it. */
   readBytes = 0
 
@@ -170,7 +170,7 @@ export class Overlay implements RowStore {
       given === null || this.count < transientValuesMax || given instanceof LongRow ? given : detached(given)
     const at = this.indexOf(key)
     const bytes = Math.max(0, this.bytes + this.growthOf(key, value, at === -1 ? undefined : this.values[at]))
-    if (this.bytesMax !== null && bytes > this.bytesMax) throw new WriteTooLarge(bytes, this.bytesMax)
+    if (this.limit !== null) checkChangedBytes(bytes, this.limit)
     this.bytes = bytes
     this.meter?.write(key.length + writtenBytesOf(key, value, at === -1 ? null : this.values[at]!))
     this.ranked?.get(rankedPrefixOf(key))?.shift(key, Number(value !== null) - Number(this.exists(key, at)))

@@ -1,18 +1,53 @@
 /** A write is atomic, so all rows that it changes are in memory at once, on every replica. This limits their size. */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { LimitError, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { commandLimits } from '../limits.ts'
 import { LongRow, type RowValue } from './long-row.ts'
 
+/** What an entry or piece records, so that all replicas reject the same writes whatever their own memory. */
+export interface WriteLimit {
+  readonly level: number
+  /** The result of `writeMebibytesOf` at the proposing node. With 0, and below feature level 11, the least limits apply. */
+  readonly writeMebibytes: number
+}
+
+const mebibyte = 1024 * 1024
+/** Half of what one memtable can address. */
+const writeMebibytesMax = 2_048
+
+/** Returns the share of a node's memory that one write may take. */
+export function writeMebibytesOf(memoryBytes: number): number {
+  return Math.min(writeMebibytesMax, Math.floor(memoryBytes / 4 / mebibyte))
+}
+
 /** Rejects a whole write or piece, even if its commands are independent. */
 export class WriteTooLarge extends RoundhouseError<'TOO_LARGE'> {
-  constructor(bytes: number, max: number) {
-    super('TOO_LARGE', { what: 'data changed by one command, transaction or script', bytes, max })
+  constructor(what: string, bytes: number, max: number, { level, writeMebibytes }: WriteLimit) {
+    const hint = `split the work${writeMebibytes < writeMebibytesMax ? ', or raise --memory on the node that has the least' : ''}`
+    // Sessions store the facts, so those of earlier levels must not change.
+    super('TOO_LARGE', level < featureLevels.writeMemory ? { what, bytes, max } : { what, bytes, max, hint })
   }
 }
 
-export function changedBytesMaxOf(level: number): number | null {
-  return level >= featureLevels.boundedWrites ? commandLimits.changedBytesMax : null
+/** Throws WriteTooLarge. */
+export function checkChangedBytes(bytes: number, limit: WriteLimit): void {
+  if (bytes <= commandLimits.changedBytesMax || limit.level < featureLevels.boundedWrites) return
+  const recorded = limit.level < featureLevels.writeMemory ? 0 : limit.writeMebibytes * mebibyte
+  const max = Math.max(commandLimits.changedBytesMax, recorded)
+  if (bytes > max)
+    throw new WriteTooLarge('data changed by one command, transaction or script', bytes, max, limit)
+}
+
+/** A sort gets half of the memory, because it also holds each value as text. Throws WriteTooLarge, INVALID_ARGUMENT. */
+export function checkSortedBytes(bytes: number, least: number, limit: WriteLimit): void {
+  if (bytes <= least || limit.level < featureLevels.boundedWrites) return
+  if (limit.level < featureLevels.writeMemory)
+    throw new LimitError('INVALID_ARGUMENT', {
+      what: 'sort of large values',
+      accepted: `at most ${least} bytes`,
+    })
+  const max = Math.max(least, (limit.writeMebibytes * mebibyte) / 2)
+  if (bytes > max) throw new WriteTooLarge('data sorted by one command', bytes, max, limit)
 }
 
 /** Returns how much a write buffer grows. `old` is undefined for a row that it does not have yet, and null is a deletion. */

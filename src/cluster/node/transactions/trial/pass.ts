@@ -61,8 +61,8 @@ export class TrialPiece {
   }
 
   pieceOf(operations: readonly PieceOperation[]): Piece {
-    const { timeMs, seed, level } = this.header
-    return { timeMs, seed, level, isIndependent: true, isTried: true, operations }
+    const { timeMs, seed, level, writeMebibytes } = this.header
+    return { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried: true, operations }
   }
 }
 

@@ -60,6 +60,7 @@ export interface PieceHeader {
   timeMs: number
   readonly seed: number
   readonly level: number
+  readonly writeMebibytes: number
   readonly isIndependent: true
   readonly isTried: true
 }

@@ -170,7 +170,14 @@ export class Sources {
     if (known !== undefined) return known
     const { steps, recent } = this.scope
     const seed = steps.options.random.below(2 ** 32)
-    const header: PieceHeader = { timeMs: 0, seed, level: this.level, isIndependent: true, isTried: true }
+    const header: PieceHeader = {
+      timeMs: 0,
+      seed,
+      level: this.level,
+      writeMebibytes: steps.writeMebibytes,
+      isIndependent: true,
+      isTried: true,
+    }
     const source =
       this.replicaOf(shard) === null ? new RemoteShard(header) : new LocalShard(header, steps, recent)
     this.shards.set(shard, source)
