@@ -72,7 +72,7 @@ it('every interface shows a limit and its evictions', t =>
     await cache.hset('rows', 'field', value.repeat(5))
     assert.match(await roundhouse(`backup ${directory}/backup`), /^0 /)
     const restore = `restore ${directory}/backup --overwrite`
-    for (const line of [restore, `import ${directory}/lines --database 2`])
+    for (const line of [`${restore} --database 2`, `import ${directory}/lines --database 2`])
       assert.match(await roundhouse(line), /^1 .*database 2 evicts keys/s)
     await roundhouse('database change 2 --max-size 1MiB --eviction noeviction --yes')
     await cache.flushall()

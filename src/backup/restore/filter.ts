@@ -14,6 +14,8 @@ export interface Choice {
   readonly as: string | null
   /** Leaves out the keys with these prefixes, before any renaming. */
   readonly excluded?: readonly string[]
+  /** Leaves out the keys of these databases. Everything else is restored as if they were selected too. */
+  readonly skippedDatabases?: readonly number[]
   /** Leaves out single keys of the databases other than 0. */
   readonly omits?: (database: number, name: Buffer) => boolean
   /** Sees the keys of the source that the filter decides on. */
@@ -25,7 +27,7 @@ export interface Choice {
 /** The filter of a restore or an import: the selected keys and streams, and their names in the cluster. */
 export class Filter {
   readonly isAll: boolean
-  /** Whether every key and geo object is selected. */
+  /** Whether every key and geo object is selected, apart from `skippedDatabases`. */
   readonly hasAllKeys: boolean
   readonly renamesKeys: boolean
   /** Whether a key gets another name or database, and with it any shard. */
@@ -52,6 +54,7 @@ export class Filter {
   }
 
   hasKeysIn(database: number): boolean {
+    if (this.choice.skippedDatabases?.includes(database)) return false
     return this.hasKeys && (this.choice.database ?? database) === database
   }
 

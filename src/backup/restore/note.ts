@@ -23,6 +23,8 @@ export interface Note {
   readonly extendedToMs?: number
   /** See `EvictionGuard.counts`. */
   evictions?: Record<number, number>
+  /** The databases that the finished shards lack, because they evict. */
+  skippedDatabases?: readonly number[]
   /** Present once images are used. */
   images?: ImageProgress
 }

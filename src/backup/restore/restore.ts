@@ -17,7 +17,7 @@ import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
 import type { Storage } from '../objects/storage.ts'
 import { requireTemporarySpace } from '../temporary-directory.ts'
 import { type CommandTarget, restoreByCommands } from './by-commands.ts'
-import { EvictionGuard, type EvictionsOf } from './evictions.ts'
+import { databasesToSkip, EvictionGuard, type EvictionsOf } from './evictions.ts'
 import { fencesIn, restoreFences } from './fences.ts'
 import { type Choice, Filter } from './filter.ts'
 import type { InstallTarget } from './image-upload.ts'
@@ -73,6 +73,7 @@ export interface RestoreOptions extends Choice {
 
 export interface Restored extends Report {
   readonly keptKeys: KeptKeys
+  readonly skippedDatabases: readonly number[]
   readonly usesImages: boolean
   readonly imagesLevel: number
 }
@@ -95,11 +96,14 @@ export async function restore(
 ): Promise<Restored> {
   const { rule, isDryRun, extendsTtl } = options
   const auditStream = await target.auditStream()
-  const filter = new Filter({ ...options, auditStream })
   const rejection = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
   for (const name of options.streams)
     if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
   const level = await target.featureLevel()
+  const mayEvict = level >= featureLevels.databaseLimits
+  const choice = { ...options, auditStream }
+  const skippedDatabases = mayEvict ? await databasesToSkip(manifest, choice, target.evictionsOf) : []
+  const filter = new Filter({ ...choice, skippedDatabases })
   // An image has the rows as the backup has them, so every member must be able to read packed collections.
   const hasPacked = (manifest.feature_level ?? 0) >= featureLevels.packedCollections
   const imagesLevel = hasPacked ? featureLevels.packedCollections : featureLevels.openImages
@@ -140,9 +144,16 @@ export async function restore(
     isResumed || rule !== 'reject' ? null : await findConflict(manifest, target, filter, databases)
   if (conflict !== null) throw rejection(`not restored because ${conflict}`)
 
+  const forgetKeys = () => {
+    note.evictions = {}
+    if (note.images !== undefined) Object.assign(note.images, { shards: '', counts: {} })
+  }
+  // The shards that an earlier run has finished hold other databases than this run restores.
+  if ((note.skippedDatabases ?? []).join() !== skippedDatabases.join()) forgetKeys()
+  note.skippedDatabases = skippedDatabases
   note.evictions ??= {}
   const evictions = new EvictionGuard(target.evictionsOf, note.evictions)
-  if (level >= featureLevels.databaseLimits) for (const database of databases) await evictions.admit(database)
+  if (mayEvict) for (const database of databases) await evictions.admit(database)
 
   // Commands unpack one shard at a time, and JSON lines become a physical backup. The size of a selection is not known.
   if (isPhysical(manifest.format) && !usesImages)
@@ -185,6 +196,11 @@ export async function restore(
       what: `stream ${auditStream}`,
       why: `only the nodes write to the audit stream; --stream ${auditStream} --as NAME restores it under another name`,
     })
+  for (const database of skippedDatabases)
+    report.skipped.push({
+      what: `database ${database}`,
+      why: `it was skipped because it evicts keys; to restore it, run "roundhouse database change ${database} --max-size none", then restore with --database ${database}`,
+    })
   const streamRule = hasRemains ? 'overwrite' : rule
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
   const given = {
@@ -214,13 +230,12 @@ export async function restore(
   await evictions.confirm().catch(async error => {
     if (!hasCode(error, 'EVICTING')) throw error
     // The next run must not skip the shards that have lost keys.
-    note.evictions = {}
-    if (note.images !== undefined) Object.assign(note.images, { shards: '', counts: {} })
+    forgetKeys()
     await save()
     throw error
   })
   if (!isDryRun) await endRestore(target, note.nonce)
-  return { ...report, keptKeys: run.keptKeys, usesImages, imagesLevel }
+  return { ...report, keptKeys: run.keptKeys, skippedDatabases, usesImages, imagesLevel }
 }
 
 export const endRestore = (target: RestoreTarget, restoreId: string) =>

@@ -2,7 +2,9 @@ import assert from 'node:assert/strict'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { after, before, beforeEach, describe, it } from 'node:test'
+import { after, before, beforeEach, describe, it, type TestContext } from 'node:test'
+import { EvictionGuard } from '../../../src/backup/restore/evictions.ts'
+import { invalid } from '../../../src/base/errors.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { backupSubcommand } from '../../../src/tools/cli/backup/backup.ts'
@@ -11,8 +13,10 @@ import { importSubcommand } from '../../../src/tools/cli/backup/import.ts'
 import { restoreSubcommand } from '../../../src/tools/cli/backup/restore.ts'
 import { verifySubcommand } from '../../../src/tools/cli/cluster/verify.ts'
 import { runCli } from '../../../src/tools/cli/core/cli.ts'
+import { databaseSubcommands } from '../../../src/tools/cli/eviction/database.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
 import { fakeShell } from '../../tools/cli/fake-cluster.ts'
+import { until } from '../../wire/grpc/harness.ts'
 import { manifestIn } from '../manifests.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
@@ -22,6 +26,7 @@ const subcommands = [
   exportSubcommand(openState),
   importSubcommand,
   verifySubcommand,
+  ...databaseSubcommands,
 ]
 const long = Array.from({ length: 2_500 }, (_, i) => `${i}`).join(' ')
 
@@ -170,5 +175,53 @@ describe('a backup of databases', () => {
     assert.deepEqual(await send(to, 'KEYS *; SELECT 1; KEYS *; SELECT 2; KEYS *'), [[], ['a'], ['b']])
     await writeFile(path('lines'), '{"database":16,"database_key":"a","value":"1"}\n')
     assert.match((await attempt(to, 'import', path('lines'))).err, /line 1, field "database"/)
+  })
+
+  /** Makes the database a cache until the test ends. */
+  async function evictIn(t: TestContext, cluster: Cluster, database: number) {
+    const limit = async (size: string) => {
+      await run(
+        cluster,
+        ...`database change ${database} --max-size ${size} --eviction ALLKEYS-LRU --yes`.split(' '),
+      )
+      const evicts = async () => (await send(cluster, `SELECT ${database}; DATABASE.EVICTIONS`))[0] === null
+      await until('the limit has changed', async () => (await evicts()) === (size !== 'none'), 30_000)
+    }
+    t.after(() => limit('none'))
+    await limit('1.2gb')
+  }
+  const sizes = (cluster: Cluster) => send(cluster, 'DBSIZE; SELECT 1; DBSIZE; SELECT 3; DBSIZE').then(String)
+
+  it('is restored without a database that evicts, unless that is selected by name', async t => {
+    await evictIn(t, to, 1)
+    for (const [backup, ...flags] of [['full'], ['full', '--keys', '--keep-existing'], ['lines-1']]) {
+      await send(to, 'FLUSHALL')
+      assert.match(
+        await run(to, 'restore', path(backup!), ...flags),
+        /database 1: it was skipped because it evicts/,
+      )
+      assert.equal(await sizes(to), '1,0,2')
+    }
+    for (const flags of ['--database 1', '--database 3 --into-database 1'])
+      await assert.rejects(run(to, 'restore', path('full'), ...flags.split(' ')), /database 1 evicts keys/)
+  })
+
+  it('gets a skipped database if it no longer evicts when the restore resumes', async t => {
+    await evictIn(t, to, 1)
+    t.mock.method(EvictionGuard.prototype, 'confirm', () => Promise.reject(invalid('run', 'another')), {
+      times: 1,
+    })
+    await assert.rejects(run(to, 'restore', path('full')))
+    await run(to, 'database', 'change', '1', '--max-size', 'none')
+    await run(to, 'restore', path('full'))
+    assert.equal(await sizes(to), '1,2,2')
+  })
+
+  it('is restored without a database 0 that evicts, unless it has nothing else', async t => {
+    await evictIn(t, from, 0)
+    await send(from, 'FLUSHALL')
+    await assert.rejects(run(from, 'restore', path('plain')), /database 0 evicts keys/)
+    const report = JSON.parse(await run(from, 'restore', path('full'), '--output', 'json'))
+    assert.deepEqual([report.skipped_databases, await sizes(from)], [[0], '0,2,2'])
   })
 })

@@ -235,7 +235,8 @@ export class SourceRows {
   private imageOf(cursor: RowCursor): KeyImage | undefined {
     const { filter, images, shardCount, onlyShard } = this.to
     const database = filter.databaseFor(cursor.database)
-    if (filter.hasAllKeys && database === 0 && onlyShard !== null) return images[onlyShard]
+    if (filter.hasAllKeys && database === 0 && onlyShard !== null && filter.hasKeysIn(0))
+      return images[onlyShard]
     const name = filter.key(cursor.name, cursor.database)
     if (name === null) return undefined
     if (filter.renamesKeys) this.name = name

@@ -22,6 +22,7 @@ export function reportJson({ report, isDryRun }: Outcome): object {
     replacedStreams,
     keptStreams,
     keptKeys,
+    skippedDatabases,
     usesImages,
     imagesLevel: _,
     ...counts
@@ -34,6 +35,7 @@ export function reportJson({ report, isDryRun }: Outcome): object {
     kept_keys: [...keptKeys.byType].flatMap(([type, keys]) =>
       keys.map(({ database, name }) => ({ database, key: jsonOf(name), type })),
     ),
+    skipped_databases: skippedDatabases,
     shards_loaded: loaded,
     shards_merged: merged,
     checked: usesImages && !isDryRun,
@@ -110,9 +112,9 @@ function retentionLines({ report, manifest, filter }: Outcome): string[] {
     : ['These streams keep all records until you restore their retention settings:', ...commands]
 }
 
-function limitLines({ manifest: { database_limits: limits = [] }, filter }: Outcome): string[] {
+function limitLines({ manifest: { database_limits: limits = [] }, filter, report }: Outcome): string[] {
   const commands = limits
-    .filter(({ database }) => filter.hasKeysIn(database))
+    .filter(({ database }) => filter.hasKeysIn(database) && !report.skippedDatabases.includes(database))
     .map(
       ({ database, max_bytes, eviction }) =>
         `  npx roundhouse database change ${filter.databaseFor(database)} --max-size ${formatSize(max_bytes)} --eviction ${eviction}`,
