@@ -87,7 +87,7 @@ describe('npm run check-history', () => {
       run([]),
       run([path]),
       run([path, '--model', 'queue']),
-      run([path, '--timeout', '5 days']),
+      run([path, '--timeout', 'soon']),
       run([path, '--speed', 'high']),
       run([join(folder, 'missing'), '--model', 'kv']),
     ])
@@ -99,7 +99,7 @@ describe('npm run check-history', () => {
       /one FILE is needed/,
       /bad: line 2: not JSON/,
       /Choices: "register", "kv"/,
-      /accepted is a positive integer with ms, s, m, h/,
+      /expected an amount such as 60s/,
       /Unknown argument: speed/,
       /missing: ENOENT: no such file/,
     ]

@@ -6,6 +6,7 @@
 import { createReadStream } from 'node:fs'
 import { getSystemErrorMap } from 'node:util'
 import yargs from 'yargs'
+import { parseDuration, parseSize } from '../../src/base/lib/units.ts'
 import {
   type CheckProgress,
   type CheckStats,
@@ -105,20 +106,16 @@ function requestsOf(args: readonly string[]): CheckRequest | null {
     file: String(parsed._[0]),
     format: parsed.format === 'auto' ? null : String(parsed.format),
     model: (parsed.model ?? null) as ModelName | null,
-    timeoutMs: amountOf('timeout', String(parsed.timeout), { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }),
-    bytesMax: amountOf('memory', String(parsed.memory), { MiB: 2 ** 20, GiB: 2 ** 30 }),
+    timeoutMs: amountOf('timeout', String(parsed.timeout), parseDuration, '60s'),
+    bytesMax: amountOf('memory', String(parsed.memory), parseSize, '1GiB'),
     isJson: parsed.output === 'json',
   }
 }
 
-function amountOf(name: string, text: string, units: Readonly<Record<string, number>>): number {
-  const [, digits, unit] = /^(\d{1,9})([A-Za-z]+)$/.exec(text) ?? []
-  const factor = unit !== undefined && Object.hasOwn(units, unit) ? units[unit]! : 0
-  const amount = Number(digits) * factor
+function amountOf(name: string, text: string, parse: typeof parseSize, example: string): number {
+  const amount = parse(text) ?? 0
   if (amount > 0) return amount
-  throw new UsageError(
-    `--${name}: ${JSON.stringify(text)}: accepted is a positive integer with ${Object.keys(units).join(', ')}`,
-  )
+  throw new UsageError(`--${name}: ${JSON.stringify(text)}: expected an amount such as ${example}`)
 }
 
 async function readFile({ file, format, model }: CheckRequest): Promise<History> {

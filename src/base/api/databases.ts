@@ -48,4 +48,8 @@ export const noLimit = (database: number): DatabaseLimit => ({
 export const evicts = ({ maxBytes, eviction }: DatabaseLimit) => maxBytes > 0 && eviction !== 'noeviction'
 
 /** Returns undefined if the text is invalid. */
-export const parseMaxSize = (text: string) => (text === 'none' ? 0 : parseSize(text))
+export const parseMaxSize = (text: string) => (text.toLowerCase() === 'none' ? 0 : parseSize(text))
+
+/** Returns undefined if the text is invalid. */
+export const parseEviction = (text: string): EvictionPolicy | undefined =>
+  evictionPolicies.find(each => each === text.toLowerCase())

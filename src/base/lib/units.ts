@@ -1,23 +1,41 @@
-/** Parses and formats human-readable durations (`250ms`, `1h30m`, `7d`) and sizes (`64MiB`). */
+/** Parses and formats the durations (`250ms`, `1h30m`, `7d`) and sizes (`64MiB`) of every interface. */
 const durationUnits = { h: 3_600_000, m: 60_000, s: 1_000, ms: 1 } as const
 
-/** Parses `250ms`, `1.5s`, `15m`, `1h30m` or a bare `0` into milliseconds. Returns undefined if it is invalid. */
-export function parseDuration(value: string): number | undefined {
-  if (value === '0') return 0
-  if (!/^([0-9]+(\.[0-9]+)?(h|ms|m|s))+$/.test(value)) return undefined
+const durationSpellings: ReadonlyMap<string, number> = new Map(
+  Object.entries({
+    'ms msec msecs millisecond milliseconds': durationUnits.ms,
+    's sec secs second seconds': durationUnits.s,
+    'm min mins minute minutes': durationUnits.m,
+    'h hr hrs hour hours': durationUnits.h,
+    'd day days': 24 * durationUnits.h,
+    'w week weeks': 7 * 24 * durationUnits.h,
+  }).flatMap(([names, ms]) => names.split(' ').map(name => [name, ms] as const)),
+)
+
+/** Parses `250ms`, `1.5s`, `1h30m`, `7 days` or a bare `0` into milliseconds. Returns undefined if it is invalid. */
+export function parseDuration(text: string): number | undefined {
   let ms = 0
-  for (const part of value.matchAll(/([0-9.]+)(h|ms|m|s)/g)) {
-    ms += Number(part[1]) * durationUnits[part[2] as keyof typeof durationUnits]
+  let end = 0
+  for (const [part, number, unit] of text.matchAll(/(\d+(?:\.\d+)?|\.\d+) ?([a-z]+) ?/giy)) {
+    // Other programs read M as months.
+    const factor = unit === 'M' ? undefined : durationSpellings.get(unit!.toLowerCase())
+    if (factor === undefined) return undefined
+    ms += Number(number) * factor
+    end += part.length
   }
-  return Number.isSafeInteger(ms) ? ms : undefined
+  return text !== '' && ['', '0'].includes(text.slice(end)) ? rounded(ms) : undefined
 }
 
-/** Like `parseDuration`, but also accepts days: `7d`, `1d12h`. */
-export function parseAge(text: string): number | undefined {
-  const days = /^([0-9]+)d(.*)$/.exec(text)
-  if (days === null) return parseDuration(text)
-  const rest = days[2] === '' ? 0 : parseDuration(days[2]!)
-  return rest === undefined ? undefined : Number(days[1]) * 86_400_000 + rest
+/** An amount below 1 is invalid, because 0 often means "no limit". */
+function rounded(amount: number): number | undefined {
+  const whole = Math.round(amount)
+  return Number.isSafeInteger(whole) && (amount === 0 || amount >= 1) ? whole : undefined
+}
+
+/** Converts a duration to the number after EX or PX, rounded up. Any other text is left for the command to check. */
+export function expiryArgument(text: string, option: 'ex' | 'px'): string {
+  const ms = parseDuration(text)
+  return ms === undefined ? text : String(option === 'px' ? ms : Math.ceil(ms / durationUnits.s))
 }
 
 export function formatDuration(ms: number): string {
@@ -35,12 +53,18 @@ export function formatDuration(ms: number): string {
 
 const sizeUnits = { GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 } as const
 
-/** Returns the size in bytes, or undefined if it is invalid. */
-export function parseSize(value: string): number | undefined {
-  const match = /^([0-9]{1,15}(?:\.[0-9]{1,6})?)(GiB|MiB|KiB|B)?$/.exec(value)
+/**
+ * Returns the size in bytes, or undefined if it is invalid. A size from redis.conf or a Kubernetes manifest keeps its value:
+ * `GiB`, `Gi` and `gb` are powers of 1,024, and a single letter such as `G` is a power of 1,000.
+ */
+export function parseSize(text: string): number | undefined {
+  const match = /^(\d+(?:\.\d+)?|\.\d+) ?(?:([kmgtp])(i?b?)|b|bytes?)?$/i.exec(text)
   if (match === null) return undefined
-  const bytes = Number(match[1]) * sizeUnits[(match[2] ?? 'B') as keyof typeof sizeUnits]
-  return Number.isSafeInteger(bytes) ? bytes : undefined
+  const [, number, prefix, suffix] = match
+  // A fraction of a byte means that the unit was forgotten.
+  if (prefix === undefined) return Number.isSafeInteger(Number(number)) ? Number(number) : undefined
+  const power = 1 + 'kmgtp'.indexOf(prefix.toLowerCase())
+  return rounded(Number(number) * (suffix === '' ? 1_000 : 1_024) ** power)
 }
 
 export function formatSize(bytes: number): string {

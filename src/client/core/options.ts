@@ -3,7 +3,7 @@
  * omitting an option. An unknown name is an error, because ignoring it could leave a lock without an expiry or a stream
  * without retention.
  */
-import { parseAge, parseSize } from '../../base/lib/units.ts'
+import { parseDuration, parseSize } from '../../base/lib/units.ts'
 import type { Input } from './input.ts'
 
 /** The values that an option accepts. */
@@ -127,7 +127,7 @@ export function duration(unitMs: 1 | 1_000, min = 1, max = Number.MAX_SAFE_INTEG
   return {
     accepted: `an integer ${range} (${unit}) or a string such as 90s or 7d`,
     read: value => {
-      const ms = typeof value === 'string' ? parseAge(value) : undefined
+      const ms = typeof value === 'string' ? parseDuration(value) : undefined
       return whole.read(ms === undefined ? value : Math.ceil(ms / unitMs))
     },
   }

@@ -3,6 +3,7 @@ import {
   type DatabaseLimit,
   databaseCount,
   evictionPolicies,
+  parseEviction,
   parseMaxSize,
 } from '../../base/api/databases.ts'
 import { invalid } from '../../base/errors.ts'
@@ -64,8 +65,9 @@ export const databaseCalls = {
       if (database === undefined || (size === undefined && policy === undefined))
         throw invalid('change of a database', 'its number, and a size limit or an eviction policy')
       checkDatabase(database)
-      const eviction = evictionPolicies.find(each => each === policy)
-      if (eviction !== policy) throw invalid(`eviction policy '${policy}'`, evictionPolicies.join(', '))
+      const eviction = parseEviction(policy ?? '')
+      if (policy !== undefined && eviction === undefined)
+        throw invalid(`eviction policy '${policy}'`, evictionPolicies.join(', '))
       const maxBytes = size === undefined ? undefined : Number(size)
       if (!Number.isSafeInteger(maxBytes ?? 0)) throw invalid(`size limit ${size}`, 'less than 8 PiB')
       return limitMessage(await databases.change({ database, maxBytes, eviction }, session))

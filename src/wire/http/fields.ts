@@ -8,6 +8,15 @@ const ignoredBodyBytesMax = 64 * 1024
 /** What other routes and other stores call their options. */
 // biome-ignore format: a list of names
 const optionNames = ['database', 'db', 'shard', 'partition', 'partitions', 'stream', 'key', 'ttl', 'ex', 'px', 'nx', 'expires']
+/** What responses, Redis and Kafka call a parameter, without separators. Ignoring one would apply half of a setting. */
+const synonyms: ReadonlyMap<string, RegExp> = new Map([
+  ['max_size', /^(max)?(bytes|memory|size)(limit)?$|^limit$/],
+  ['eviction', /^(eviction|maxmemory)?policy$|^evict$/],
+  ['retention', /^(log)?retention|^max(age|bytes|size)$/],
+  ['compact_after', /^compact|^cleanuppolicy$/],
+  ['compression', /^compress/],
+  ['partitions', /^numpartitions$|^partitioncount$/],
+])
 
 /**
  * Whether the caller probably expects an unknown name to have an effect. Any other is ignored as in every release, because
@@ -15,7 +24,9 @@ const optionNames = ['database', 'db', 'shard', 'partition', 'partitions', 'stre
  */
 export function isLikeOption(name: string, known: readonly string[]): boolean {
   const lower = name.toLowerCase()
-  return optionNames.includes(lower) || nearest(lower, known) !== null
+  const letters = lower.replaceAll(/[-_.]/g, '')
+  const isSynonym = known.some(each => synonyms.get(each)?.test(letters))
+  return isSynonym || optionNames.includes(lower) || nearest(lower, known) !== null
 }
 
 export function unknownField(name: string, where: string, accepted: string): RoundhouseError {
@@ -47,8 +58,11 @@ export function jsonOfBody(body: Buffer): unknown {
 
 /** `known` has the route's parameters. A read without any has nothing to misspell, and monitoring tools add their own. */
 export function checkQuery({ query }: IncomingRequest, isRead: boolean, known: object = {}): void {
-  for (const name of query.keys()) {
-    if (Object.hasOwn(known, name)) continue
+  for (const [name, value] of query) {
+    if (Object.hasOwn(known, name)) {
+      if (isRead || value === query.get(name)) continue
+      throw invalid(`query parameter "${name}"`, 'one value')
+    }
     const names = Object.keys(known)
     if ((isRead && names.length === 0) || !isLikeOption(name, names)) continue
     throw invalid(
@@ -67,9 +81,16 @@ export function hasBody(request: IncomingRequest): boolean {
 
 /** For a write that takes no body: its parameters must not be there by mistake. */
 export async function checkNoBody(request: IncomingRequest, known: object = {}): Promise<void> {
-  const given = jsonOfBody(await request.body(ignoredBodyBytesMax))
+  const body = await request.body(ignoredBodyBytesMax)
+  const given = jsonOfBody(body) ?? formBeyondQuery(body, request.query)
   const names = typeof given === 'object' ? Object.keys(given ?? {}) : []
   const name = names.find(each => isLikeOption(each, Object.keys(known)))
   if (name !== undefined)
     throw unknownField(name, 'the body', 'no body, because this route reads only its path and query')
+}
+
+/** The fields of a form, as `curl -d name=value` sends it, except those that only repeat the query. */
+function formBeyondQuery(body: Buffer, query: URLSearchParams): object {
+  const fields = [...new URLSearchParams(body.toString())]
+  return Object.fromEntries(fields.filter(([name, value]) => value !== '' && value !== query.get(name)))
 }

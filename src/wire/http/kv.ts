@@ -2,6 +2,7 @@
 
 import { hasCode, invalid } from '../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
+import { expiryArgument } from '../../base/lib/units.ts'
 import type { CallResult } from '../../cluster/node/ports.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../core/commands/server/atomic.ts'
@@ -47,7 +48,7 @@ export function kvRoutes(run: Run): readonly Route[] {
       path: '/kv/*',
       summary: 'Stores the body under a key',
       query: {
-        ex: 'Expire the key after this many seconds',
+        ex: 'Expire the key after this many seconds, or a duration such as 1h',
         px: 'Expire the key after this many milliseconds',
         nx: 'Only if the key does not exist',
         xx: 'Only if the key exists',
@@ -113,7 +114,9 @@ async function read(run: Run, request: HttpRequest, key: Bytes): Promise<Found |
 /** Converts the query to options of SET. */
 function optionsOf(query: URLSearchParams): { readonly expiry: string[]; readonly existence: string[] } {
   return {
-    expiry: ['ex', 'px'].flatMap(unit => (query.has(unit) ? [unit.toUpperCase(), query.get(unit)!] : [])),
+    expiry: (['ex', 'px'] as const).flatMap(unit =>
+      query.has(unit) ? [unit.toUpperCase(), expiryArgument(query.get(unit)!, unit)] : [],
+    ),
     existence: ['xx', 'nx'].filter(name => isOn(query, name)).map(name => name.toUpperCase()),
   }
 }

@@ -2,7 +2,7 @@
 
 import { partitionJson, streamJson } from '../../base/api/json/stream.ts'
 import { hasCode, invalid } from '../../base/errors.ts'
-import { parseAge, parseSize } from '../../base/lib/units.ts'
+import { parseDuration, parseSize } from '../../base/lib/units.ts'
 import type { StreamOptions } from '../../cluster/node/streams/ports.ts'
 import type { StreamRecord } from '../../core/metadata/metadata.ts'
 import { checkedPartitioner, streamLimits } from '../../core/metadata/streams.ts'
@@ -61,7 +61,7 @@ export function streamRoutes(): readonly Route[] {
       need: 'client',
       async serve(request, [part]) {
         const { query } = request
-        const compactAfterMs = amountOf(query, 'compact_after', parseAge, 'a duration such as 1m')
+        const compactAfterMs = amountOf(query, 'compact_after', parseDuration, 'a duration such as 1m')
         const compression = query.get('compression')
         const stream = await createIf(request, {
           ...(compression === null ? {} : { configs: withCompression({}, compression) }),
@@ -157,7 +157,7 @@ export function nameOf(part: string): string {
 }
 
 const retentionMsOf = (query: HttpRequest['query']) =>
-  amountOf(query, 'retention', parseAge, 'a duration such as 36h or 7d')
+  amountOf(query, 'retention', parseDuration, 'a duration such as 36h or 7d')
 const retentionBytesOf = (query: HttpRequest['query']) =>
   amountOf(query, 'retention_bytes', parseSize, 'a size such as 512MiB or 1GiB')
 

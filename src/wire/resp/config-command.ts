@@ -3,8 +3,9 @@
  * it accepts current or irrelevant values.
  */
 
-import { databaseCount } from '../../base/api/databases.ts'
+import { databaseCount, parseEviction } from '../../base/api/databases.ts'
 import { fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
+import { parseSize } from '../../base/lib/units.ts'
 import { slowLogLimits } from '../../cluster/node/slow-log/slow-log.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { Glob } from '../../core/commands/shared/glob.ts'
@@ -70,6 +71,12 @@ const enablesNotifications = (name: string, value: string) =>
 /** The empty value is what a program writes back after it has saved the result of GET. */
 const isLayout = (name: string, value: string) => layouts.has(name) && /^(-?\d+)?$/.test(value)
 
+/** A value in the spelling of GET. */
+function asReported(name: string, value: string): string {
+  if (name === 'maxmemory') return String(parseSize(value) ?? value)
+  return name === 'maxmemory-policy' ? (parseEviction(value) ?? value) : value
+}
+
 export const config: Run<RedisValue> = (client, [first, ...words]) => {
   const { dispatcher, principal } = client
   switch (toLatin1(first!).toUpperCase()) {
@@ -114,7 +121,11 @@ function set(client: RespClient, words: readonly string[]): RedisValue {
       changes[field] = number
       continue
     }
-    if (settings[setting] === value || isLayout(setting, value) || enablesNotifications(setting, value))
+    if (
+      settings[setting] === asReported(setting, value) ||
+      isLayout(setting, value) ||
+      enablesNotifications(setting, value)
+    )
       continue
     const hint = setting.startsWith('maxmemory') ? '; use "roundhouse database change"' : ''
     throw new RespError(`${failed} - can't set here${hint}`)

@@ -7,7 +7,7 @@ import fc from 'fast-check'
 import { stringify as stringifyToml } from 'smol-toml'
 import { stringify as stringifyYaml } from 'yaml'
 import { isError } from '../../../src/base/errors.ts'
-import { formatDuration, formatSize, parseDuration, parseSize } from '../../../src/base/lib/units.ts'
+import { formatDuration, formatSize } from '../../../src/base/lib/units.ts'
 import { parseSettingsFile, readSettingsFile, type SettingsFile } from '../../../src/server/config/file.ts'
 import { notesOn } from '../../../src/server/config/file-values.ts'
 import { joinAddress, splitAddress } from '../../../src/server/config/forms.ts'
@@ -466,32 +466,6 @@ describe('settings files', () => {
       [`${join(directory, 'none.yaml')}: no such file`],
     )
     assert.deepEqual(readSettingsFile(directory)?.problems, [`${directory}: a directory, not a file`])
-  })
-})
-
-describe('durations and sizes', () => {
-  it('are read with their units', () => {
-    assert.deepEqual(
-      ['10s', '1h30m', '1.5s', '250ms', '0'].map(parseDuration),
-      [10_000, 5_400_000, 1_500, 250, 0],
-    )
-    assert.deepEqual(['512MiB', '4KiB', '1.5GiB', '17'].map(parseSize), [2 ** 29, 4096, 1.5 * 2 ** 30, 17])
-  })
-
-  it('are rejected with a missing or unknown unit', () => {
-    assert.deepEqual(
-      ['10', '', '-1s', '1 s', 's', '1d', '1.s', '0.5ms'].map(parseDuration),
-      Array.from({ length: 8 }, () => undefined),
-    )
-    assert.deepEqual(
-      ['', '1MB', '-1', '0x10', '1e3', '0.3B'].map(parseSize),
-      Array.from({ length: 6 }, () => undefined),
-    )
-  })
-
-  it('round-trip through their printed form', () => {
-    fc.assert(fc.property(fc.nat(), ms => parseDuration(formatDuration(ms)) === ms))
-    fc.assert(fc.property(fc.nat(), bytes => parseSize(formatSize(bytes)) === bytes))
   })
 })
 

@@ -63,7 +63,7 @@ describe('HTTP on the node’s port', () => {
     })
 
     it('supports ?nx and ?ex', async () => {
-      assert.equal((await h.call('PUT', '/kv/lock?nx&ex=60', {}, 'me')).status, 204)
+      assert.equal((await h.call('PUT', '/kv/lock?nx&ex=1m', {}, 'me')).status, 204)
       assert.equal((await h.call('PUT', '/kv/lock?nx&ex=60', {}, 'you')).status, 412)
       assert.equal((await h.call('PUT', '/kv/lock?nx=Yes', {}, 'you')).status, 412)
       assert.equal((await h.call('PUT', '/kv/lock?xx=maybe', {}, 'you')).status, 400)

@@ -1,5 +1,5 @@
 /** Parses where to start reading a stream, for `consume --from` and HTTP's `?from=`. */
-import { parseAge } from '../../lib/units.ts'
+import { parseDuration } from '../../lib/units.ts'
 
 export type StartPosition =
   | { readonly kind: 'earliest' }
@@ -21,7 +21,7 @@ export function parseStartPosition(
   if (text === 'earliest' || text === 'latest') return { kind: text }
   if (/^\d+$/.test(text))
     return Number.isSafeInteger(Number(text)) ? { kind: 'offset', offset: Number(text) } : null
-  const ageMs = parseAge(text)
+  const ageMs = parseDuration(text)
   if (ageMs !== undefined) return { kind: 'time', timestampMs: Math.max(0, nowMs - ageMs) }
   // A date alone gets a time, because Date.parse would take it for UTC.
   const [, year, month, day, time = '00:00', zone = ''] = timePattern.exec(text) ?? []

@@ -14,7 +14,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { systemClock } from '../../../base/lib/clock.ts'
 import { deferred } from '../../../base/lib/deferred.ts'
 import type { LogFields, Logger } from '../../../base/lib/logger.ts'
-import { parseAge } from '../../../base/lib/units.ts'
+import { parseDuration } from '../../../base/lib/units.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { type Nodes, withNodes } from '../core/connection.ts'
 import { exitCodes, type Input, type OptionSpec, type Output, type Shell, UsageError } from '../core/shell.ts'
@@ -39,7 +39,10 @@ export const followOptions: Readonly<Record<string, OptionSpec>> = {
 const drainMs = 10_000
 
 function scheduleOf(directory: string, { options }: Input): BackupPlan {
-  const [intervalMs, keep] = [parseAge(String(options.interval ?? '24h')) ?? 0, Number(options.keep ?? 7)]
+  const [intervalMs, keep] = [
+    parseDuration(String(options.interval ?? '24h')) ?? 0,
+    Number(options.keep ?? 7),
+  ]
   const others = ['since', 'barrier', 'full-speed'].filter(name => options[name])
   const problems = [
     options.follow !== true && '--interval and --keep require --follow',

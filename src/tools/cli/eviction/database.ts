@@ -1,5 +1,5 @@
 /** `database list` and `database change`. */
-import { databaseCount, evictionPolicies, parseMaxSize } from '../../../base/api/databases.ts'
+import { databaseCount, evictionPolicies, parseEviction, parseMaxSize } from '../../../base/api/databases.ts'
 import { snakeJson } from '../../../base/api/json/snake.ts'
 import type {
   Database,
@@ -99,8 +99,8 @@ function requestOf({ positionals, options }: Input): Partial<DatabaseLimit> & { 
   const maxBytes = parseMaxSize(String(size))
   if (size !== undefined && maxBytes === undefined)
     throw new UsageError([`invalid --max-size '${size}': expected a size, such as 512MiB or 10GiB, or none`])
-  const eviction = evictionPolicies.find(each => each === policy)
-  if (eviction !== policy)
+  const eviction = parseEviction(String(policy))
+  if (policy !== undefined && eviction === undefined)
     throw new UsageError([`invalid --eviction '${policy}': expected ${evictionPolicies.join(', ')}`])
   return {
     database,

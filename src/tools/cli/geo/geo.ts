@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { textOf } from '../../../base/lib/saved-text.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
-import { parseAge } from '../../../base/lib/units.ts'
+import { parseDuration } from '../../../base/lib/units.ts'
 import { type GeoFormat, geoFormats } from '../../../client/geo/export.ts'
 import type { GeoFile } from '../../../client/geo/file.ts'
 import { type GeoColumns, UnknownFormat } from '../../../client/geo/row.ts'
@@ -49,7 +49,7 @@ const save: Subcommand = {
     withClient(input, shell, async client => {
       const [space, object, latitude, longitude] = input.positionals as [string, string, string, string]
       const { ex } = input.options
-      const ms = ex === undefined ? undefined : parseAge(String(ex))
+      const ms = ex === undefined ? undefined : parseDuration(String(ex))
       if (ex !== undefined && (ms === undefined || ms < 1_000))
         throw new UsageError([`--ex: ${JSON.stringify(ex)} is not a duration of at least 1s`])
       const point = positionOf(latitude, longitude, 'position')

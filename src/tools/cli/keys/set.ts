@@ -2,6 +2,7 @@ import { readFileSync, statSync } from 'node:fs'
 import { replyJson } from '../../../base/api/json/reply.ts'
 import { isUtf16, textOf } from '../../../base/lib/saved-text.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
+import { expiryArgument } from '../../../base/lib/units.ts'
 import {
   type Argument,
   connectionOptions,
@@ -27,7 +28,11 @@ export const setSubcommand: Subcommand = {
       kind: 'boolean',
       describe: 'Treat the file or standard input as text, and convert it to UTF-8 with LF line endings',
     },
-    ex: { kind: 'text', describe: 'Expire after this many seconds', elsewhere: ['ttl', 'expire'] },
+    ex: {
+      kind: 'text',
+      describe: 'Expire after this many seconds, or a duration such as 1h',
+      elsewhere: ['ttl', 'expire'],
+    },
     px: { kind: 'text', describe: 'Expire after this many milliseconds' },
     nx: { kind: 'boolean', describe: 'Only if the key does not exist' },
     xx: { kind: 'boolean', describe: 'Only if the key exists' },
@@ -46,8 +51,8 @@ export const setSubcommand: Subcommand = {
   run: ({ positionals, options }, shell) =>
     withDatabase({ positionals, options, problems: [] }, shell, async nodes => {
       const args: Argument[] = [positionals[0]!, await valueGiven(positionals[1], options, shell)]
-      if (options.ex !== undefined) args.push('EX', String(options.ex))
-      if (options.px !== undefined) args.push('PX', String(options.px))
+      if (options.ex !== undefined) args.push('EX', expiryArgument(String(options.ex), 'ex'))
+      if (options.px !== undefined) args.push('PX', expiryArgument(String(options.px), 'px'))
       if (options.nx === true) args.push('NX')
       if (options.xx === true) args.push('XX')
       const response = await nodes.run('SET', args)

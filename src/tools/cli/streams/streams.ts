@@ -8,7 +8,7 @@ import {
   type Partitioner,
   partitioners,
 } from '../../../base/api/streams/partitioner.ts'
-import { bytesText, formatDuration, formatSize, parseAge, parseSize } from '../../../base/lib/units.ts'
+import { bytesText, formatDuration, formatSize, parseDuration, parseSize } from '../../../base/lib/units.ts'
 import type { StreamInfo, Streams } from '../../../client/streams/streams.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
@@ -259,7 +259,7 @@ function retentionOf({ options }: Input): { retentionMs?: number | null; retenti
   return {
     ...(options.retention === undefined
       ? {}
-      : { retentionMs: read('retention', parseAge, 'a duration such as 36h or 7d') }),
+      : { retentionMs: read('retention', parseDuration, 'a duration such as 36h or 7d') }),
     ...(options['retention-bytes'] === undefined
       ? {}
       : { retentionBytes: read('retention-bytes', parseSize, 'a size such as 512MiB or 1GiB') }),
@@ -270,7 +270,7 @@ function retentionOf({ options }: Input): { retentionMs?: number | null; retenti
 function compactionOf({ options }: Input): { compactAfterMs?: number } {
   const after = options['compact-after']
   if (after === undefined) return options.compact === true ? { compactAfterMs: 60_000 } : {}
-  const compactAfterMs = parseAge(String(after))
+  const compactAfterMs = parseDuration(String(after))
   if (compactAfterMs !== undefined && compactAfterMs > 0) return { compactAfterMs }
   throw new UsageError([`--compact-after: ${JSON.stringify(after)} is not a duration such as 10m`])
 }

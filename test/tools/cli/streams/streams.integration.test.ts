@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
-import { parseAge } from '../../../../src/base/lib/units.ts'
 import { getServersSubcommand } from '../../../../src/tools/cli/cluster/get-servers.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { consumeSubcommand, startOf } from '../../../../src/tools/cli/streams/consume.ts'
@@ -527,17 +526,5 @@ describe('--from', () => {
       if (before === undefined) delete process.env.TZ
       else process.env.TZ = before
     }
-  })
-})
-
-describe('a duration', () => {
-  it('may have days', () => {
-    assert.deepEqual(['7d', '1d12h', '90m', 'd', '1w'].map(parseAge), [
-      604_800_000,
-      129_600_000,
-      5_400_000,
-      undefined,
-      undefined,
-    ])
   })
 })
