@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { after, before, beforeEach, describe, it, type TestContext } from 'node:test'
 import { EvictionGuard } from '../../../src/backup/restore/evictions.ts'
 import { invalid } from '../../../src/base/errors.ts'
+import { connect } from '../../../src/client/entry.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { backupSubcommand } from '../../../src/tools/cli/backup/backup.ts'
@@ -179,15 +180,16 @@ describe('a backup of databases', () => {
 
   /** Makes the database a cache until the test ends. */
   async function evictIn(t: TestContext, cluster: Cluster, database: number) {
+    const client = await connect(cluster.addresses[0]!, { database })
     const limit = async (size: string) => {
       await run(
         cluster,
         ...`database change ${database} --max-size ${size} --eviction ALLKEYS-LRU --yes`.split(' '),
       )
-      const evicts = async () => (await send(cluster, `SELECT ${database}; DATABASE.EVICTIONS`))[0] === null
+      const evicts = async () => (await client.run('DATABASE.EVICTIONS')) === null
       await until('the limit has changed', async () => (await evicts()) === (size !== 'none'), 30_000)
     }
-    t.after(() => limit('none'))
+    t.after(() => limit('none').finally(() => client.close()))
     await limit('1.2gb')
   }
   const sizes = (cluster: Cluster) => send(cluster, 'DBSIZE; SELECT 1; DBSIZE; SELECT 3; DBSIZE').then(String)
