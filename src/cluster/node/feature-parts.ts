@@ -211,6 +211,10 @@ export abstract class FeatureParts extends ClusterParts {
     return this.router.callsInFlight > 0
   }
 
+  protected forwarded(): number {
+    return this.router.counters.forwarded
+  }
+
   protected operations(): number {
     return this.router.counters.calls - this.router.restoreCalls + this.streams.counters.reads
   }

@@ -57,6 +57,7 @@ export function nodeJson(node: NodeStatus): Record<string, unknown> {
     ...snakeJson(plain),
     data_bytes: dataBytes === undefined ? null : Number(dataBytes),
     free_bytes: freeBytes === undefined ? null : Number(freeBytes),
+    load_percent: node.loadPercent ?? null,
     rules: node.rules || null,
     version: node.version ?? null,
     release_feature_level: node.releaseFeatureLevel ?? node.featureLevel,

@@ -30,6 +30,26 @@ export interface NodeMetrics {
   readonly stats: Readonly<Record<string, number>>
 }
 
+/** What one node does for a shard, per second. The rates of all nodes add up to those of the shard. */
+export interface ShardRates {
+  readonly shard: number
+  readonly reads: number
+  readonly writes: number
+  readonly readBytes: number
+  readonly writtenBytes: number
+  /** The estimated microseconds of the main thread (load-meter.ts). */
+  readonly load: number
+}
+
+export interface LoadReport {
+  /** What each shard has cost its leader and one follower while this node led it. */
+  readonly shards: readonly (readonly [shard: number, leader: number, follower: number])[]
+  /** The load that no move takes away: that of clients which call this node for the shards of other leaders. */
+  readonly fixed: number
+  /** False while the node has not run for a whole measurement. */
+  readonly isComplete: boolean
+}
+
 export interface RingLayout {
   readonly replicationFactor: number
   /** Virtual nodes in ring order: the position from 0 to 1, and the node. */
@@ -77,6 +97,10 @@ export interface NodeStatus {
   readonly leaving?: true
   /** The size of its replicas, and the free space of its disk. Absent if unknown. */
   readonly bytes?: { readonly data: number; readonly free: number }
+  /** Its estimated load in percent of a core. Absent if unknown. */
+  readonly loadPercent?: number
+  /** The shard that causes the largest part of that load. Absent on an idle node. */
+  readonly busiestShard?: { readonly shardId: number; readonly loadPercent: number }
   /** Absent if the disk is healthy. */
   readonly disk?: DiskState
   /** Time since the responding node last received anything from it. Absent if unknown. */

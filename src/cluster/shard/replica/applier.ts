@@ -1,5 +1,5 @@
 import { Durations } from '../../../base/lib/durations.ts'
-import { scriptSteps, scriptStepsMax } from '../../../core/commands/scripts/engine.ts'
+import { scriptRunSteps, scriptSteps, scriptStepsMax } from '../../../core/commands/scripts/engine.ts'
 import type { HostOptions, Loop } from '../loop/host-options.ts'
 import type { BackgroundBudget } from '../upkeep/background.ts'
 import type { Replica } from './replica.ts'
@@ -192,7 +192,9 @@ export class Applier {
   }
 
   private finish(replica: Replica, isThrough: boolean): void {
+    const stepsBefore = scriptRunSteps()
     const areReadsServed = replica.reads.serveApplied(this.seenMs + applyBudgetMs)
+    replica.work.steps += scriptRunSteps() - stepsBefore
     if (!areReadsServed) this.seenMs = this.options.clock.now()
     if (replica.halted !== null) return
     const isDeferred = !isThrough && replica.applyQueue.isAtBackground

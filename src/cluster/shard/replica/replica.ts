@@ -10,6 +10,7 @@ import {
   verifyEnvelope,
 } from '../../../core/commands/machine/machine.ts'
 import { type EarlierBatches, splitLimits } from '../../../core/commands/machine/split-batch.ts'
+import { scriptRunSteps } from '../../../core/commands/scripts/engine.ts'
 import type { DatabaseSizes } from '../../../core/keyspace/eviction/size.ts'
 import { MovementRing } from '../../../core/keyspace/geo/movements.ts'
 import type { SessionUsage } from '../../../core/keyspace/sessions.ts'
@@ -46,6 +47,7 @@ import { ImageEntries } from './image-entries.ts'
 import { Marks } from './marks.ts'
 import { type Event, hasBatch, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
 import type { ReplicaOptions } from './replica-options.ts'
+import { Work } from './work.ts'
 
 /** The most writes, and separately the most reads, queued at one replica. Further ones are rejected. */
 export const queuedMax = 50_000
@@ -89,6 +91,7 @@ export class Replica {
   appliedBytes = 0
   /** The writes applied since then that were not the last of their entry. */
   sharingWrites = 0
+  work = new Work()
   /** Only `advance` changes these two. */
   phase: Phase = open
   rules: Rules = rules.open
@@ -411,7 +414,9 @@ export class Replica {
    */
   proposeQueued(budget: UncommittedBudget): void {
     if (this.hasQueuedWrites) this.sweeps.proposeOwed(budget)
+    const stepsBefore = scriptRunSteps()
     this.writes.propose(budget)
+    this.work.steps += scriptRunSteps() - stepsBefore
   }
 
   clockUnknown(): RoundhouseError {
@@ -499,7 +504,9 @@ export class Replica {
    * background entry unless `budget` has time left. Raft is notified after each of its messages.
    */
   applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
+    const { rowsWritten } = this.machine
     const isThrough = this.applyQueue.apply(untilMs, budget)
+    this.work.rows += this.machine.rowsWritten - rowsWritten
     // On every path: this turn may freeze the rows for a checkpoint, which must include the last index.
     this.machine.writeClock()
     if (isThrough && this.isCaughtUpLeader) this.staleReads.caughtUpAsLeader()
@@ -538,6 +545,8 @@ export class Replica {
     this.appliedIndex = entry.index
     this.appliedTerm = entry.term
     this.appliedBytes += entry.data.length
+    this.work.entries++
+    this.work.entryBytes += entry.data.length
     if (results.length > 1) this.sharingWrites += results.length - 1
     if (this.machine.marked === entry.index) this.marks.pausedAt = entry.index
     this.staleReads.applied(this.appliedIndex)

@@ -58,13 +58,19 @@ export interface EngineMemory {
 }
 
 let memory: EngineMemory = { programCacheBytes: 16 * 1024 * 1024, onGarbage: () => {} }
-let spentSteps = 0
+let compiledSteps = 0
+let ranSteps = 0
 let sandboxes: Partial<Record<Variant, Sandbox>> = {}
 let programs: LRUCache<string, Program> | null = null
 
 /** The steps that scripts have run in this process. The replica loop uses it to pace them; no result depends on it. */
 export function scriptSteps(): number {
-  return spentSteps
+  return compiledSteps + ranSteps
+}
+
+/** The same without compilation, which depends on a cache that simulated nodes share. */
+export function scriptRunSteps(): number {
+  return ranSteps
 }
 
 export function setEngineMemory(wanted: EngineMemory): void {
@@ -148,7 +154,7 @@ function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
     budget.steps = Math.max(0, budget.steps - spent())
     throw error instanceof LimitExceeded ? limitError(error) : error
   } finally {
-    spentSteps += spent()
+    compiledSteps += spent()
   }
 }
 
@@ -263,7 +269,7 @@ function enter<Result>(lua: Lua, saved: SavedMemory, run: Run, budget: Budget, w
   } catch (error) {
     throw error instanceof LimitExceeded ? limitError(error) : error
   } finally {
-    spentSteps += steps - budget.steps
+    ranSteps += steps - budget.steps
   }
 }
 

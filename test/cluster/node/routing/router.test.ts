@@ -17,6 +17,7 @@ import { Delays } from '../../../../src/cluster/shard/loop/delays.ts'
 import type { Host } from '../../../../src/cluster/shard/loop/host.ts'
 import type { Prefetcher } from '../../../../src/cluster/shard/loop/prefetcher.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
+import { Work } from '../../../../src/cluster/shard/replica/work.ts'
 import {
   type Read,
   type Settled,
@@ -165,6 +166,7 @@ class Bench {
         return this.raft.term
       },
       locks: { size: 0 },
+      work: new Work(),
       enqueueWrite: enqueue,
       enqueueRead: enqueue,
       ...replica,

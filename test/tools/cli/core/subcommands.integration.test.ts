@@ -455,6 +455,7 @@ describe('status', () => {
           version: null,
           certificate_expires: null,
           data_bytes: null,
+          load_percent: null,
           free_bytes: null,
         },
       ],

@@ -172,7 +172,23 @@ export interface NodeStatus {
     | string
     | undefined;
   /** Absent if none of the node's replicas is stuck, and before release 0.10. */
-  stuck?: StuckReplicas | undefined;
+  stuck?:
+    | StuckReplicas
+    | undefined;
+  /**
+   * What calls have cost the node's main thread in the last 15 seconds, in percent of a core. It is estimated from counters.
+   * Absent if the node is dead, and before release 0.11.
+   */
+  loadPercent?:
+    | number
+    | undefined;
+  /** The shard that causes the largest part of that load. Absent on an idle node. */
+  busiestShard?: ShardLoad | undefined;
+}
+
+export interface ShardLoad {
+  shardId: number;
+  loadPercent: number;
 }
 
 /** Replicas that have committed entries and have applied none for 10 seconds. */
@@ -451,6 +467,9 @@ export interface PlannedNode {
   replicasAfter: number;
   bytesBefore: bigint;
   bytesAfter: bigint;
+  /** See NodeStatus.load_percent. Absent before feature level 11. */
+  loadPercentBefore?: number | undefined;
+  loadPercentAfter?: number | undefined;
 }
 
 export interface SetReplicationFactorRequest {
@@ -1659,6 +1678,8 @@ function createBaseNodeStatus(): NodeStatus {
     failedReloads: undefined,
     backupMismatch: undefined,
     stuck: undefined,
+    loadPercent: undefined,
+    busiestShard: undefined,
   };
 }
 
@@ -1741,6 +1762,12 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.stuck !== undefined) {
       StuckReplicas.encode(message.stuck, writer.uint32(602).fork()).join();
+    }
+    if (message.loadPercent !== undefined) {
+      writer.uint32(641).double(message.loadPercent);
+    }
+    if (message.busiestShard !== undefined) {
+      ShardLoad.encode(message.busiestShard, writer.uint32(650).fork()).join();
     }
     return writer;
   },
@@ -1942,6 +1969,22 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.stuck = StuckReplicas.decode(reader, reader.uint32());
             continue;
           }
+          case 80: {
+            if (tag !== 641) {
+              break;
+            }
+
+            message.loadPercent = reader.double();
+            continue;
+          }
+          case 81: {
+            if (tag !== 650) {
+              break;
+            }
+
+            message.busiestShard = ShardLoad.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1990,6 +2033,77 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.stuck = (object.stuck !== undefined && object.stuck !== null)
       ? StuckReplicas.fromPartial(object.stuck)
       : undefined;
+    message.loadPercent = object.loadPercent ?? undefined;
+    message.busiestShard = (object.busiestShard !== undefined && object.busiestShard !== null)
+      ? ShardLoad.fromPartial(object.busiestShard)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseShardLoad(): ShardLoad {
+  return { shardId: 0, loadPercent: 0 };
+}
+
+export const ShardLoad: MessageFns<ShardLoad> = {
+  encode(message: ShardLoad, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint32(message.shardId);
+    }
+    if (message.loadPercent !== 0) {
+      writer.uint32(17).double(message.loadPercent);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ShardLoad {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseShardLoad();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.loadPercent = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ShardLoad>): ShardLoad {
+    return ShardLoad.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ShardLoad>): ShardLoad {
+    const message = createBaseShardLoad();
+    message.shardId = object.shardId ?? 0;
+    message.loadPercent = object.loadPercent ?? 0;
     return message;
   },
 };
@@ -4702,7 +4816,15 @@ export const PlannedMove: MessageFns<PlannedMove> = {
 };
 
 function createBasePlannedNode(): PlannedNode {
-  return { nodeId: "", replicasBefore: 0, replicasAfter: 0, bytesBefore: 0n, bytesAfter: 0n };
+  return {
+    nodeId: "",
+    replicasBefore: 0,
+    replicasAfter: 0,
+    bytesBefore: 0n,
+    bytesAfter: 0n,
+    loadPercentBefore: undefined,
+    loadPercentAfter: undefined,
+  };
 }
 
 export const PlannedNode: MessageFns<PlannedNode> = {
@@ -4727,6 +4849,12 @@ export const PlannedNode: MessageFns<PlannedNode> = {
         throw new globalThis.Error("value provided for field message.bytesAfter of type uint64 too large");
       }
       writer.uint32(40).uint64(message.bytesAfter);
+    }
+    if (message.loadPercentBefore !== undefined) {
+      writer.uint32(49).double(message.loadPercentBefore);
+    }
+    if (message.loadPercentAfter !== undefined) {
+      writer.uint32(57).double(message.loadPercentAfter);
     }
     return writer;
   },
@@ -4784,6 +4912,22 @@ export const PlannedNode: MessageFns<PlannedNode> = {
             message.bytesAfter = reader.uint64() as bigint;
             continue;
           }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.loadPercentBefore = reader.double();
+            continue;
+          }
+          case 7: {
+            if (tag !== 57) {
+              break;
+            }
+
+            message.loadPercentAfter = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4810,6 +4954,8 @@ export const PlannedNode: MessageFns<PlannedNode> = {
     message.bytesAfter = (object.bytesAfter !== undefined && object.bytesAfter !== null)
       ? BigInt(object.bytesAfter)
       : 0n;
+    message.loadPercentBefore = object.loadPercentBefore ?? undefined;
+    message.loadPercentAfter = object.loadPercentAfter ?? undefined;
     return message;
   },
 };
