@@ -180,7 +180,7 @@ describe('a backup of databases', () => {
 
   /** Makes the database a cache until the test ends. */
   async function evictIn(t: TestContext, cluster: Cluster, database: number) {
-    const client = await connect(cluster.addresses[0]!, { database })
+    const client = await connect({ addresses: cluster.addresses, database })
     const limit = async (size: string) => {
       await run(
         cluster,
