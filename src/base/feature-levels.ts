@@ -177,6 +177,8 @@ export const featureLevels = {
 
   /** Kafka's transactions. */
   kafkaTransactions: 11,
+  /** Nodes measure their load, and META.LOADS records it for balancing. */
+  loads: 11,
   /** Envelopes and pieces record how much memory a write may take (keyspace/rows/write-size.ts). */
   writeMemory: 11,
   /** A script asks its node for the position of an unknown cursor. */

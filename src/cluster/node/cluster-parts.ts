@@ -9,6 +9,7 @@ import { Archives } from './archive/archives.ts'
 import { ClusterClock } from './control/cluster-clock.ts'
 import { Controller } from './control/controller.ts'
 import { Heartbeats } from './control/heartbeats.ts'
+import { LoadMeter } from './control/load-meter.ts'
 import { Membership } from './control/membership.ts'
 import { MetaRequests } from './control/meta-requests.ts'
 import { MovePace } from './control/move-pace.ts'
@@ -60,6 +61,7 @@ export abstract class ClusterParts {
   readonly pauses: Pauses
   readonly pace: MovePace
   readonly sizes: SizeSurvey
+  readonly loadMeter: LoadMeter
   readonly verifier: Verifier
   protected readonly sessionPressure: SessionPressure
   protected readonly clusterClock: ClusterClock
@@ -247,6 +249,7 @@ export abstract class ClusterParts {
     }
     this.context = context
     this.archives = new Archives(context, options.journal)
+    this.loadMeter = new LoadMeter({ clock, replicas: () => host.all(), forwarded: () => this.forwarded() })
     this.sizes = new SizeSurvey({
       ...context,
       bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
@@ -311,6 +314,7 @@ export abstract class ClusterParts {
       view: this.view,
       pace: this.pace,
       operations: () => this.operations(),
+      loadMeter: this.loadMeter,
       storedBytes: () => this.sizes.storedBytes(),
       overdueLocks: () => this.overdueLocks(),
     })
@@ -328,6 +332,7 @@ export abstract class ClusterParts {
   protected abstract progressed(replica: Replica): void
   protected abstract hasCalls(): boolean
   protected abstract operations(): number
+  protected abstract forwarded(): number
   protected abstract overdueLocks(): ReturnType<Resolver['overdueLocks']>
 
   private reportFailure(node: string, group: number, receiver: number): void {

@@ -11,6 +11,7 @@ import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { BackupDuty } from './backup/duty.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import { ClusterClock } from './control/cluster-clock.ts'
+import { LoadMeter } from './control/load-meter.ts'
 import { MetricsSampler } from './control/metrics.ts'
 import { type ClusterPasswordUse, passwordUse } from './control/password-use.ts'
 import type { ClusterStatus, StopBlocker } from './control/ports.ts'
@@ -95,6 +96,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
       this.images.uploads.leases.expire()
     })
     intervals.every(MetricsSampler.pollMs, () => this.metrics.sample())
+    intervals.every(LoadMeter.sampleMs, () => this.loadMeter.sample())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
     this.observer.started()

@@ -82,6 +82,13 @@ export interface PaceReport {
   readonly stage: PullStage | null
 }
 
+/** A node's estimated load in percent of a core, and the shard with the largest part (node/control/load-meter.ts). */
+export interface WorkReport {
+  readonly percent: number
+  readonly shard: number
+  readonly shardPercent: number
+}
+
 /** A node's settings for scheduled backups (node/backup/duty.ts). */
 export interface BackupSettings {
   readonly location: string
@@ -134,6 +141,8 @@ export interface MemberDetails {
   readonly moves?: MoveProgress | null
   /** Null or absent at the full share, unless the node receives replicas. Releases before 0.9 neither send nor relay it. */
   readonly pace?: PaceReport | null
+  /** Null or absent on an idle node. Releases before 0.11 neither send nor relay it. */
+  readonly work?: WorkReport | null
   /** Absent without `backup_dir`. Release 0.8.0 and earlier ones neither send nor relay it. */
   readonly backups?: BackupSettings
 }
@@ -216,6 +225,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     movesCells(record).every(isCount) &&
     isText(record.moves?.obstacle ?? '') &&
     isPercent(record.pace?.sharePercent ?? 100) &&
+    workCells(record).every(each => Number.isFinite(each) && each >= 0) &&
     lags.length <= lagsMax &&
     lags.every(isWellFormedLag) &&
     leads.length <= leadsMax &&
@@ -282,6 +292,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     compareTexts(movesCells(a).join(), movesCells(b).join()) ||
     compareTexts(a.moves?.obstacle ?? '', b.moves?.obstacle ?? '') ||
     compareTexts(paceCells(a).join(), paceCells(b).join()) ||
+    compareTexts(workCells(a).join(), workCells(b).join()) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.failedReloads ?? '', b.failedReloads ?? '') ||
     compareTexts(backupsText(a), backupsText(b)) ||
@@ -292,6 +303,10 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
 
 export function movesCells({ moves }: MemberRecord): number[] {
   return moves == null ? [] : [moves.doneBytes, moves.leftBytes, moves.bytesPerSecond]
+}
+
+export function workCells({ work }: MemberRecord): number[] {
+  return work == null ? [] : [work.percent, work.shard, work.shardPercent]
 }
 
 export function paceCells({ pace }: MemberRecord): number[] {

@@ -11,6 +11,7 @@
  *    "stuck":[group whose committed entries it does not apply, …],
  *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing), "obstacle":"cannot send shard 3: why",
  *    "pace":[share in percent, 1 if the disk lowers it or else 0, stage + 1 or 0],
+ *    "work":[load in percent, busiest shard, its load in percent],
  *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
  *
  * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
@@ -41,6 +42,7 @@ import {
   rulesCharsMax,
   textCharsMax,
   versionCharsMax,
+  workCells,
 } from '../../core/gossip/member.ts'
 
 /** More than enough for every shard of the largest cluster. */
@@ -93,6 +95,7 @@ function nodeOf(record: MemberRecord): Node {
       lags: record.lags?.length ? writeLags(record.lags) : undefined,
       moves: record.moves ? movesCells(record) : undefined,
       obstacle: record.moves?.obstacle,
+      work: record.work ? workCells(record) : undefined,
       pace: record.pace ? paceCells(record) : undefined,
     }),
   }
@@ -211,6 +214,7 @@ function readHints(text: string): Hints {
     ...readLags(hints?.lags),
     ...readMoves(hints?.moves, hints?.obstacle),
     ...readPace(hints?.pace),
+    ...readWork(hints?.work),
   }
 }
 
@@ -237,6 +241,11 @@ function readPace(value: unknown): Pick<MemberDetails, 'pace'> {
   const [sharePercent = 0, disk, stage = 0] = numbers(value, 3, 3) ?? []
   if (!isPercent(sharePercent)) return {}
   return { pace: { sharePercent, waitsForDisk: disk === 1, stage: pullStages[stage - 1] ?? null } }
+}
+
+function readWork(value: unknown): Pick<MemberDetails, 'work'> {
+  const [percent = 0, shard = -1, shardPercent = 0] = numbers(value, 3, 3) ?? []
+  return isUint32(shard) ? { work: { percent, shard, shardPercent } } : {}
 }
 
 function readStuck(value: unknown): Pick<MemberDetails, 'stuckGroups'> {

@@ -14,6 +14,7 @@ import type { NodeOptions } from '../node-options.ts'
 import type { Heartbeat } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
+import type { LoadMeter } from './load-meter.ts'
 import type { Membership } from './membership.ts'
 import { MoveMeter } from './move-meter.ts'
 import type { MovePace } from './move-pace.ts'
@@ -39,6 +40,7 @@ interface HeartbeatsOptions {
   /** The calls and reads of records that this node has served since it started. */
   readonly operations: () => number
   readonly storedBytes: () => number
+  readonly loadMeter: LoadMeter
   readonly overdueLocks: () => readonly OverdueLocks[]
 }
 
@@ -79,6 +81,7 @@ export class Heartbeats {
         lags: this.options.host.catchUp.lags.slice(0, lagsMax),
         moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
         pace: this.options.pace.report(),
+        work: this.options.loadMeter.summary(),
         ...tls,
         ...(node.memoryBytes === undefined ? {} : { memoryBytes: node.memoryBytes }),
         ...this.accidents(),

@@ -268,6 +268,7 @@ export class ClusterView {
         ...(state === 'leaving' && { leaving: true }),
         ...(version ? { version } : {}),
         ...(member && bytesOf(member, node)),
+        ...(member && loadOf(member, node)),
         ...(member?.failedReloads ? { failedReloads: member.failedReloads } : {}),
         ...(mismatches?.has(nodeId) && { backupMismatch: mismatches.get(nodeId)! }),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
@@ -367,6 +368,15 @@ const idle: RebalanceStatus = {
   bytesPerSecond: 0,
   etaSeconds: null,
   blockedBy: null,
+}
+
+function loadOf(
+  { work, state, releaseLevel }: MemberRecord,
+  node: NodeRecord,
+): Pick<NodeStatus, 'loadPercent' | 'busiestShard'> {
+  if (isGone(state) || (releaseLevel ?? levelOfNode(node)) < featureLevels.loads) return {}
+  if (work == null || work.shardPercent === 0) return { loadPercent: work?.percent ?? 0 }
+  return { loadPercent: work.percent, busiestShard: { shardId: work.shard, loadPercent: work.shardPercent } }
 }
 
 /** A member that has not been heard from has an empty load, and earlier releases leave out the records of streams. */

@@ -4,6 +4,7 @@ import { type ErrorKind, isError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Command, type CommandTable, destroys, type Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
 import { isOnlyCopy } from '../../../core/commands/scripts/request.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import { atomicReply } from '../../../core/commands/server/atomic.ts'
@@ -101,14 +102,17 @@ export class ReplicaCalls {
     const { command, args, call, deadline, isAtFollower, readSession, successor, trace } = located
     const settle = (result: Settled) => {
       if (!result.ok) this.countProposal(command, result.error)
-      else if (command.access === 'write' && trace !== undefined)
-        for (const reply of result.replies) this.options.replies.keep(reply)
+      else if (command.access === 'read')
+        for (const reply of result.replies) replica.work.readBytes += bytesOfReply(reply)
+      else if (trace !== undefined) for (const reply of result.replies) this.options.replies.keep(reply)
       done(
         result.ok
           ? this.options.fitted(located, applied(resultOf(command, result, isStamped ? replica : null)))
           : failureOf(result.error, result.isDefinite),
       )
     }
+    if (command.access === 'read') replica.work.reads++
+    else replica.work.writes++
     let isStamped = false
     const { database = 0 } = call
     if (command.access === 'read' && readSession === null)

@@ -431,8 +431,11 @@ export class ShardCalls {
         command.draws === undefined
           ? replica.readStale(command, args, database)
           : replica.drawStale({ command, args, database, client, deadline: located.deadline })
-      const outcomeOf = ({ reply, index, lagMs }: StaleRead) =>
-        this.fitted(located, applied({ reply, revision: index, lagMs }))
+      const outcomeOf = ({ reply, index, lagMs }: StaleRead) => {
+        replica.work.reads++
+        replica.work.readBytes += bytesOfReply(reply)
+        return this.fitted(located, applied({ reply, revision: index, lagMs }))
+      }
       return read instanceof Promise ? read.then(outcomeOf, error => failureOf(error)) : outcomeOf(read)
     }
     const batch = this.takeBatch(located, ticket)

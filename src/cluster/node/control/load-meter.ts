@@ -1,0 +1,139 @@
+/**
+ * Estimates this node's *load*: the microseconds per second that calls cost its main thread. It prices counters instead of
+ * reading a clock, so a shard has the same load on every node, and the simulator stays deterministic.
+ *
+ * Only a shard's leader measures it. The reports of all nodes therefore add up to the shard's load even if the leadership has
+ * changed in between, and a follower that catches up does not distort it.
+ */
+import type { Clock } from '../../../base/lib/clock.ts'
+import type { WorkReport } from '../../../core/gossip/member.ts'
+import { metaGroup } from '../../../core/metadata/metadata.ts'
+import { loadPercent } from '../../../core/ring/loads.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import { Work } from '../../shard/replica/work.ts'
+import type { LoadReport, ShardRates } from './ports.ts'
+
+/** In microseconds. The benchmark suite `hot-spots` compares the result with CPU time. */
+const prices = {
+  entry: 50,
+  entryByte: 0.003,
+  row: 3,
+  sentEntry: 40,
+  sentByte: 0.004,
+  write: 40,
+  read: 30,
+  readByte: 0.001,
+  step: 0.01,
+  forward: 70,
+} as const
+
+const applyingUs = ({ entries, entryBytes, rows }: Work) =>
+  entries * prices.entry + entryBytes * prices.entryByte + rows * prices.row
+const sendingUs = ({ entries, entryBytes }: Work) => entries * prices.sentEntry + entryBytes * prices.sentByte
+const servingUs = ({ reads, writes, readBytes, steps }: Work) =>
+  reads * prices.read + writes * prices.write + readBytes * prices.readByte + steps * prices.step
+
+export interface LoadMeterOptions {
+  readonly clock: Pick<Clock, 'now'>
+  readonly replicas: () => Iterable<Pick<Replica, 'group' | 'isLeader' | 'work'>>
+  /** The requests that the node has forwarded since its start. */
+  readonly forwarded: () => number
+}
+
+interface Sample {
+  readonly ms: number
+  readonly forwarded: number
+  readonly shards: readonly { readonly shard: number; readonly isLeader: boolean; readonly work: Work }[]
+}
+
+/** Rates are means over this many samples, which is the time between two surveys. */
+const windowSamples = 15
+
+export class LoadMeter {
+  static readonly sampleMs = 1_000
+  private readonly options: LoadMeterOptions
+  private readonly samples: Sample[] = []
+  private sampledMs: number
+  private forwarded = 0
+
+  constructor(options: LoadMeterOptions) {
+    this.options = options
+    this.sampledMs = options.clock.now()
+  }
+
+  sample(): void {
+    const shards: Sample['shards'][number][] = []
+    for (const replica of this.options.replicas()) {
+      if (replica.work.isEmpty) continue
+      const { group: shard, isLeader, work } = replica
+      if (shard !== metaGroup) shards.push({ shard, isLeader, work })
+      replica.work = new Work()
+    }
+    const nowMs = this.options.clock.now()
+    const forwarded = this.options.forwarded()
+    this.samples.push({ ms: nowMs - this.sampledMs, forwarded: forwarded - this.forwarded, shards })
+    if (this.samples.length > windowSamples) this.samples.shift()
+    this.sampledMs = nowMs
+    this.forwarded = forwarded
+  }
+
+  /** The shards that had work on this node, in any role. */
+  rates(): ShardRates[] {
+    const { seconds } = this
+    const rates = new Map<number, { -readonly [Key in keyof ShardRates]: number }>()
+    for (const { shards } of this.samples)
+      for (const { shard, isLeader, work } of shards) {
+        const sum = rates.get(shard) ?? { shard, reads: 0, writes: 0, readBytes: 0, writtenBytes: 0, load: 0 }
+        sum.reads += work.reads / seconds
+        sum.writes += work.writes / seconds
+        sum.readBytes += work.readBytes / seconds
+        if (isLeader) sum.writtenBytes += work.entryBytes / seconds
+        sum.load += (applyingUs(work) + servingUs(work) + (isLeader ? sendingUs(work) : 0)) / seconds
+        rates.set(shard, sum)
+      }
+    return [...rates.values()]
+  }
+
+  /** For the survey. */
+  report(): LoadReport {
+    const { seconds } = this
+    const led = new Map<number, [shard: number, leader: number, follower: number]>()
+    let fixed = this.forwardingLoad
+    for (const { shards } of this.samples)
+      for (const { shard, isLeader, work } of shards) {
+        if (isLeader) {
+          const sum = led.get(shard) ?? [shard, 0, 0]
+          sum[1] += (applyingUs(work) + servingUs(work) + sendingUs(work)) / seconds
+          sum[2] += applyingUs(work) / seconds
+          led.set(shard, sum)
+        } else fixed += servingUs(work) / seconds
+      }
+    return { shards: [...led.values()], fixed, isComplete: this.samples.length === windowSamples }
+  }
+
+  /** For gossip. Null if the load rounds to zero. */
+  summary(): WorkReport | null {
+    let load = this.forwardingLoad
+    let busiest: ShardRates | undefined
+    for (const each of this.rates()) {
+      load += each.load
+      if (each.load > (busiest?.load ?? 0)) busiest = each
+    }
+    if (loadPercent(load) === 0) return null
+    return {
+      percent: loadPercent(load),
+      shard: busiest?.shard ?? 0,
+      shardPercent: loadPercent(busiest?.load ?? 0),
+    }
+  }
+
+  private get forwardingLoad(): number {
+    return (this.samples.reduce((sum, each) => sum + each.forwarded, 0) * prices.forward) / this.seconds
+  }
+
+  /** A node that has just started had no load before. */
+  private get seconds(): number {
+    const missingMs = (windowSamples - this.samples.length) * LoadMeter.sampleMs
+    return Math.max(1, this.samples.reduce((sum, { ms }) => sum + ms, missingMs) / 1_000)
+  }
+}
