@@ -91,7 +91,16 @@ const partitions: Family = {
   share: 0.2,
   open: async () => {
     const key = fromUtf8('s/0')
-    const dense = { start: 1, end: 9, timestampMs: 5, chain: 0, birth: 3, compacted: null, key }
+    const dense = {
+      start: 1,
+      end: 9,
+      timestampMs: 5,
+      chain: 0,
+      birth: 3,
+      compacted: null,
+      transactions: null,
+      key,
+    }
     const compacted = { generation: 'g'.repeat(12), to: 4, records: 1, bytes: 0 }
     const rows = new Mutator([dense, { ...dense, compacted }].map(encodePartition))
     const record = keepRecord(encodeRecord({ value: key, key, headers: [], type: 0 }), recordStamp(5, 1))

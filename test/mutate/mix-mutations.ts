@@ -196,8 +196,8 @@ export const mixMutations: readonly Mutation[] = [
     name: 'compaction-restarts-batch',
     reason: 'A compaction step that starts inside a compressed batch stores records under wrong offsets.',
     file: 'src/core/keyspace/streams/partitions.ts',
-    find: 'expandRun(run, from, to, stepLimits.bytes)',
-    replace: 'expandRun(run, run.from, to, stepLimits.bytes)',
+    find: 'expandRun(run, from, last, bytesMax)',
+    replace: 'expandRun(run, run.from, last, bytesMax)',
   },
   // --- Snapshots --------------------------------------------------------------------------------------------------------
   {

@@ -282,7 +282,12 @@ describe('a cluster whose clocks all step and revert after a minute', () => {
       await world.run(world.nowMs + 20_000)
       assert.deepEqual((await run('EXISTS', 'k')).reply, { kind: 'count', count: 1 })
       const location = await done(first().streams.find('s', 0))
-      assert.deepEqual(await done(first().streams.rangeOf(location)), { start: 0, end: 1 })
+      assert.deepEqual(await done(first().streams.rangeOf(location)), {
+        start: 0,
+        visibleEnd: 1,
+        stable: 1,
+        end: 1,
+      })
       // The session belongs to a client whose clock was always correct.
       const id = new Uint8Array(16)
       new DataView(id.buffer).setBigUint64(0, BigInt(Math.floor(world.wallMs)) << 16n)

@@ -1,5 +1,7 @@
 /** `client.streams`: manages the catalog of streams. */
+
 import { type Compression, compressionField, compressions } from '../../base/api/streams/compression.ts'
+import type { HiddenTail } from '../../base/api/streams/hidden-tail.ts'
 import {
   type Partitioner,
   parsePartitioner,
@@ -72,9 +74,11 @@ export interface PartitionInfo {
   /** The leader's node ID, or null if it is unknown. */
   readonly leader: string | null
   readonly replicas: readonly string[]
-  /** The first offset, and the offset of the next record. They are null if unknown, and `error` then says why. */
+  /** The first offset, and the one after the last readable record. They are null if unknown, and `error` then says why. */
   readonly start: number | null
   readonly end: number | null
+  /** Present if records of open or aborted Kafka transactions follow `end`. */
+  readonly hidden?: HiddenTail
   /** The timestamp of the last record, or null if there has been none. */
   readonly lastMs: number | null
   /** The approximate size on one replica's disk. */
@@ -263,5 +267,26 @@ function partOf({ partition, shardId, leader, replicas, ...rest }: ProtoPartitio
     bytes: isKnown ? Number(rest.bytes) : null,
     records: isKnown ? Number(rest.records ?? rest.endOffset - rest.startOffset) : null,
     error: isKnown ? null : rest.error,
+    ...(rest.logEndOffset === undefined ? {} : { hidden: hiddenOf(rest) }),
+  }
+}
+
+function hiddenOf({
+  stableOffset,
+  logEndOffset,
+  oldestTransaction: oldest,
+}: Partial<ProtoPartition>): HiddenTail {
+  return {
+    stable: Number(stableOffset),
+    logEnd: Number(logEndOffset),
+    oldest:
+      oldest === undefined
+        ? null
+        : {
+            id: oldest.transactionalId,
+            first: Number(oldest.firstOffset),
+            startedMs: Number(oldest.startedMs),
+            deadlineMs: Number(oldest.deadlineMs),
+          },
   }
 }

@@ -89,8 +89,18 @@ export interface WaitRequest {
   /** The stream's ID. */
   readonly id: number
   readonly partition: number
+  /** The poll ends when the end is past `offset`, or the stable offset is past `stable`. Without `stable`, it also ends
+   * if the records before `offset` are hidden. */
   readonly offset: number
+  readonly stable?: number
   readonly timeoutMs: number
+}
+
+/** An absent offset equals `end`. */
+export interface WaitResponse {
+  readonly visibleEnd?: number
+  readonly stable?: number
+  readonly end: number
 }
 
 export interface ShardProgress {
@@ -260,11 +270,12 @@ const peerMethods = {
   'fetch-image': method<ImageRequest, { readonly isComplete: boolean }>(imageRequest),
 
   // Streams and watches
-  'STREAM.WAIT': method<WaitRequest, { readonly end: number }>({
+  'STREAM.WAIT': method<WaitRequest, WaitResponse>({
     shard: isCount,
     id: isCount,
     partition: isCount,
     offset: isCount,
+    stable: optional(isCount),
     timeoutMs: isCount,
   }),
   'WATCH.READ': readChanges,

@@ -21,9 +21,12 @@ import {
   numberKey,
   prefixes,
   type RowsHeader,
+  readNumber,
+  readNumberKey,
 } from './rows/rows.ts'
 import { isSound } from './rows/sound-header.ts'
-import { decodePartition } from './streams/partitions.ts'
+import { abortedPrefixOf, openPrefixOf, transactionGenerationOf } from './streams/partition-transactions.ts'
+import { decodePartition, partitionIdOf } from './streams/partitions.ts'
 
 /** What a generation belongs to. Names and generations are latin1 strings. */
 export interface Owner {
@@ -38,7 +41,7 @@ export interface Owner {
 }
 
 export interface CheckPage {
-  /** The collections in rows, the headers that cannot be decoded, and the groups and compacted partitions whose check ended on this page. */
+  /** The collections in rows, the headers that cannot be decoded, and the groups and partitions with rows whose check ended on this page. */
   readonly owners: readonly Owner[]
   readonly revision: number
   readonly next: CheckCursor | null
@@ -172,11 +175,28 @@ function groupIn(name: string, bytes: Bytes): Found {
   return { name, generation: incarnation, revision: 0, tallies }
 }
 
-function partitionIn(_: string, bytes: Bytes): Found | null {
-  const { compacted, key } = decodePartition(bytes)
-  if (compacted === null) return null
-  const { generation, records } = compacted
-  const tallies = [{ what: 'compacted records', prefix: prefixes.element + generation, expected: records }]
+function partitionIn(name: string, bytes: Bytes): Found | null {
+  const { compacted, transactions, key } = decodePartition(bytes)
+  const id = partitionIdOf(prefixes.partition + name)
+  const generation = compacted?.generation ?? transactionGenerationOf(id)
+  const tallies: Tally[] = []
+  if (compacted !== null)
+    tallies.push({
+      what: 'compacted records',
+      prefix: prefixes.element + generation,
+      expected: compacted.records,
+    })
+  if (transactions !== null)
+    tallies.push(
+      { what: 'open transactions', prefix: openPrefixOf(id), expected: transactions.open },
+      {
+        what: 'aborted records',
+        prefix: abortedPrefixOf(id),
+        expected: transactions.abortedRecords,
+        weigh: (to, from) => (from.length === 8 ? readNumberKey(to, 0) - readNumber(from, 0) : null),
+      },
+    )
+  if (tallies.length === 0) return null
   return { name: toLatin1(key), generation, revision: 0, tallies }
 }
 

@@ -25,6 +25,7 @@ import {
 } from './rows/rows.ts'
 import type { SessionTable } from './sessions.ts'
 import { Producers } from './streams/producers.ts'
+import { TransactionalProducers } from './streams/transactional-producers.ts'
 import type { Hashes } from './types/hashes.ts'
 
 /**
@@ -104,6 +105,8 @@ export class Sweeper {
       if (!isKeyDue && keys.rows.get(row) === undefined) continue
       if (kind === 'session') swept += this.sessions.sweep(name, dueMs, keys.logNowMs, rowsMax - swept)
       else if (kind === 'group') swept += this.groups.sweep(name, dueMs)
+      else if (kind === 'partition')
+        swept += new TransactionalProducers(keys).sweep(name, dueMs, rowsMax - swept)
       else if (kind === 'geoObject') {
         this.geoObjects.sweep(name)
         swept++

@@ -41,7 +41,7 @@ async function checkReplacing(
   for (const stream of names.flatMap(name => streams.known(name) ?? [])) {
     if (stream.restoreId === restoreId) continue
     const { partitions } = await streams.describe(stream.name)
-    if (partitions.some(({ end, error }) => end > 0 || error !== null))
+    if (partitions.some(({ end, hidden, error }) => end > 0 || hidden !== undefined || error !== null))
       throw restrictions.denial('delete-stream')
   }
 }

@@ -255,6 +255,7 @@ function guardedStreams(
     },
     seek: checked('seek', consume),
     rangeOf: checked('rangeOf', consume),
+    openTransactions: checked('openTransactions', consume),
     async wait(location, offset, timeoutMs, signal) {
       consume(location)
       const changed = guard.changed()

@@ -1,7 +1,6 @@
 /** One ConsumeStream call: follows a partition as fast as the client reads. */
 
 import type { Bytes } from '../../base/lib/bytes.ts'
-import { extended } from '../../base/lib/extended.ts'
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import type { StreamService } from '../../cluster/node/streams/ports.ts'
@@ -45,7 +44,7 @@ export class Consumer {
     const { streams, stream, position, recordsMax, isLinearizable } = this.options
     const location = await this.options.find()
     // Everything that was acknowledged before the call lies below this offset.
-    const promisedEnd = isLinearizable ? (await streams.rangeOf(location)).end : 0
+    const promisedEnd = isLinearizable ? (await streams.rangeOf(location)).visibleEnd : 0
     const offset = await startOf(streams, location, position)
     const signal = AbortSignal.any([this.options.signal, this.over.signal])
     const newTrace = () => new Trace('grpc', this.options.stream.connection.from)
@@ -57,7 +56,8 @@ export class Consumer {
         throw next.error
       }
       const stored = next.found.stored.views(recordsMax - this.sent)
-      await this.send(stored, next.offsetOf, extended(next.found, { streamId: location.id }))
+      const { start, visibleEnd: end, lagMs } = next.found
+      await this.send(stored, next.offsetOf, { start, end, lagMs, streamId: location.id })
       this.sent += stored.length
       if (this.sent >= recordsMax) break
     }

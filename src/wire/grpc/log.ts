@@ -202,12 +202,12 @@ export class LogHandlers {
       if (first.stored.length > 0 || isLinearizable) return first
       return await streams.read(location, from, { ...options, isLinearizable: true })
     })
-    const { stored, start, end } = found
+    const { stored, start, visibleEnd: end } = found
     if (stored.length === 0) {
       const what = `${location.stream}/${location.partition}`
       throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset: from, start, end })
     }
-    const around = { ...found, streamId: location.id }
+    const around = { ...found, end, streamId: location.id }
     const offsetOf = (i: number) => offsetAt(found, from, i)
     if (!message.batches) return encodeRecordResponse(stored.view(0), offsetOf(0), around)
     const max = toSafeInteger(message.maxRecords, 'max_records')

@@ -1,6 +1,7 @@
 /** roundhouse.v1.Streams: creates, lists, changes and deletes streams. */
 
 import { compressionField } from '../../base/api/streams/compression.ts'
+import type { HiddenTail } from '../../base/api/streams/hidden-tail.ts'
 import { partitionerField } from '../../base/api/streams/partitioner.ts'
 import { invalid } from '../../base/errors.ts'
 import {
@@ -190,5 +191,22 @@ function writePartition({ partition, shard, leader, replicas, ...rest }: Partiti
     bytes: BigInt(rest.bytes),
     records: BigInt(rest.records),
     error: rest.error ?? '',
+    ...(rest.hidden && writeHidden(rest.hidden)),
+  }
+}
+
+function writeHidden({ stable, logEnd, oldest }: HiddenTail) {
+  return {
+    stableOffset: BigInt(stable),
+    logEndOffset: BigInt(logEnd),
+    oldestTransaction:
+      oldest === null
+        ? undefined
+        : {
+            transactionalId: oldest.id,
+            firstOffset: BigInt(oldest.first),
+            startedMs: BigInt(oldest.startedMs),
+            deadlineMs: BigInt(oldest.deadlineMs),
+          },
   }
 }

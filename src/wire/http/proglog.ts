@@ -82,7 +82,7 @@ export function proglogRoutes(
         })
         const [stored] = found.stored
         if (stored === undefined) {
-          const { start, end } = found
+          const { start, visibleEnd: end } = found
           throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what: `${defaultStream}/0`, offset, start, end })
         }
         const record = {

@@ -24,7 +24,7 @@ export async function startOf(
     case 'earliest':
       return (await streams.rangeOf(location)).start
     case 'latest':
-      return (await streams.rangeOf(location)).end
+      return (await streams.rangeOf(location)).visibleEnd
     case 'time':
       return streams.seek(location, position.timestampMs)
     case 'committed': {

@@ -11,12 +11,13 @@ describe('the reply of STREAM.READ', () => {
       const source = fromUtf8('..one..two..')
       records.add(source, 2, 5)
       records.add(source, 7, 10)
-      const reply = recordsReply({ records, offsets, start: 3, end: 9 })
+      const range = { start: 3, visibleEnd: offsets === null ? 9 : 8, stable: 9, end: 9, next: 9 }
+      const reply = recordsReply({ records, offsets, ...range })
       assert.equal(recordsIn(reply).records, records)
       const copied = recordsIn({ ...reply })
       assert.deepEqual(
         { ...copied, records: copied.records.views().map(toUtf8) },
-        { records: ['one', 'two'], offsets, start: 3, end: 9 },
+        { records: ['one', 'two'], offsets, ...range },
       )
     })
 })

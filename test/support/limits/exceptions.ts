@@ -70,6 +70,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
     '(nested|guard|long-double|lcs|local-long-runner):*',
     'commands/server/server:seedMax',
     'streams/batch:*',
+    'partition-transactions:*.openMax',
     'transactions/limits:*.(preparedMax|lockedKeysMax|operationsMax|pieceBytesMax|pieceArgumentsMax)',
     'watch/changes:changeLimits.(entryChangesMax|valueBytesMax|bytesMin|bytesMax)',
     'channels:countBytesMax',

@@ -75,7 +75,7 @@ describe('a backlog of twice the memory for calls', () => {
       })
       const [record] = encodeBatch([{ key: null, value, headers: [], type: 0 }])
       const stored = [keepRecord(record!, recordStamp(1, 3))]
-      const range = { start: 0, end: 1 }
+      const range = { start: 0, visibleEnd: 1, stable: 1, end: 1, next: 1 }
       const arrival = deferred<void>()
       let reads = 0
       streams.rangeOf = async () => range

@@ -36,7 +36,7 @@ async function serveStreamFromKey(service: FakeService): Promise<void> {
     retentionBytes: null,
     ifMissing: false,
   })
-  const range = { start: 0, end: 1 }
+  const range = { start: 0, visibleEnd: 1, stable: 1, end: 1, next: 1 }
   streams.rangeOf = async () => range
   streams.produceEncoded = async ({ records }) => {
     await service.execute(plainCall('SET', [Buffer.from('k'), records.bytes], 1_000))

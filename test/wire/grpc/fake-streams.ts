@@ -21,6 +21,7 @@ import type {
 } from '../../../src/cluster/node/streams/ports.ts'
 import type { Operation } from '../../../src/core/commands/machine/envelope.ts'
 import { keepRecord, recordStamp, timestampOf } from '../../../src/core/keyspace/streams/record.ts'
+import type { PartitionRange } from '../../../src/core/keyspace/streams/visible-records.ts'
 import type { StreamRecord } from '../../../src/core/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../src/core/metadata/partition-slots.ts'
 
@@ -202,7 +203,17 @@ export class FakeStreams implements StreamService {
       if (found.length > 0 && bytes > options.bytesMax) break
       found.push(each)
     }
-    return { stored: Slices.of(found), offsets: null, start, end: stored.length, lagMs: this.lagMs }
+    const end = stored.length
+    return {
+      stored: Slices.of(found),
+      offsets: null,
+      start,
+      visibleEnd: end,
+      stable: end,
+      end,
+      next: end,
+      lagMs: this.lagMs,
+    }
   }
 
   async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
@@ -220,7 +231,7 @@ export class FakeStreams implements StreamService {
     const all = new Map<WatchedPartition, () => void>()
     return {
       add(location, onChange) {
-        const watched = { location, start: -1, end: -1, error: null, reached() {} }
+        const watched = { location, start: -1, stable: -1, end: -1, error: null, reached() {} }
         all.set(watched, onChange)
         return watched
       },
@@ -236,9 +247,13 @@ export class FakeStreams implements StreamService {
     }
   }
 
-  async rangeOf(location: PartitionLocation): Promise<{ start: number; end: number }> {
+  async rangeOf(location: PartitionLocation): Promise<PartitionRange> {
     const { start, stored } = this.partition(location)
-    return { start, end: stored.length }
+    return { start, visibleEnd: stored.length, stable: stored.length, end: stored.length }
+  }
+
+  async openTransactions(): Promise<[]> {
+    return []
   }
 
   wait(

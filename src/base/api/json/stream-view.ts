@@ -1,4 +1,5 @@
 /** Streams as the web UI shows them. `/page/streams` returns a list of `StreamSummary`, and `/page/streams/NAME` a `StreamView`. */
+import type { HiddenTail } from '../streams/hidden-tail.ts'
 import type { Partitioner } from '../streams/partitioner.ts'
 
 export interface StreamSummary {
@@ -22,6 +23,7 @@ export interface StreamView extends StreamSummary {
     readonly leader: string | null
     readonly start: number
     readonly end: number
+    readonly hidden?: HiddenTail
     /** Less than `end - start` after compaction. */
     readonly records: number
     readonly bytes: number

@@ -1,6 +1,7 @@
 /** The JSON form of streams and partitions, shared by `stream list`, `stream describe` and HTTP. */
 
 import { type Compression, compressionField } from '../streams/compression.ts'
+import type { HiddenTail } from '../streams/hidden-tail.ts'
 import { defaultPartitioner, type Partitioner } from '../streams/partitioner.ts'
 
 export interface StreamFacts {
@@ -24,6 +25,7 @@ export interface PartitionFacts {
   /** `start`, `end` and `bytes` are null if they are unknown, in which case `error` gives the reason. */
   readonly start: number | null
   readonly end: number | null
+  readonly hidden?: HiddenTail
   readonly bytes: number | null
   /** Less than `end - start` after compaction. */
   readonly records: number | null
@@ -58,6 +60,20 @@ export function partitionJson(part: PartitionFacts): Record<string, unknown> {
     records: part.records,
     last: part.lastMs === null ? null : timeJson(part.lastMs),
     error: part.error,
+    ...(part.hidden && hiddenJson(part.hidden)),
+  }
+}
+
+function hiddenJson({ stable, logEnd, oldest }: HiddenTail): Record<string, unknown> {
+  return {
+    stable,
+    log_end: logEnd,
+    oldest_transaction: oldest && {
+      transactional_id: oldest.id,
+      first: oldest.first,
+      started: timeJson(oldest.startedMs),
+      deadline: timeJson(oldest.deadlineMs),
+    },
   }
 }
 

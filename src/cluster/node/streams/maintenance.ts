@@ -1,4 +1,4 @@
-import { hasCode } from '../../../base/errors.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
@@ -201,18 +201,20 @@ export class StreamMaintenance {
       return
     }
     const { from } = await this.plan(location, keepAll)
-    const { records, offsets } = recordsIn(await this.call('STREAM.READ', location, [from, stepLimits.bytes]))
-    // Compaction has moved the records meanwhile.
-    if (offsets !== null) return
-    const moved = records.views().slice(0, stepLimits.records)
-    const retained = moved.flatMap((record, i) => [text(from + i), record])
-    // The step deletes nothing, so it is valid under all settings.
-    await this.propose(
-      location,
-      { from, to: from + moved.length, retained },
-      keepAll,
-      Number.MAX_SAFE_INTEGER,
+    const { records, offsets, stable, end } = recordsIn(
+      await this.call('STREAM.READ', location, [from, stepLimits.bytes]),
     )
+    if (stable < end)
+      throw new RoundhouseError('NOT_READY', {
+        why: `${location.stream}/${location.partition} has an open transaction`,
+      })
+    // If compaction has moved the records meanwhile, the step has no effect.
+    const moved = records.views(stepLimits.records)
+    const offsetOf = (i: number) => offsets?.[i] ?? from + i
+    const retained = moved.flatMap((record, i) => [text(offsetOf(i)), record])
+    const to = moved.length === 0 ? end : offsetOf(moved.length - 1) + 1
+    // The step deletes nothing, so it is valid under all settings.
+    await this.propose(location, { from, to, retained }, keepAll, Number.MAX_SAFE_INTEGER)
   }
 
   private async plan(

@@ -5,14 +5,16 @@
  * Invariant: a partition that is not *unconfirmed* has the range that the local replica had at its last report of
  * changes (tails.ts). One linearizable read per shard, followed by such a report, therefore confirms all of them.
  */
+
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
+import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
 import type { PartitionWatch, WatchedPartition } from './ports.ts'
-import { emptyRead, type PartitionRange, rangeAt, type StreamTails, type TailListener } from './tails.ts'
+import { emptyRead, rangeAt, type StreamTails, type TailListener } from './tails.ts'
 
 export interface WatchOptions {
   readonly clock: Clock
@@ -38,6 +40,7 @@ class Watched implements WatchedPartition, TailListener {
   readonly location: PartitionLocation
   readonly shard: WatchedShard
   start = -1
+  stable = -1
   end = -1
   error: unknown = null
   unlisten = () => {}
@@ -50,14 +53,19 @@ class Watched implements WatchedPartition, TailListener {
   }
 
   /** The replica may be behind what a leader has reported. Only a confirmation can move the range back. */
-  reached({ start, end }: PartitionRange): void {
+  reached({ start, stable, end }: PartitionRange): void {
     this.shard.unconfirmed.add(this)
-    this.set({ start: Math.max(start, this.start), end: Math.max(end, this.end) })
+    this.set({
+      start: Math.max(start, this.start),
+      stable: Math.max(stable, this.stable),
+      end: Math.max(end, this.end),
+    })
   }
 
-  set({ start, end }: PartitionRange): void {
-    if (start === this.start && end === this.end) return
+  set({ start, stable, end }: Omit<PartitionRange, 'visibleEnd'>): void {
+    if (start === this.start && stable === this.stable && end === this.end) return
     this.start = start
+    this.stable = stable
     this.end = end
     this.onChange()
   }
@@ -166,10 +174,14 @@ export class ShardedWatch implements PartitionWatch {
       for (const watched of left) {
         unconfirmed.add(watched)
         try {
-          const before = watched.end
-          const { start, end } = await rangeOf(watched.location, Math.max(1, deadline - clock.now()))
+          const before = { stable: watched.stable, end: watched.end }
+          const { start, stable, end } = await rangeOf(watched.location, Math.max(1, deadline - clock.now()))
           // A change that was reported meanwhile may be newer than the response, and is not reported again.
-          watched.set({ start, end: watched.end > before ? Math.max(end, watched.end) : end })
+          watched.set({
+            start,
+            stable: watched.stable > before.stable ? Math.max(stable, watched.stable) : stable,
+            end: watched.end > before.end ? Math.max(end, watched.end) : end,
+          })
         } catch (error) {
           watched.failed(error)
         }

@@ -1,10 +1,15 @@
 /** What the client protocols need of streams. */
+
+import type { HiddenTail } from '../../../base/api/streams/hidden-tail.ts'
 import type { Partitioner } from '../../../base/api/streams/partitioner.ts'
 import type { Packed } from '../../../base/lib/packed.ts'
 import type { Slices } from '../../../base/lib/slices.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import type { OpenTransaction } from '../../../core/keyspace/streams/partition-transactions.ts'
 import type { BatchSequence } from '../../../core/keyspace/streams/producers.ts'
 import type { RecordBody } from '../../../core/keyspace/streams/record.ts'
+import type { BatchTransaction } from '../../../core/keyspace/streams/transactional-producers.ts'
+import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { ChangedSettings } from '../../../core/metadata/streams.ts'
@@ -51,6 +56,8 @@ export interface EncodedBatch extends Pick<Batch, 'stream' | 'timeoutMs' | 'sign
   readonly hasKeys: boolean
   /** Null unless the producer is idempotent. */
   readonly sequence: BatchSequence | null
+  /** With `sequence`: the transaction, which must have registered the partition. */
+  readonly transaction?: BatchTransaction
 }
 
 export interface FoundTime {
@@ -72,6 +79,8 @@ export interface ReadOptions {
   readonly isLinearizable: boolean
   /** If true, an item of the result may be a compressed batch, which can start before the requested offset. */
   readonly keepsBatches?: boolean
+  /** If true, the read includes the records of open transactions. */
+  readonly isUncommitted?: boolean
   readonly trace?: Trace | undefined
   readonly timeoutMs: number
   readonly signal?: AbortSignal
@@ -81,11 +90,12 @@ export interface WatchedPartition {
   readonly location: PartitionLocation
   /** The latest known range, or -1 before the first confirmation. */
   readonly start: number
+  readonly stable: number
   readonly end: number
   /** Null unless the partition can no longer be followed. */
   readonly error: unknown
   /** Reports a range that a read has returned. */
-  reached(range: { readonly start: number; readonly end: number }): void
+  reached(range: PartitionRange): void
 }
 
 /** Follows the ranges of many partitions, at a cost that does not grow with the number of unchanged ones. */
@@ -100,15 +110,15 @@ export interface PartitionWatch {
   close(): void
 }
 
-export interface ReadRecords {
-  /** Stored records (keyspace/streams/record.ts) from the requested offset. Empty at the end of the partition. */
+/** The range is that of the responding replica. */
+export interface ReadRecords extends PartitionRange {
+  /** Stored records (keyspace/streams/record.ts) from the requested offset. Never empty below `visibleEnd`. */
   readonly stored: Slices
-  /** The records' offsets, or null if they are consecutive from the requested offset. Compaction leaves gaps. */
+  /** The records' offsets, or null if they are consecutive from the requested offset. Compaction and aborts leave gaps. */
   readonly offsets: readonly number[] | null
-  /** The partition's offset range [start, end), as known to the responding replica. */
-  readonly start: number
-  readonly end: number
-  /** An upper bound on the staleness of that replica. */
+  /** If `stored` is empty, the offset after the aborted records that the read has skipped. */
+  readonly next: number
+  /** An upper bound on the staleness of the replica. */
   readonly lagMs: number
 }
 
@@ -159,12 +169,15 @@ export interface PartitionStatus {
   readonly leader: string | null
   readonly replicas: readonly string[]
   readonly start: number
+  /** The visible end (keyspace/streams/visible-records.ts). */
   readonly end: number
+  /** Present if open or aborted records follow `end`. */
+  readonly hidden?: HiddenTail
   /** Timestamp of the last record in ms since 1970, or 0 if there has been none. */
   readonly timestampMs: number
   /** Approximate size on one replica's disk. */
   readonly bytes: number
-  /** The number of records, which is less than `end - start` after compaction. */
+  /** The number of stored records, including open and aborted ones. */
   readonly records: number
   /** Why the partition's state could not be read, or null. */
   readonly error: string | null
@@ -251,12 +264,11 @@ export interface StreamService {
   read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords>
   /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. */
   seek(location: PartitionLocation, timestampMs: number): Promise<number>
-  /** Returns the partition's start and end, as known to the leader. */
-  rangeOf(
-    location: PartitionLocation,
-    timeoutMs?: number,
-  ): Promise<{ readonly start: number; readonly end: number }>
-  /** Resolves to true when there may be records from `offset` on, and to false on timeout or abort. */
+  /** Returns the partition's offsets, as known to the leader. */
+  rangeOf(location: PartitionLocation, timeoutMs?: number): Promise<PartitionRange>
+  /** Oldest first. */
+  openTransactions(location: PartitionLocation): Promise<readonly OpenTransaction[]>
+  /** Resolves to true when there may be committed records from `offset` on, and to false on timeout or abort. */
   wait(location: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
   /** The caller must close the watch. */
   watch(): PartitionWatch

@@ -11,9 +11,16 @@ import {
   streamProduce,
   streamProduceOnce,
   streamProduceResume,
+  streamProduceTransactional,
 } from '../../../core/commands/streams/stream-produce.ts'
+import { streamOpen } from '../../../core/commands/streams/stream-transactions.ts'
 import { hasBatch } from '../../../core/keyspace/streams/compressed-batch.ts'
+import {
+  type OpenTransaction,
+  partitionTransactionLimits,
+} from '../../../core/keyspace/streams/partition-transactions.ts'
 import { hasExtensions } from '../../../core/keyspace/streams/record.ts'
+import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import { rejectWhileRestoring } from '../../../core/metadata/backups.ts'
 import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
@@ -226,7 +233,11 @@ export class Streams implements StreamService {
     const replicas = [...(record?.voters ?? []), ...(record?.learners ?? [])].map(member => member.node)
     const where = { partition, shard, leader: leaderOf(shard), replicas }
     try {
-      return { ...where, ...(await this.info(location)), error: null }
+      const { visibleEnd, stable, end, ...info } = await this.info(location)
+      const status = { ...where, ...info, end: visibleEnd, error: null }
+      if (visibleEnd === end) return status
+      const [oldest = null] = stable < end ? await this.openTransactions(location, 1) : []
+      return { ...status, hidden: { stable, logEnd: end, oldest } }
     } catch (error) {
       if (!isTransient(error)) throw error
       return { ...where, ...nothing, error: (error as Error).message }
@@ -348,7 +359,7 @@ export class Streams implements StreamService {
   }
 
   private async appendEncoded(batch: EncodedBatch, trace: Trace | undefined): Promise<ProducedEncoded> {
-    const { records, sequence, timeoutMs, signal, order } = batch
+    const { records, sequence, transaction, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
     this.staging.rejectWrite(batch.stream)
     const found = this.names.find(batch.stream, batch.partition)
@@ -360,8 +371,14 @@ export class Streams implements StreamService {
     const { bytes } = codec === null || hasBatch(records.bytes) ? records : compressRecords(codec, [records])
     const args = [...argsOf(location), bytes]
     if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
-    const { name } =
+    let { name } =
       sequence === null ? streamProduce : sequence.resumes ? streamProduceResume : streamProduceOnce
+    if (transaction !== undefined) {
+      name = streamProduceTransactional.name
+      args.push(
+        ...[sequence?.resumes ? 1 : 0, transaction.number, transaction.deadlineMs, transaction.id].map(text),
+      )
+    }
     const result = await this.options.router.execute({
       isChecked: true,
       ...plainCall(name, args, timeoutMs, null, trace),
@@ -380,6 +397,10 @@ export class Streams implements StreamService {
 
   private get storesBatches(): boolean {
     return (this.options.metadata()?.level ?? 1) >= featureLevels.compressedBatches
+  }
+
+  private get hasTransactions(): boolean {
+    return (this.options.metadata()?.level ?? 1) >= featureLevels.kafkaTransactions
   }
 
   /** The codec with which this node compresses the records that arrive uncompressed. */
@@ -524,7 +545,8 @@ export class Streams implements StreamService {
   ): Promise<ReadRecords> {
     const { bytesMax, isLinearizable, keepsBatches = false, timeoutMs, signal } = options
     const args = [...argsOf(location), text(from), text(bytesMax)]
-    const command = keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ'
+    const name = keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ'
+    const command = options.isUncommitted === true && this.hasTransactions ? `${name}.UNCOMMITTED` : name
     const read = isLinearizable ? 'linearizable' : 'stale'
     const { reply, lagMs } = await this.options.router.execute(
       changedCall(
@@ -532,8 +554,8 @@ export class Streams implements StreamService {
         signal === undefined ? { read } : { read, signal },
       ),
     )
-    const { records, offsets, start, end } = recordsIn(reply)
-    return { stored: records, offsets, start, end, lagMs }
+    const { records, offsets, start, visibleEnd, stable, end, next } = recordsIn(reply)
+    return { stored: records, offsets, start, visibleEnd, stable, end, next, lagMs }
   }
 
   async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
@@ -553,13 +575,20 @@ export class Streams implements StreamService {
     }
   }
 
-  async rangeOf(
-    location: PartitionLocation,
-    timeoutMs?: number,
-  ): Promise<{ readonly start: number; readonly end: number }> {
+  async rangeOf(location: PartitionLocation, timeoutMs?: number): Promise<PartitionRange> {
     this.checkStreamExists(location)
-    const { start, end } = await this.info(location, timeoutMs)
-    return { start, end }
+    const { start, visibleEnd, stable, end } = await this.info(location, timeoutMs)
+    return { start, visibleEnd, stable, end }
+  }
+
+  async openTransactions(
+    location: PartitionLocation,
+    countMax: number = partitionTransactionLimits.openMax,
+  ): Promise<readonly OpenTransaction[]> {
+    if (!this.hasTransactions) return []
+    const call = plainCall(streamOpen.name, [...argsOf(location), text(countMax)], this.options.timeoutMsMax)
+    const { reply } = await this.options.router.execute({ ...call, isChecked: true })
+    return reply.kind === 'list' ? reply.items.map(({ value }) => JSON.parse(toUtf8(value!))) : []
   }
 
   wait(
@@ -594,13 +623,14 @@ export class Streams implements StreamService {
   private async info(
     location: PartitionLocation,
     timeoutMs = this.options.timeoutMsMax,
-  ): Promise<typeof nothing> {
+  ): Promise<typeof nothing & PartitionRange> {
     const values = numbersOf(
       await this.options.router.execute(plainCall('STREAM.INFO', argsOf(location), timeoutMs)),
     )
     // A node of an earlier release does not count records.
-    const [start = 0, end = 0, timestampMs = 0, bytes = 0, records = end - start] = values
-    return { start, end, timestampMs, bytes, records }
+    const [start = 0, visibleEnd = 0, timestampMs = 0, bytes = 0, records = visibleEnd - start] = values
+    const [stable = visibleEnd, end = stable] = values.slice(5)
+    return { start, visibleEnd, stable, end, timestampMs, bytes, records }
   }
 
   private run(

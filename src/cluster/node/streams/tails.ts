@@ -2,9 +2,10 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { type Command, read } from '../../../core/commands/command.ts'
 import { type Partitions, partitionRow } from '../../../core/keyspace/streams/partitions.ts'
+import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import type { WaitRequest } from '../peer-methods.ts'
+import type { WaitRequest, WaitResponse } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 
@@ -35,13 +36,9 @@ export const tailLimits = {
 
 interface Waiter {
   readonly offset: number
+  readonly isDue: (range: PartitionRange) => boolean
   readonly settle: (isMore: boolean) => void
   readonly fail: (error: RoundhouseError) => void
-}
-
-export interface PartitionRange {
-  readonly start: number
-  readonly end: number
 }
 
 export interface TailListener {
@@ -54,8 +51,10 @@ export interface TailListener {
 interface Tail extends TailLocation {
   readonly listeners: Set<TailListener>
   readonly waiters: Set<Waiter>
-  /** The end that other nodes reported. It is used only without a local replica. */
-  knownEnd: number
+  /** The range that other nodes reported. It is used only without a local replica. */
+  known: PartitionRange
+  /** The visible end that the poll in flight assumes, from a reader's offset, or 0. The poll ends at once if that is wrong. */
+  assumedEnd: number
   isPolling: boolean
 }
 
@@ -82,9 +81,10 @@ function peek<Result>(replica: Replica, look: (partitions: Partitions) => Result
 }
 
 export function rangeAt(replica: Replica, { id, partition }: TailLocation): PartitionRange | undefined {
-  return peek(replica, partitions => partitions.find({ stream: id, partition }) ?? { start: 0, end: 0 })
+  return peek(replica, partitions => partitions.rangeOf({ stream: id, partition }))
 }
 
+const noRange: PartitionRange = { start: 0, visibleEnd: 0, stable: 0, end: 0 }
 const noReply = { kind: 'count', count: 0 } as const
 
 export const emptyRead = read({
@@ -116,11 +116,16 @@ export class StreamTails {
   }
 
   /**
-   * Resolves with true when the partition may extend past `offset`, and with false after `timeoutMs` or an abort. Rejects
+   * Resolves with true when the visible end may be past `offset`, and with false after `timeoutMs` or an abort. Rejects
    * with OVERLOADED, or with SHUTTING_DOWN, because false would make the reader retry in a tight loop.
    */
-  async wait(
+  wait(location: TailLocation, offset: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+    return this.until(location, ({ visibleEnd }) => visibleEnd > offset, offset, timeoutMs, signal)
+  }
+
+  private async until(
     location: TailLocation,
+    isDue: Waiter['isDue'],
     offset: number,
     timeoutMs: number,
     signal?: AbortSignal,
@@ -129,8 +134,8 @@ export class StreamTails {
     if (signal?.aborted === true) return false
     const replica = this.options.host.readable(location.shard)
     const found = this.tails.get(location.shard)?.get(nameOf(location))
-    const end = replica === null ? (found?.knownEnd ?? 0) : this.endAt(replica, location)
-    if (end > offset) return true
+    if (isDue((replica === null ? found?.known : rangeAt(replica, location)) ?? noRange)) return true
+    if (replica === null && offset < (found?.assumedEnd ?? 0)) return true
     if (this.waiters >= tailLimits.waitersMax)
       throw new RoundhouseError('OVERLOADED', {
         what: 'consumers waiting on this node',
@@ -148,6 +153,7 @@ export class StreamTails {
       }
       const waiter: Waiter = {
         offset,
+        isDue,
         settle: isMore => {
           if (leave()) resolve(isMore)
         },
@@ -161,11 +167,7 @@ export class StreamTails {
       tail.waiters.add(waiter)
       this.waiters++
       this.scheduleCheck()
-      if (replica === null) {
-        // A reader that waits at an offset has already seen that the partition reaches it.
-        this.learn(tail, offset)
-        void this.poll(tail)
-      }
+      if (replica === null) void this.poll(tail)
     })
   }
 
@@ -188,14 +190,17 @@ export class StreamTails {
     }
   }
 
-  /** Serves another node's long poll. Returns the end of the local replica, at the latest after the requested timeout. */
-  async handle(request: WaitRequest): Promise<{ readonly end: number }> {
-    const { shard, offset } = request
+  /** Serves another node's long poll. Returns the ends of the local replica, at the latest after the requested timeout. */
+  async handle(request: WaitRequest): Promise<WaitResponse> {
+    const { shard, offset, stable: seenStable } = request
     if (this.options.host.readable(shard) === null)
       throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
-    await this.wait(request, offset, Math.min(request.timeoutMs, tailLimits.longPollMs))
+    const isDue = ({ visibleEnd, stable, end }: PartitionRange) =>
+      end > offset || (seenStable === undefined ? end === offset && visibleEnd < end : stable > seenStable)
+    await this.until(request, isDue, offset, Math.min(request.timeoutMs, tailLimits.longPollMs))
     const replica = this.options.host.readable(shard)
-    return { end: replica === null ? 0 : this.endAt(replica, request) }
+    const { visibleEnd, stable, end } = (replica && rangeAt(replica, request)) ?? noRange
+    return visibleEnd === end ? { end } : { visibleEnd, stable, end }
   }
 
   /** Called when a local replica has applied entries. Returns false if it cannot be read, and reports them later then. */
@@ -234,19 +239,21 @@ export class StreamTails {
     return [...this.tails.values()].flatMap(tails => [...tails.values()])
   }
 
-  private endAt(replica: Replica, location: TailLocation): number {
-    return rangeAt(replica, location)?.end ?? 0
-  }
-
   private wake(tail: Tail, range: PartitionRange): void {
-    for (const waiter of tail.waiters) if (waiter.offset < range.end) waiter.settle(true)
+    for (const waiter of tail.waiters) if (waiter.isDue(range)) waiter.settle(true)
     for (const listener of tail.listeners) listener.reached(range)
   }
 
-  private learn(tail: Tail, end: number): void {
-    if (end <= tail.knownEnd) return
-    tail.knownEnd = end
-    this.wake(tail, { start: 0, end })
+  private learn(tail: Tail, { end, stable = end, visibleEnd = stable }: WaitResponse): void {
+    const { known } = tail
+    if (end <= known.end && stable <= known.stable) return
+    tail.known = {
+      start: 0,
+      visibleEnd: Math.max(visibleEnd, known.visibleEnd),
+      stable: Math.max(stable, known.stable),
+      end: Math.max(end, known.end),
+    }
+    this.wake(tail, tail.known)
   }
 
   private add({ shard, id, partition }: TailLocation): Tail {
@@ -256,7 +263,8 @@ export class StreamTails {
       partition,
       listeners: new Set(),
       waiters: new Set(),
-      knownEnd: 0,
+      known: noRange,
+      assumedEnd: 0,
       isPolling: false,
     }
     const tails = this.tails.get(shard)
@@ -292,10 +300,10 @@ export class StreamTails {
     tail.isPolling = true
     for (let attempt = 0; isUsed(tail) && !this.isStopped; ) {
       if (this.options.host.readable(tail.shard) !== null) break
-      const end = await this.pollOnce(tail, attempt)
-      if (end !== null) {
+      const response = await this.pollOnce(tail, attempt)
+      if (response !== null) {
         attempt = 0
-        this.learn(tail, end)
+        this.learn(tail, response)
         continue
       }
       const pauseMs = Math.min(tailLimits.retryMs.max, tailLimits.retryMs.min * 2 ** attempt++)
@@ -305,13 +313,13 @@ export class StreamTails {
   }
 
   /** Returns null if no node responded. */
-  private async pollOnce(
-    { shard, id, partition, knownEnd, waiters, listeners }: Tail,
-    attempt: number,
-  ): Promise<number | null> {
-    const offset = listeners.size > 0 ? knownEnd : Math.min(...[...waiters].map(waiter => waiter.offset))
+  private async pollOnce(tail: Tail, attempt: number): Promise<WaitResponse | null> {
+    const { shard, id, partition, known, waiters, listeners } = tail
+    const least = listeners.size > 0 ? 0 : Math.min(...[...waiters].map(waiter => waiter.offset))
+    tail.assumedEnd = least > known.end ? least : 0
+    const seen = least > known.end ? { offset: least } : { offset: known.end, stable: known.stable }
     const { longPollMs, pollSlackMs } = tailLimits
-    const request: WaitRequest = { shard, id, partition, offset, timeoutMs: longPollMs }
+    const request: WaitRequest = { shard, id, partition, ...seen, timeoutMs: longPollMs }
     const response = await this.longPolls.poll(
       shard,
       attempt,
@@ -319,7 +327,8 @@ export class StreamTails {
       request,
       longPollMs + pollSlackMs,
     )
-    return response !== null && Number.isSafeInteger(response.end) ? response.end : null
+    tail.assumedEnd = 0
+    return response !== null && Number.isSafeInteger(response.end) ? response : null
   }
 }
 

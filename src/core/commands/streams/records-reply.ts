@@ -1,6 +1,7 @@
 /**
- * The reply of STREAM.READ: a list with one item per record, and the cursor `<start> <end>` of the partition on the replica
- * that responds. If the offsets have gaps, each item's key is its offset.
+ * The reply of STREAM.READ: a list with one item per record, and the cursor `<start> <visible end>` of the partition on
+ * the replica that responds. If open or aborted records follow, the cursor continues with `<stable> <end> <next>`.
+ * If the offsets have gaps, each item's key is its offset.
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
@@ -12,6 +13,7 @@ const recordsByReply = new WeakMap<Reply, Records>()
 
 /** The items are created on first use. A consumer on the same node takes the records from `recordsIn` and needs none. */
 export function recordsReply(found: Records): Reply {
+  const { start, visibleEnd, stable, end, next } = found
   let items: readonly ListItem[] | null = null
   const reply: Reply = {
     kind: 'list',
@@ -19,7 +21,9 @@ export function recordsReply(found: Records): Reply {
       items ??= itemsOf(found)
       return items
     },
-    cursor: fromLatin1(`${found.start} ${found.end}`),
+    cursor: fromLatin1(
+      visibleEnd === end ? `${start} ${end}` : `${start} ${visibleEnd} ${stable} ${end} ${next}`,
+    ),
   }
   recordsByReply.set(reply, found)
   return reply
@@ -31,14 +35,24 @@ function itemsOf({ records, offsets }: Records): ListItem[] {
     .map((value, i) => (offsets === null ? { value } : { key: fromLatin1(String(offsets[i])), value }))
 }
 
-/** Throws UNSUPPORTED_ENTRY. */
+/** `next` is exact only if there are no records. Throws UNSUPPORTED_ENTRY. */
 export function recordsIn(reply: Reply): Records {
   const local = recordsByReply.get(reply)
   if (local !== undefined) return local
   if (reply.kind !== 'list' || reply.cursor === undefined)
     throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
   const { items, cursor } = reply
-  const [start = 0, end = 0] = toLatin1(cursor).split(' ').map(Number)
+  const [start = 0, visibleEnd = 0, stable = visibleEnd, end = stable, next = end] = toLatin1(cursor)
+    .split(' ')
+    .map(Number)
   const offsets = items[0]?.key === undefined ? null : items.map(({ key }) => Number(toLatin1(key!)))
-  return { records: Slices.of(items.map(({ value }) => value!)), offsets, start, end }
+  return {
+    records: Slices.of(items.map(({ value }) => value!)),
+    offsets,
+    start,
+    visibleEnd,
+    stable,
+    end,
+    next,
+  }
 }

@@ -5,6 +5,7 @@ import { fromLatin1 } from '../../../base/lib/bytes.ts'
 import { pack } from '../../../base/lib/packed.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { recordCount } from '../../keyspace/streams/partitions.ts'
+import type { Isolation } from '../../keyspace/streams/visible-records.ts'
 import { type Command, read, write } from '../command.ts'
 import { administersStream, consumes, produces } from '../rights.ts'
 import { count } from '../shared/replies.ts'
@@ -23,8 +24,14 @@ import { streamCompact } from './stream-compact.ts'
 import { streamCopy, streamCopyCompressed } from './stream-copy.ts'
 import { streamLoad, streamLoaded } from './stream-load.ts'
 import { streamPlace } from './stream-place.ts'
-import { streamProduce, streamProduceOnce, streamProduceResume } from './stream-produce.ts'
+import {
+  streamProduce,
+  streamProduceOnce,
+  streamProduceResume,
+  streamProduceTransactional,
+} from './stream-produce.ts'
 import { streamCompactChecked, streamRevise, streamTrimChecked } from './stream-settings.ts'
+import { streamEnd, streamOpen } from './stream-transactions.ts'
 
 const streamAppend = write({
   name: 'STREAM.APPEND',
@@ -40,7 +47,10 @@ const streamAppend = write({
     count(keyspace.partitions.append(partitionOf(args), args[0]!, [pack(args.slice(3))])),
 })
 
-const reading = (keepsBatches: boolean): Pick<Command, 'usage' | 'mayBeAtomic' | 'check' | 'run'> => ({
+const reading = (
+  keepsBatches: boolean,
+  isolation: Isolation = 'committed',
+): Pick<Command, 'usage' | 'mayBeAtomic' | 'check' | 'run'> => ({
   usage: `${partitionUsage} offset bytes`,
   mayBeAtomic: false,
   check(args) {
@@ -52,7 +62,7 @@ const reading = (keepsBatches: boolean): Pick<Command, 'usage' | 'mayBeAtomic' |
     const from = amountOf(args[3]!, 'offset')
     const bytesMax = Math.min(amountOf(args[4]!, 'bytes'), limits.recordReadBytesMax)
     return recordsReply(
-      partitions.read(partitionOf(args), from, limits.rowsVisitedMax, bytesMax, keepsBatches),
+      partitions.read(partitionOf(args), from, limits.rowsVisitedMax, bytesMax, keepsBatches, isolation),
     )
   },
 })
@@ -72,6 +82,17 @@ const streamFetch = read({
   isRouted: true,
   ...reading(true),
 })
+
+const uncommittedReads = [streamRead, streamFetch].map(command =>
+  read({
+    name: `${command.name}.UNCOMMITTED`,
+    summary: `Like ${command.name}, but includes the records of open transactions`,
+    since: featureLevels.kafkaTransactions,
+    isInternal: true,
+    isRouted: true,
+    ...reading(command === streamFetch, 'uncommitted'),
+  }),
+)
 
 const streamSeek = read({
   name: 'STREAM.SEEK',
@@ -104,6 +125,7 @@ const streamSearch = read({
   },
 })
 
+/** If open or aborted records follow the visible end, the reply continues with the stable offset and the end of the log. */
 const streamInfo = read({
   name: 'STREAM.INFO',
   summary:
@@ -116,8 +138,16 @@ const streamInfo = read({
     const id = partitionOf(args)
     const found = keyspace.partitions.find(id)
     if (found === null) return texts(0, 0, 0, 0, 0)
-    const { start, end, timestampMs } = found
-    return texts(start, end, timestampMs, keyspace.partitions.bytesOf(id), recordCount(found))
+    const { start, visibleEnd, stable, end } = keyspace.partitions.rangeOf(id, found)
+    const more = visibleEnd === end ? [] : [stable, end]
+    return texts(
+      start,
+      visibleEnd,
+      found.timestampMs,
+      keyspace.partitions.bytesOf(id),
+      recordCount(found),
+      ...more,
+    )
   },
 })
 
@@ -244,4 +274,8 @@ export const streamCommands = [
   streamCompactChecked,
   streamLoad,
   streamLoaded,
+  streamProduceTransactional,
+  streamEnd,
+  streamOpen,
+  ...uncommittedReads,
 ]

@@ -41,6 +41,7 @@ import { PackedItems } from './packed-items.ts'
  *  'e' due(8) 'j' producer         –   see streams/producers.ts
  *  'e' due(8) 'k' key              –   the key's expiry
  *  'e' due(8) 'o' group            –   see groups/rows.ts
+ *  'e' due(8) 'p' partition …      –   see streams/transactional-producers.ts
  *  'e' due(8) 's' session(16)      –   see sessions.ts
  *  'e' due(8) 't' object           –   see geo/objects.ts
  *  'e' due(8) 'w' key              –   see absences.ts
@@ -67,7 +68,7 @@ import { PackedItems } from './packed-items.ts'
  *  'l' generation(12) position(8)  an element of a list
  *  'm' …                           cluster metadata, in the meta shard
  *  'n' generation(12) node(8)      a node of a sorted set's tree, see counted-tree.ts
- *                                  partition: see streams/producer-times.ts and streams/compacted.ts
+ *                                  partition: see producer-times.ts, compacted.ts and partition-transactions.ts in streams/
  *  'o' …                           consumer groups, see groups/rows.ts
  *  'p' stream(8) partition(8)      start(8) end(8) timestamp ms(8) …, see partitions.ts
  *  'r' …                           receipts of single-use writes, see receipts.ts
@@ -219,6 +220,7 @@ const dueChars = {
   fields: 'f',
   group: 'o',
   key: 'k',
+  partition: 'p',
   producer: 'j',
   session: 's',
   geoObject: 't',

@@ -166,7 +166,7 @@ export class CompactedRows {
     for (const [row] of this.rows.range(prefix, prefix + numberKey(beforeMs))) {
       if (found.length >= rowsMax) break
       const offset = readNumberKey(row, prefix.length + 8)
-      // The partition's last record stays, so that a read below `end` always returns a record.
+      // The last visible record stays, so that a read below `end` always returns a record.
       if (offset !== end - 1) found.push({ row, offset, timestampMs: readNumberKey(row, prefix.length) })
     }
     return found
@@ -207,7 +207,7 @@ export class CompactedRows {
 const positions = new RecordPositions()
 
 /** Returns the latest record of each key and all records without a key, in offset order. */
-export function lastOfKeys(first: number, records: readonly Bytes[]): FoundRecords {
+export function lastOfKeys(offsets: readonly number[], records: readonly Bytes[]): FoundRecords {
   const last = new Map<string, number>()
   const names = records.map(stored => {
     const at = positions.of(stored)
@@ -217,7 +217,7 @@ export function lastOfKeys(first: number, records: readonly Bytes[]): FoundRecor
   const found: FoundRecords = { offsets: [], records: [] }
   for (const [i, name] of names.entries()) {
     if (name !== null && last.get(name) !== i) continue
-    found.offsets.push(first + i)
+    found.offsets.push(offsets[i]!)
     found.records.push(records[i]!)
   }
   return found

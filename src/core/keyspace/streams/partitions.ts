@@ -23,16 +23,27 @@ import { ChangedPartitions } from './changed-partitions.ts'
 import { type CompactedPart, CompactedRows, type Cutoffs, keepAll, lastOfKeys } from './compacted.ts'
 import { widthAt } from './compressed-batch.ts'
 import { expandRun } from './expand.ts'
+import type { OffsetRange, OffsetRanges } from './offset-ranges.ts'
+import {
+  PartitionTransactions,
+  readTransactionState,
+  type TransactionState,
+  transactionStateBytes,
+  writeTransactionState,
+} from './partition-transactions.ts'
 import { ProducerTimes } from './producer-times.ts'
 import { keepRecord, recordStamp, stampEndAt } from './record.ts'
+import { type Isolation, type Page, type PartitionRange, readVisible } from './visible-records.ts'
 
 /**
  * Stream partitions. Each has one row and a record log (rows/row-store.ts). The row is the authority on where the log
  * starts and ends, and is identical on all replicas.
  *
  * ```
- *  'p' stream id(8) partition(8)  →  form(1) start(7) end(8) timestamp ms(8) chain(4) birth(8) [compacted] routing key
- *                                    compacted, if form is 1: generation(12) to(8) records(8) bytes(8)
+ *  'p' stream id(8) partition(8)  →  form(1) start(7) end(8) timestamp ms(8) chain(4) birth(8) [compacted]
+ *                                    [transactions] routing key
+ *                                    compacted, if form & 1: generation(12) to(8) records(8) bytes(8)
+ *                                    transactions, if form & 2: see partition-transactions.ts
  *  'c' streams                    →  next(8), then each live stream ID below it(8), ascending
  *  'c' settings stream id(8)      →  the revision of the stream's settings(8), if they have changed
  * ```
@@ -64,6 +75,8 @@ export interface Partition {
   readonly birth: number
   /** Null if the partition was never compacted or its compacted part has been trimmed away. */
   readonly compacted: CompactedPart | null
+  /** Null without open transactions and aborted ranges. */
+  readonly transactions: TransactionState | null
   /** The routing key, which determines the partition's slot. Commands on the partition use it as their key. */
   readonly key: Bytes
 }
@@ -80,16 +93,9 @@ export interface GoneStreams {
   readonly alive: readonly number[]
 }
 
-export interface Records {
-  readonly start: number
-  readonly end: number
-  /** Stored records (record.ts), starting at the requested offset. */
-  readonly records: Slices
-  /** The first offset of each item, or null if they are consecutive from the requested offset. */
-  readonly offsets: readonly number[] | null
-}
+export interface Records extends PartitionRange, Page {}
 
-/** Counts the records, including trimmed ones that have not been removed yet. */
+/** Counts the stored records, including open ones, and trimmed and aborted ones that have not been removed yet. */
 export function recordCount(partition: Partition): number {
   return partition.end - logStart(partition) + (partition.compacted?.records ?? 0)
 }
@@ -124,18 +130,39 @@ const copyOffsetMax = 2 ** 52
 export class Partitions {
   private readonly keys: Keys
   readonly producerTimes: ProducerTimes
+  readonly transactions: PartitionTransactions
   /** The state machine fills this, because the effects of scripts write rows directly. */
   readonly changed = new ChangedPartitions()
 
   constructor(keys: Keys) {
     this.keys = keys
     this.producerTimes = new ProducerTimes(keys.rows)
+    this.transactions = new PartitionTransactions(keys)
   }
 
   /** Returns null if nothing has been appended to the partition in this shard. */
   find(id: PartitionId): Partition | null {
     const bytes = this.keys.rows.get(partitionRow(id))
     return bytes === undefined ? null : decodePartition(bytes)
+  }
+
+  rangeOf(id: PartitionId, { start, end, transactions }: Partition = this.find(id) ?? empty): PartitionRange {
+    if (transactions === null) return { start, visibleEnd: end, stable: end, end }
+    const stable = transactions.open === 0 ? end : Math.max(start, transactions.firstOpen)
+    // Aborted ranges never touch, so the offset before this one is committed.
+    const [tail] = transactions.abortedTo < stable ? [] : this.transactions.abortedOf(id).after(stable - 1, 1)
+    return { start, visibleEnd: Math.max(start, Math.min(stable, tail?.from ?? stable)), stable, end }
+  }
+
+  /** Does nothing if the partition does not exist. The write of its row wakes the waiting readers. */
+  changeTransactions(id: PartitionId, change: (found: Partition) => TransactionState | null): void {
+    const found = this.find(id)
+    if (found !== null) this.store(id, { ...found, transactions: change(found) })
+  }
+
+  /** Marks records as aborted. The same entry must have appended them, so that no reader has seen them. */
+  hide(id: PartitionId, range: OffsetRange): void {
+    this.changeTransactions(id, ({ transactions }) => this.transactions.addAborted(id, transactions, range))
   }
 
   /** Appends all `records` (record.ts) and returns the offset of the first. Throws NO_SUCH_STREAM. */
@@ -209,29 +236,81 @@ export class Partitions {
   }
 
   /**
-   * Reads records starting at `from`, or none if `from` is the end. With `keepsBatches`, an item may be a compressed
-   * batch, which can start before `from`. Throws OFFSET_OUT_OF_RANGE, CORRUPT.
+   * Reads records starting at `from`, at least one if that is below `visibleEnd`. With `keepsBatches`, an item may be a
+   * compressed batch, which can start before `from`. Throws OFFSET_OUT_OF_RANGE, CORRUPT.
    */
-  read(id: PartitionId, from: number, countMax: number, bytesMax: number, keepsBatches = false): Records {
+  read(
+    id: PartitionId,
+    from: number,
+    countMax: number,
+    bytesMax: number,
+    keepsBatches = false,
+    isolation: Isolation = 'committed',
+  ): Records {
     const found = this.find(id) ?? empty
-    const { start, end, compacted } = found
+    const { start, visibleEnd, stable, end } = this.rangeOf(id, found)
     if (from < start || from > end) throw outOfRange(id, from, start, end)
-    if (from === end) return { start, end, records: new Slices(), offsets: null }
+    const { compacted } = found
+    // Compaction stops at the stable offset and drops aborted records, so these rows need no filter.
     if (compacted !== null && from < compacted.to) {
       const { records, offsets } = new CompactedRows(this.keys.rows, compacted).read(from, countMax, bytesMax)
-      if (records.length > 0) return { start, end, records: Slices.of(records), offsets }
+      if (records.length > 0)
+        return {
+          start,
+          visibleEnd,
+          stable,
+          end,
+          records: Slices.of(records),
+          offsets,
+          next: offsets.at(-1)! + 1,
+        }
     }
     const first = Math.max(from, logStart(found))
-    const to = Math.min(end, first + countMax)
-    const run = this.keys.rows.records.read(partitionLog(id, found.birth), first, to, bytesMax)
+    const to = isolation === 'committed' ? stable : end
+    const page = readVisible(
+      this.hiddenFrom(id, found, first, isolation),
+      first,
+      to,
+      countMax,
+      bytesMax,
+      (at, until, bytes) => this.readRun(id, found, at, until, bytes, keepsBatches),
+    )
+    const { records, next } = page
+    const offsets = records.length === 0 ? null : first === from ? page.offsets : offsetsIn(page, first)
+    return { start, visibleEnd, stable, end, records, offsets, next }
+  }
+
+  private hiddenFrom(
+    id: PartitionId,
+    { transactions: state }: Partition,
+    from: number,
+    isolation: Isolation,
+  ): OffsetRanges[] {
+    if (state === null) return []
+    const { transactions } = this
+    const hidden = from < state.abortedTo ? [transactions.abortedOf(id)] : []
+    if (isolation === 'decided' || (isolation === 'uncommitted' && state.aborting > 0))
+      for (const { first, isAborted } of transactions.list(id, state.firstOpen))
+        if (isAborted || isolation === 'decided') hidden.push(transactions.rangesOf(id, first))
+    return hidden
+  }
+
+  private readRun(
+    id: PartitionId,
+    found: Partition,
+    from: number,
+    to: number,
+    bytesMax: number,
+    keepsBatches: boolean,
+  ): Page {
+    const run = this.keys.rows.records.read(partitionLog(id, found.birth), from, to, bytesMax)
     const isDense = run.to - run.from === run.items.length
     // A batch that starts before the log has records that were truncated or compacted away, and must not be seen.
     const isKept = keepsBatches && run.from >= logStart(found)
-    if (isKept && !isDense) return { start, end, records: run.items, offsets: offsetsOf(run) }
-    const last = keepsBatches && !isKept ? Math.min(to, offsetsOf(run)[1] ?? to) : to
-    const records = isKept ? run.items : expandRun(run, first, last, bytesMax)
-    const offsets = first === from ? null : Array.from({ length: records.length }, (_, i) => first + i)
-    return { start, end, records, offsets }
+    if (isKept) return { records: run.items, offsets: isDense ? null : offsetsOf(run), next: run.to }
+    const last = keepsBatches ? Math.min(to, offsetsOf(run)[1] ?? to) : to
+    const records = expandRun(run, from, last, bytesMax)
+    return { records, offsets: null, next: from + records.length }
   }
 
   /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. Throws CORRUPT. */
@@ -270,7 +349,8 @@ export class Partitions {
       retained.sweep(start, keepAll, found.end, limits.sweepRowsMax)
       compacted = retained.partTo(compacted.to)
     }
-    this.store(id, { ...found, start, compacted })
+    const transactions = this.transactions.trim(id, found.transactions, logStart({ start, compacted }))
+    this.store(id, { ...found, start, compacted, transactions })
     return start
   }
 
@@ -287,16 +367,22 @@ export class Partitions {
   nextStep(id: PartitionId, cutoffs: Cutoffs): CompactionStep {
     const beforeMs = cutoffs.supersededMs
     const found = this.find(id) ?? empty
-    const { start, end, timestampMs, birth, compacted } = found
+    const { timestampMs, compacted } = found
+    const { start, visibleEnd, stable } = this.rangeOf(id, found)
     const from = logStart(found)
     const isSweepDue =
-      compacted !== null && new CompactedRows(this.keys.rows, compacted).isDue(start, cutoffs, end)
-    const until = beforeMs > timestampMs ? end : this.seekInLog(id, found, beforeMs)
-    if (until <= from) return { from, to: from, offsets: [], records: [], isSweepDue }
-    const to = Math.min(until, from + stepLimits.records)
-    const run = this.keys.rows.records.read(partitionLog(id, birth), from, to, stepLimits.bytes)
-    const read = expandRun(run, from, to, stepLimits.bytes)
-    return { from, to: from + read.length, ...lastOfKeys(from, read.views()), isSweepDue }
+      compacted !== null && new CompactedRows(this.keys.rows, compacted).isDue(start, cutoffs, visibleEnd)
+    // Only a committed record may supersede another. What is below the stable offset never changes, even on a stale replica.
+    const until = beforeMs > timestampMs ? stable : Math.min(stable, this.seekInLog(id, found, beforeMs))
+    const page = readVisible(
+      this.hiddenFrom(id, found, from, 'committed'),
+      from,
+      until,
+      stepLimits.records,
+      stepLimits.bytes,
+      (at, to, bytes) => this.readRun(id, found, at, to, bytes, false),
+    )
+    return { from, to: page.next, ...lastOfKeys(offsetsIn(page, from), page.records.views()), isSweepDue }
   }
 
   /**
@@ -311,12 +397,14 @@ export class Partitions {
   ): number {
     const found = this.find(id)
     if (found === null) return 0
-    if (from !== logStart(found) || to > found.end) return logStart(found)
+    const { visibleEnd, stable } = this.rangeOf(id, found)
+    if (from !== logStart(found) || to > stable) return logStart(found)
     const retained = this.compactedOf(found)
-    retained.sweep(found.start, cutoffs, found.end, limits.sweepRowsMax)
+    retained.sweep(found.start, cutoffs, visibleEnd, limits.sweepRowsMax)
     for (const [i, offset] of offsets.entries()) retained.add(offset, records[i]!, cutoffs.supersededMs)
     if (to > from) this.keys.rows.records.trim(partitionLog(id, found.birth), to)
-    this.store(id, { ...found, compacted: retained.partTo(to) })
+    const transactions = this.transactions.trim(id, found.transactions, to)
+    this.store(id, { ...found, compacted: retained.partTo(to), transactions })
     return to
   }
 
@@ -379,6 +467,7 @@ export class Partitions {
       this.keys.rows.records.drop(partitionLog(each, each.birth))
       this.dropCompacted(each)
       this.producerTimes.drop(each)
+      if (each.transactions !== null) this.transactions.drop(each)
       this.keys.rows.delete(partitionRow(each))
     }
     for (const [row] of [...this.keys.rows.range(systemRows.settings, endOf(systemRows.settings))])
@@ -416,14 +505,14 @@ export class Partitions {
 
   /**
    * Returns the offset to which retention would trim on this node: whole files beyond `bytesMax`, and records before
-   * `expiredBeforeMs`. A null limit does not apply.
+   * `expiredBeforeMs`. A null limit does not apply. It stops at the stable offset, since no consumer could read further.
    */
   trimOffsetFor(id: PartitionId, bytesMax: number | null, expiredBeforeMs: number | null): number {
     const found = this.find(id)
     if (found === null) return 0
     const byBytes = bytesMax === null ? found.start : this.trimOffsetForBytes(id, found, bytesMax)
     const byAge = expiredBeforeMs === null ? found.start : this.seek(id, expiredBeforeMs)
-    return Math.max(found.start, byBytes, byAge)
+    return Math.min(this.rangeOf(id, found).stable, Math.max(found.start, byBytes, byAge))
   }
 
   private trimOffsetForBytes(id: PartitionId, found: Partition, bytesMax: number): number {
@@ -454,6 +543,10 @@ function offsetsOf({ from, items }: StoredRun): number[] {
   return offsets
 }
 
+function offsetsIn({ records, offsets }: Page, from: number): readonly number[] {
+  return offsets ?? Array.from({ length: records.length }, (_, i) => from + i)
+}
+
 function checkCopiedOffset(offset: number): void {
   if (offset > copyOffsetMax) throw invalid(`offset ${offset} of a copy`, `at most ${copyOffsetMax}`)
 }
@@ -465,6 +558,7 @@ const empty: Partition = {
   chain: 0,
   birth: 0,
   compacted: null,
+  transactions: null,
   key: new Uint8Array(0),
 }
 
@@ -490,17 +584,19 @@ export function partitionLog({ stream, partition }: PartitionId, birth: number):
 }
 
 export function encodePartition(partition: Partition): Bytes {
-  const { start, end, timestampMs, chain, birth, compacted, key } = partition
-  const keyAt = fixedBytes + (compacted === null ? 0 : compactedBytes)
+  const { start, end, timestampMs, chain, birth, compacted, transactions, key } = partition
+  const stateAt = fixedBytes + (compacted === null ? 0 : compactedBytes)
+  const keyAt = stateAt + (transactions === null ? 0 : transactionStateBytes)
   const bytes = new Uint8Array(keyAt + key.length)
   writeNumber(bytes, 0, start)
   writeNumber(bytes, 8, end)
   writeNumber(bytes, 16, timestampMs)
   writeUint32(bytes, 24, chain)
   writeNumber(bytes, 28, birth)
+  // The top byte of `start`, a safe integer, is always 0, so it can hold the form.
+  bytes[0] = (compacted === null ? 0 : 1) | (transactions === null ? 0 : 2)
+  if (transactions !== null) writeTransactionState(bytes, stateAt, transactions)
   if (compacted !== null) {
-    // The top byte of `start`, a safe integer, is always 0, so it can hold the form.
-    bytes[0] = 1
     bytes.set(fromLatin1(compacted.generation), fixedBytes)
     writeNumber(bytes, fixedBytes + 12, compacted.to)
     writeNumber(bytes, fixedBytes + 20, compacted.records)
@@ -511,7 +607,9 @@ export function encodePartition(partition: Partition): Bytes {
 }
 
 export function decodePartition(bytes: Bytes): Partition {
-  const isCompacted = bytes[0] === 1
+  const isCompacted = (bytes[0]! & 1) !== 0
+  const hasTransactions = (bytes[0]! & 2) !== 0
+  const stateAt = fixedBytes + (isCompacted ? compactedBytes : 0)
   return {
     start: (readUint32(bytes, 0) % 2 ** 24) * 2 ** 32 + readUint32(bytes, 4),
     end: readNumber(bytes, 8),
@@ -526,7 +624,8 @@ export function decodePartition(bytes: Bytes): Partition {
           bytes: readNumber(bytes, fixedBytes + 28),
         }
       : null,
-    key: bytes.subarray(fixedBytes + (isCompacted ? compactedBytes : 0)),
+    transactions: hasTransactions ? readTransactionState(bytes, stateAt) : null,
+    key: bytes.subarray(stateAt + (hasTransactions ? transactionStateBytes : 0)),
   }
 }
 

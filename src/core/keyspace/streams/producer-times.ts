@@ -1,11 +1,11 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Packed, PackedWalk } from '../../../base/lib/packed.ts'
-import type { Slices } from '../../../base/lib/slices.ts'
 import { limits } from '../limits.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { emptyRow, endOf, numberKey, prefixes, readNumber, readNumberKey, writeNumber } from '../rows/rows.ts'
 import { batchAt, type CompressedBatch, isBatchAt } from './compressed-batch.ts'
 import { hasExtensionsAt, producerTimestampAt, RecordPositions } from './record-positions.ts'
+import type { Isolation, Page } from './visible-records.ts'
 
 /**
  * An index of the timestamps that producers gave their records. Unlike the times of the appends, they can come in any
@@ -44,7 +44,9 @@ interface Partitions {
     from: number,
     countMax: number,
     bytesMax: number,
-  ): { readonly records: Slices; readonly offsets: readonly number[] | null }
+    keepsBatches: boolean,
+    isolation: Isolation,
+  ): Page
 }
 
 const positions = new RecordPositions()
@@ -119,7 +121,7 @@ export class ProducerTimes {
 
   /**
    * Searches for the first record at or after `from` whose time is at least `timestampMs`. A record's time is its
-   * producer's timestamp, or else that of its append. Throws CORRUPT.
+   * producer's timestamp, or else that of its append. It may be in an open transaction. Throws CORRUPT.
    */
   search(partitions: Partitions, id: PartitionId, timestampMs: number, from: number): TimeSearch {
     const { start, end } = partitions.find(id) ?? { start: 0, end: 0 }
@@ -156,15 +158,21 @@ export class ProducerTimes {
 }
 
 function scan(partitions: Partitions, id: PartitionId, leastMs: number, from: number): TimeSearch {
-  const { records, offsets } = partitions.read(id, from, blockOffsets, limits.recordReadBytesMax)
-  let offset = from
+  const { records, offsets, next } = partitions.read(
+    id,
+    from,
+    blockOffsets,
+    limits.recordReadBytesMax,
+    false,
+    'uncommitted',
+  )
   for (let i = 0; i < records.length; i++) {
     const at = positions.ofSlice(records, i)
     const timestampMs = at.producerTimestampMs < 0 ? at.timestampMs : at.producerTimestampMs
-    offset = offsets === null ? from + i : offsets[i]!
+    const offset = offsets === null ? from + i : offsets[i]!
     if (timestampMs >= leastMs) return { kind: 'found', offset, timestampMs }
   }
-  return { kind: 'more', offset: offset + 1 }
+  return { kind: 'more', offset: next }
 }
 
 const blockOf = (offset: number) => Math.floor(offset / blockOffsets)

@@ -71,6 +71,8 @@ const countKey = `${prefixes.producer}\xfe`
 const usePrefix = `${prefixes.producer}\xff`
 const useKey = (timeMs: number, name: string) => usePrefix + numberKey(timeMs) + name
 
+const nameOf = (id: PartitionId, producer: number) =>
+  numberKey(id.stream) + numberKey(id.partition) + numberKey(producer)
 const isExpiring = (row: Bytes) => row[0] === 0
 const timeOf = (row: Bytes) => (readUint32(row, 0) % 2 ** 24) * 2 ** 32 + readUint32(row, 4)
 
@@ -83,6 +85,10 @@ export class Producers {
     this.rowsMax = rowsMax
   }
 
+  has(id: PartitionId, producer: number): boolean {
+    return this.keys.rows.get(prefixes.producer + nameOf(id, producer)) !== undefined
+  }
+
   /**
    * Calls `append` unless the batch is a duplicate, and returns the offset of its first record. Throws PRODUCER_FENCED,
    * PRODUCER_SEQUENCE, PRODUCER_UNKNOWN, PRODUCER_FORGOTTEN.
@@ -90,7 +96,7 @@ export class Producers {
   appendOnce(id: PartitionId, batch: BatchSequence, count: number, append: () => number): number {
     const { rows, logNowMs, level } = this.keys
     const { producer, epoch, sequence } = batch
-    const name = numberKey(id.stream) + numberKey(id.partition) + numberKey(producer)
+    const name = nameOf(id, producer)
     const row = rows.get(prefixes.producer + name)
     let earlier = emptyRow
     if (row === undefined) {

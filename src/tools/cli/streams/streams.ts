@@ -9,7 +9,7 @@ import {
   partitioners,
 } from '../../../base/api/streams/partitioner.ts'
 import { bytesText, formatDuration, formatSize, parseDuration, parseSize } from '../../../base/lib/units.ts'
-import type { StreamInfo, Streams } from '../../../client/streams/streams.ts'
+import type { PartitionInfo, StreamInfo, Streams } from '../../../client/streams/streams.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
@@ -132,8 +132,24 @@ const describe: Subcommand = {
       ])
       const head = ['PARTITION', 'START', 'END', 'RECORDS', 'BYTES', 'LAST', 'SHARD', 'LEADER', 'REPLICAS']
       const text = `${printable(stream.name)}: ${describeText(stream)}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
-      printResult(input, shell, { ...streamJson(stream), parts: parts.map(partitionJson) }, text)
+      printResult(
+        input,
+        shell,
+        { ...streamJson(stream), parts: parts.map(partitionJson) },
+        [text, ...parts.flatMap(hiddenText)].join('\n'),
+      )
     }),
+}
+
+function hiddenText({ partition, end, hidden }: PartitionInfo): string[] {
+  if (hidden === undefined) return []
+  const { stable, logEnd, oldest } = hidden
+  if (oldest === null)
+    return stable > end! ? [`partition ${partition}: offsets ${end} to ${stable - 1} are aborted`] : []
+  return [
+    `partition ${partition}: offsets ${stable} to ${logEnd - 1} wait for the Kafka transaction of ${printable(oldest.id)}, ` +
+      `which started at ${timeText(oldest.startedMs)} and times out at ${timeText(oldest.deadlineMs)}`,
+  ]
 }
 
 const change: Subcommand = {

@@ -67,7 +67,7 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
           ['Size', 'number'],
           'Last record',
         ]}
-        rows={parts.map(({ partition, shard, leader, start, end, records, bytes, lastMs, error }) => [
+        rows={parts.map(({ partition, shard, leader, start, end, hidden, records, bytes, lastMs, error }) => [
           <a href={`#/shards/${shard}`}>{partition}</a>,
           <NodeName nodes={live.overview?.cluster.nodes ?? []} name={leader} />,
           ...(error === null
@@ -75,13 +75,22 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
                 countText(records),
                 <i class="share" style={{ width: `${(100 * records) / max}%` }} />,
                 start,
-                end,
+                hidden?.logEnd ?? end,
                 bytesText(bytes),
                 lastMs === 0 ? '–' : agoText(lastMs),
               ]
             : [<span class="bad name">{error}</span>]),
         ])}
       />
+      {parts.map(
+        ({ partition, hidden }) =>
+          hidden?.oldest && (
+            <p key={partition}>
+              Consumers of partition {partition} wait at offset {hidden.stable} for the Kafka transaction of{' '}
+              <code>{hidden.oldest.id}</code>, which started {agoText(hidden.oldest.startedMs)}.
+            </p>
+          ),
+      )}
       <h2>Consumer groups</h2>
       {groups === null ? (
         <p>The consumer groups cannot be shown. Their shard has no leader, or you do not have access.</p>

@@ -61,6 +61,27 @@ export function encodeBatches(found: Found, from: number, topic: Topic, bytesMax
   return { batches, bytes, next }
 }
 
+/** A control record: its length, attributes and two deltas, the key (version 0, COMMIT), a value of zeros, and no headers. */
+const commitRecord = Buffer.from([32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 0, 0])
+
+/**
+ * Moves a consumer past aborted records, to `next`. Clients skip a control batch and advance. With an empty batch or none,
+ * some would never reach the end, and others would fetch in a tight loop.
+ */
+export function skipBatch(next: number): FetchedBatches {
+  const batch = Buffer.concat([Buffer.alloc(batchAt.records), commitRecord])
+  const attributes = batchAttributes.transactional | batchAttributes.control
+  writeHeader(batch, {
+    baseOffset: next - 1,
+    lastOffset: next - 1,
+    count: 1,
+    attributes,
+    baseMs: 0,
+    highestMs: 0,
+  })
+  return { batches: [batch], bytes: batch.length, next }
+}
+
 export function hasZstd(stored: Slices): boolean {
   for (let i = 0; i < stored.length; i++) if (storedBatchAt(stored, i)?.codec === 'zstd') return true
   return false

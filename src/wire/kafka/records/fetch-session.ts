@@ -39,6 +39,7 @@ export interface FetchCursor {
   watched: WatchedPartition | null
   /** The range in the last response. */
   sentStart: number
+  sentStable: number
   sentEnd: number
   /** The outcome of the current request. */
   errorCode: number
@@ -169,6 +170,7 @@ export class FetchSession {
         continue
       }
       cursor.sentStart = watched!.start
+      cursor.sentStable = watched!.stable
       cursor.sentEnd = watched!.end
       cursor.batches = null
       // A partition that has returned records goes last, so that it cannot starve the others.
@@ -191,6 +193,7 @@ export class FetchSession {
       listedIn: 0,
       watched: null,
       sentStart: -1,
+      sentStable: -1,
       sentEnd: -1,
       errorCode: 0,
       batches: null,

@@ -15,7 +15,7 @@ import {
 } from '../codec/schema.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
 import { type FetchCursor, FetchSession, type SessionTopic } from './fetch-session.ts'
-import { Fetcher } from './fetcher.ts'
+import { Fetcher, readCommitted } from './fetcher.ts'
 import { topicFields, topicIdsVersion } from './partitions.ts'
 
 export const fetchSchema = defineSchema({
@@ -69,7 +69,6 @@ export const fetchSchema = defineSchema({
 
 /** The first version whose responses have the current message format. */
 const versionMin = 4
-const readCommitted = 1
 /** The epochs of a full request: it either starts a session or wants none. */
 const epochs = { initial: 0, final: -1 } as const
 
@@ -112,8 +111,9 @@ export const fetch = defineApi(fetchSchema, {
   }),
 })
 
-function hasNews({ errorCode, batches, watched, sentStart, sentEnd }: FetchCursor): boolean {
-  return errorCode !== 0 || batches !== null || watched!.start !== sentStart || watched!.end !== sentEnd
+function hasNews({ errorCode, batches, watched, sentStart, sentStable, sentEnd }: FetchCursor): boolean {
+  if (errorCode !== 0 || batches !== null) return true
+  return watched!.start !== sentStart || watched!.stable !== sentStable || watched!.end !== sentEnd
 }
 
 type PartitionResponse = ResponseOf<typeof fetchSchema>['topics'][number]['partitions'][number]
@@ -138,13 +138,14 @@ function responseOf(
   isReadCommitted: boolean,
 ): PartitionResponse {
   if (errorCode !== 0) return { partition, errorCode }
-  const { start, end } = watched!
+  const { start, stable, end } = watched!
   const records = batches === null || batches.length === 1 ? batches?.[0] : Buffer.concat(batches)
   return {
     partition,
     highWatermark: end,
-    lastStableOffset: end,
+    lastStableOffset: stable,
     logStartOffset: start,
+    // The records are already filtered.
     abortedTransactions: isReadCommitted ? [] : null,
     records,
   }

@@ -10,7 +10,7 @@ import type { PartitionLocation } from '../../../core/metadata/partition-slots.t
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 import { batchAt } from './batch-format.ts'
-import { encodeBatches, hasZstd } from './encode-batch.ts'
+import { encodeBatches, hasZstd, skipBatch } from './encode-batch.ts'
 import type { FetchCursor, FetchSession } from './fetch-session.ts'
 
 export const fetchLimits = {
@@ -26,7 +26,11 @@ export const fetchLimits = {
 /** The first version of Fetch whose clients can decompress zstd (KIP-110). */
 const zstdVersion = 10
 
+/** The isolation level that stops at the stable offset. */
+export const readCommitted = 1
+
 interface Limits {
+  readonly isolationLevel: number
   readonly maxWaitMs: number
   readonly minBytes: number
   readonly maxBytes: number
@@ -64,6 +68,10 @@ export class Fetcher {
     this.bytesMax = Math.min(limits.maxBytes, fetchLimits.bytesMax)
   }
 
+  private get isReadCommitted(): boolean {
+    return this.limits.isolationLevel === readCommitted
+  }
+
   /** Fills the cursors until they have `minBytes` or `maxWaitMs` has passed. */
   async run(): Promise<void> {
     const { options, connection } = this.context
@@ -88,7 +96,7 @@ export class Fetcher {
         this.isComplete = true
         continue
       }
-      const { start, end, error } = cursor.watched!
+      const { start, stable, end, error } = cursor.watched!
       const next = this.progress.get(cursor)?.next
       const offset = next ?? cursor.fetchOffset
       if (error !== null) this.fail(cursor, error)
@@ -97,7 +105,7 @@ export class Fetcher {
           cursor,
           new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${offset} is not within ${start} to ${end}`),
         )
-      else if (offset < end) ready.push(cursor)
+      else if (offset < (this.isReadCommitted ? stable : end)) ready.push(cursor)
     }
     return ready.sort((a, b) => a.turn - b.turn)
   }
@@ -140,11 +148,12 @@ export class Fetcher {
     if (this.context.version < zstdVersion && hasZstd(found.stored))
       found = await this.readAt(location, next, bytesMax, false)
     watched.reached(found)
-    if (found.stored.length === 0) {
+    if (isAtEnd(found, next)) {
       this.isComplete = true
       return
     }
-    const fetched = encodeBatches(found, next, location, bytesMax)
+    const fetched =
+      found.stored.length === 0 ? skipBatch(found.next) : encodeBatches(found, next, location, bytesMax)
     // The first record of the response may have any size, and that of a partition may exceed the partition's limit.
     if (
       (this.bytes > 0 && this.bytes + fetched.bytes > this.bytesMax) ||
@@ -168,15 +177,16 @@ export class Fetcher {
       bytesMax: Math.max(0, bytesMax - batchAt.records),
       isLinearizable: false,
       keepsBatches,
+      isUncommitted: !this.isReadCommitted,
       timeoutMs: this.timeoutMs,
       signal: this.context.connection.closedSignal,
       trace: this.context.connection.newTrace(),
     }
     const found = await this.streams.read(location, offset, options)
     // The nearest replica may be behind.
-    return found.stored.length > 0
-      ? found
-      : this.streams.read(location, offset, { ...options, isLinearizable: true })
+    return isAtEnd(found, offset)
+      ? this.streams.read(location, offset, { ...options, isLinearizable: true })
+      : found
   }
 
   /** Waits until a partition changes. */
@@ -203,3 +213,5 @@ export class Fetcher {
     if (cursor.batches === null) this.session.fail(cursor, error, this.context)
   }
 }
+
+const isAtEnd = ({ stored, next }: ReadRecords, from: number) => stored.length === 0 && next <= from

@@ -1,9 +1,9 @@
-import type { FoundTime, StreamService } from '../../../cluster/node/streams/ports.ts'
-import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
+import type { FoundTime } from '../../../cluster/node/streams/ports.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import { array, int8, int16, int32, int64, string, struct, structs } from '../codec/schema.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
+import { readCommitted } from './fetcher.ts'
 import { locate, mapPartitions, respondToPartitions } from './partitions.ts'
 
 export const listOffsetsSchema = defineSchema({
@@ -56,7 +56,7 @@ const specialVersions = [7, 8, 9, 11]
 
 export const listOffsets = defineApi(listOffsetsSchema, {
   resource: 'topic',
-  async handle({ topics }, context) {
+  async handle({ topics, isolationLevel }, context) {
     // As in Kafka, a repeated partition fails. Each search can read megabytes.
     const counts = new Map<string, Map<number, number>>()
     for (const { name, partitions } of topics) {
@@ -70,7 +70,7 @@ export const listOffsets = defineApi(listOffsetsSchema, {
         if (counts.get(topic)!.get(partition)! > 1)
           return { partition, errorCode: errorCodes.INVALID_REQUEST }
         try {
-          const found = await find(context, topic, partition, timestampMs)
+          const found = await find(context, topic, partition, timestampMs, isolationLevel === readCommitted)
           const oldStyleOffsets = found?.offset === undefined || maxNumOffsets < 1 ? [] : [found.offset]
           return { partition, ...found, oldStyleOffsets }
         } catch (error) {
@@ -90,6 +90,7 @@ async function find(
   topic: string,
   partition: number,
   timestampMs: number,
+  isReadCommitted: boolean,
 ): Promise<Partial<FoundTime> | null> {
   if (
     timestampMs < specialTimes.earliest &&
@@ -101,23 +102,28 @@ async function find(
     )
   const { streams } = context.service
   const location = await locate(context, topic, partition)
-  if (timestampMs === specialTimes.maxTimestamp) return findMaxTimestamp(streams, location)
+  // This precedes the search, which could otherwise find an open record that is aborted before the stable offset is read.
+  const committed = isReadCommitted ? await streams.rangeOf(location) : null
+  const search = async (leastMs: number) => {
+    const found = await streams.search(location, leastMs)
+    return found !== null && found.offset < (committed?.stable ?? Infinity) ? found : null
+  }
+  if (timestampMs === specialTimes.maxTimestamp) return findMaxTimestamp(search)
   if (timestampMs >= 0) {
-    const found = await streams.search(location, Math.min(timestampMs, Number.MAX_SAFE_INTEGER))
+    const found = await search(Math.min(timestampMs, Number.MAX_SAFE_INTEGER))
     // Version 0 asks for an offset from which no later record is missed, so it gets the end instead of none.
     if (found !== null || context.version > 0) return found
   }
-  const { start, end } = await streams.rangeOf(location)
+  const { start, end } = committed ?? (await streams.rangeOf(location))
   if (timestampMs <= specialTimes.latestTiered) return null
-  return { offset: timestampMs >= specialTimes.latest ? end : start }
+  return { offset: timestampMs >= specialTimes.latest ? (committed?.stable ?? end) : start }
 }
 
 /** Finds the first record with the highest timestamp, in about twice as many searches as that time's lead has bits. */
 async function findMaxTimestamp(
-  streams: StreamService,
-  location: PartitionLocation,
+  search: (leastMs: number) => Promise<FoundTime | null>,
 ): Promise<FoundTime | null> {
-  let best = await streams.search(location, 0)
+  let best = await search(0)
   // No record has this time or a later one.
   let beyondMs = Infinity
   for (let stepMs = 1; best !== null && best.timestampMs + 1 < beyondMs; stepMs *= 2) {
@@ -126,7 +132,7 @@ async function findMaxTimestamp(
       Math.floor((best.timestampMs + beyondMs) / 2),
       Number.MAX_SAFE_INTEGER,
     )
-    const found = await streams.search(location, triedMs)
+    const found = await search(triedMs)
     if (found === null) beyondMs = triedMs
     else best = found
   }

@@ -18,6 +18,7 @@ class Bench {
   onRequest: (request: WaitRequest) => Promise<{ end: number }> = () => new Promise(() => {})
   /** The rows that the replicas report as changed. Null means all. */
   changed: string[] | null = null
+  hidden: { visibleEnd: number; stable: number } | null = null
   peeks = 0
   candidates: string[] = ['n2', 'n3']
   readonly silent = new Set<string>()
@@ -38,11 +39,12 @@ class Bench {
   })
 
   replica(shard: number): Replica {
-    const find = () => {
+    const rangeOf = () => {
       this.peeks++
-      return { start: 0, end: this.ends.get(shard) }
+      const end = this.ends.get(shard)
+      return { start: 0, visibleEnd: end, stable: end, end, ...this.hidden }
     }
-    const partitions = { find, changed: { take: () => this.changed } }
+    const partitions = { rangeOf, changed: { take: () => this.changed } }
     const peek = (command: Command) => command.run({ partitions } as unknown as Keyspace, [])
     return {
       group: shard,
@@ -201,6 +203,24 @@ describe('waiting at the tail without a local replica', () => {
     const behind = bench.wait(5)
     await settle()
     assert.deepEqual([ahead.respond(), behind.respond()], [null, true])
+  })
+
+  it('sleeps through open and aborted records without polling in a loop, and wakes at a commit', async () => {
+    const [bench, remote] = [new Bench(), new Bench()]
+    bench.onRequest = request => remote.tails.handle(request)
+    const reach = async (visibleEnd: number, stable: number) => {
+      remote.hidden = { visibleEnd, stable }
+      remote.apply(1, 9)
+      await settle()
+    }
+    await reach(5, 5)
+    const ahead = bench.wait(9)
+    await settle()
+    const behind = bench.wait(5)
+    await reach(5, 7)
+    assert.deepEqual([behind.respond(), bench.requested.length], [null, 3])
+    await reach(8, 9)
+    assert.deepEqual([behind.respond(), ahead.respond(), bench.requested.length], [true, null, 4])
   })
 
   it('tries the next node after a delay if one does not respond', async () => {

@@ -67,6 +67,7 @@ export interface StreamPartition {
   leader: string;
   replicas: string[];
   startOffset: bigint;
+  /** The offset after the last record that consumers can read. */
   endOffset: bigint;
   /** The timestamp of the last record, or 0 if there has been none. */
   timestampMs: bigint;
@@ -74,8 +75,32 @@ export interface StreamPartition {
   bytes: bigint;
   /** Why the offsets are unavailable. Empty on success. */
   error: string;
-  /** The number of records, which is less than the offset range after compaction. If absent, the two are equal. */
-  records?: bigint | undefined;
+  /**
+   * The number of records, which is less than the offset range after compaction. If absent, the two are equal.
+   * It includes the stored records of open and aborted Kafka transactions.
+   */
+  records?:
+    | bigint
+    | undefined;
+  /**
+   * These two are present if records of aborted or open Kafka transactions follow `end_offset`: the first offset that
+   * waits for an open transaction, and the offset that the next record will get.
+   */
+  stableOffset?: bigint | undefined;
+  logEndOffset?:
+    | bigint
+    | undefined;
+  /** The transaction that holds back the consumers, if any. */
+  oldestTransaction?: OpenTransaction | undefined;
+}
+
+export interface OpenTransaction {
+  transactionalId: string;
+  /** The offset and the timestamp of its first record in the partition. */
+  firstOffset: bigint;
+  startedMs: bigint;
+  /** When it times out. */
+  deadlineMs: bigint;
 }
 
 export interface CreateStreamRequest {
@@ -228,6 +253,8 @@ export interface CopyStreamRequest {
   records: Record[];
   /** The records' offsets, if compaction left gaps between them. `offset` is then where the previous copy ended. */
   offsets: bigint[];
+  /** If present, the copy ends here, and its missing offsets are those of aborted transactions. It then needs no records. */
+  endOffset?: bigint | undefined;
 }
 
 export interface CopyStreamResponse {
@@ -559,6 +586,9 @@ function createBaseStreamPartition(): StreamPartition {
     bytes: 0n,
     error: "",
     records: undefined,
+    stableOffset: undefined,
+    logEndOffset: undefined,
+    oldestTransaction: undefined,
   };
 }
 
@@ -608,6 +638,21 @@ export const StreamPartition: MessageFns<StreamPartition> = {
         throw new globalThis.Error("value provided for field message.records of type uint64 too large");
       }
       writer.uint32(80).uint64(message.records);
+    }
+    if (message.stableOffset !== undefined) {
+      if (BigInt.asUintN(64, message.stableOffset) !== message.stableOffset) {
+        throw new globalThis.Error("value provided for field message.stableOffset of type uint64 too large");
+      }
+      writer.uint32(88).uint64(message.stableOffset);
+    }
+    if (message.logEndOffset !== undefined) {
+      if (BigInt.asUintN(64, message.logEndOffset) !== message.logEndOffset) {
+        throw new globalThis.Error("value provided for field message.logEndOffset of type uint64 too large");
+      }
+      writer.uint32(96).uint64(message.logEndOffset);
+    }
+    if (message.oldestTransaction !== undefined) {
+      OpenTransaction.encode(message.oldestTransaction, writer.uint32(106).fork()).join();
     }
     return writer;
   },
@@ -705,6 +750,30 @@ export const StreamPartition: MessageFns<StreamPartition> = {
             message.records = reader.uint64() as bigint;
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.stableOffset = reader.uint64() as bigint;
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.logEndOffset = reader.uint64() as bigint;
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.oldestTransaction = OpenTransaction.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -736,6 +805,119 @@ export const StreamPartition: MessageFns<StreamPartition> = {
     message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
     message.error = object.error ?? "";
     message.records = (object.records !== undefined && object.records !== null) ? BigInt(object.records) : undefined;
+    message.stableOffset = (object.stableOffset !== undefined && object.stableOffset !== null)
+      ? BigInt(object.stableOffset)
+      : undefined;
+    message.logEndOffset = (object.logEndOffset !== undefined && object.logEndOffset !== null)
+      ? BigInt(object.logEndOffset)
+      : undefined;
+    message.oldestTransaction = (object.oldestTransaction !== undefined && object.oldestTransaction !== null)
+      ? OpenTransaction.fromPartial(object.oldestTransaction)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseOpenTransaction(): OpenTransaction {
+  return { transactionalId: "", firstOffset: 0n, startedMs: 0n, deadlineMs: 0n };
+}
+
+export const OpenTransaction: MessageFns<OpenTransaction> = {
+  encode(message: OpenTransaction, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.transactionalId !== "") {
+      writer.uint32(10).string(message.transactionalId);
+    }
+    if (message.firstOffset !== 0n) {
+      if (BigInt.asUintN(64, message.firstOffset) !== message.firstOffset) {
+        throw new globalThis.Error("value provided for field message.firstOffset of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.firstOffset);
+    }
+    if (message.startedMs !== 0n) {
+      if (BigInt.asUintN(64, message.startedMs) !== message.startedMs) {
+        throw new globalThis.Error("value provided for field message.startedMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.startedMs);
+    }
+    if (message.deadlineMs !== 0n) {
+      if (BigInt.asUintN(64, message.deadlineMs) !== message.deadlineMs) {
+        throw new globalThis.Error("value provided for field message.deadlineMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.deadlineMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenTransaction {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenTransaction();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.transactionalId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.firstOffset = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.startedMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.deadlineMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<OpenTransaction>): OpenTransaction {
+    return OpenTransaction.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<OpenTransaction>): OpenTransaction {
+    const message = createBaseOpenTransaction();
+    message.transactionalId = object.transactionalId ?? "";
+    message.firstOffset = (object.firstOffset !== undefined && object.firstOffset !== null)
+      ? BigInt(object.firstOffset)
+      : 0n;
+    message.startedMs = (object.startedMs !== undefined && object.startedMs !== null) ? BigInt(object.startedMs) : 0n;
+    message.deadlineMs = (object.deadlineMs !== undefined && object.deadlineMs !== null)
+      ? BigInt(object.deadlineMs)
+      : 0n;
     return message;
   },
 };
@@ -2006,7 +2188,7 @@ export const TruncateStreamResponse: MessageFns<TruncateStreamResponse> = {
 };
 
 function createBaseCopyStreamRequest(): CopyStreamRequest {
-  return { name: "", partition: 0, offset: 0n, records: [], offsets: [] };
+  return { name: "", partition: 0, offset: 0n, records: [], offsets: [], endOffset: undefined };
 }
 
 export const CopyStreamRequest: MessageFns<CopyStreamRequest> = {
@@ -2035,6 +2217,12 @@ export const CopyStreamRequest: MessageFns<CopyStreamRequest> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.endOffset !== undefined) {
+      if (BigInt.asUintN(64, message.endOffset) !== message.endOffset) {
+        throw new globalThis.Error("value provided for field message.endOffset of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.endOffset);
     }
     return writer;
   },
@@ -2102,6 +2290,14 @@ export const CopyStreamRequest: MessageFns<CopyStreamRequest> = {
 
             break;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.endOffset = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2124,6 +2320,9 @@ export const CopyStreamRequest: MessageFns<CopyStreamRequest> = {
     message.offset = (object.offset !== undefined && object.offset !== null) ? BigInt(object.offset) : 0n;
     message.records = object.records?.map((e) => Record.fromPartial(e)) || [];
     message.offsets = object.offsets?.map((e) => BigInt(e)) || [];
+    message.endOffset = (object.endOffset !== undefined && object.endOffset !== null)
+      ? BigInt(object.endOffset)
+      : undefined;
     return message;
   },
 };
