@@ -9,6 +9,7 @@ import { type Admin, adminOf } from './cluster/admin.ts'
 import { type ClusterEventOptions, type ClusterEventPage, readClusterEvents } from './cluster/events.ts'
 import { Placement } from './cluster/placement.ts'
 import { readSlowLog, type SlowLog, type SlowLogOptions } from './cluster/slow-log.ts'
+import { readTop, type Top, type TopOptions } from './cluster/top.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
@@ -412,6 +413,11 @@ class Base<Data> extends PubSubMethods<Data> {
   /** Returns the latest slow calls of all nodes and protocols, and where their time went. */
   slowLog(options?: SlowLogOptions): Promise<SlowLog> {
     return readSlowLog(adminOf(this.engine, this.settings), options)
+  }
+
+  /** Samples the calls of all nodes and protocols, and returns the busiest keys, partitions or clients. */
+  top(options?: TopOptions): Promise<Top> {
+    return readTop(adminOf(this.engine, this.settings), options)
   }
 
   /** Creates, lists, describes, changes, truncates and deletes streams. */

@@ -25,6 +25,7 @@ export type {
   PlanOptions,
 } from './cluster/placement.ts'
 export type { SlowCall, SlowLog, SlowLogOptions } from './cluster/slow-log.ts'
+export type { Top, TopOptions, TopRates, TopRow } from './cluster/top.ts'
 export type { Limit } from './commands/arguments.ts'
 export type { AtomicAppend, AtomicCommand, AtomicResult } from './commands/atomic.ts'
 export type { CompareAndSetOptions } from './commands/compare-and-set.ts'

@@ -1,4 +1,6 @@
 /** `client.admin`: every RPC of roundhouse.v1.Admin, with the messages of proto/roundhouse/v1/admin.proto. */
+
+import { topWaitMs } from '../../base/api/top.ts'
 import { AdminClient, AdminService } from '../../base/gen/roundhouse/v1/admin.ts'
 import type { Engine } from '../core/engine.ts'
 import type { UnaryMethod } from '../core/node-connection.ts'
@@ -24,6 +26,10 @@ export const methodOf =
 
 export const isChange = (rpc: AdminRpc) => adminAccess[rpc] === 'write'
 
+/** The time that a node spends on the request by design. It extends the timeouts of the call and of each attempt. */
+export const waitMsOf = (rpc: AdminRpc, request: object): number =>
+  rpc === 'top' ? topWaitMs((request as RequestOf<'top'>).durationMs) : 0
+
 export function adminOf(engine: Engine, { timeoutMs, signal }: Deadline): AdminOf {
   const send = async (rpc: AdminRpc, name: string, given: object = {}) => {
     const request: Record<string, unknown> = { ...AdminService[rpc].requestDeserialize(Buffer.of()) }
@@ -40,8 +46,20 @@ export function adminOf(engine: Engine, { timeoutMs, signal }: Deadline): AdminO
       throw new TypeError(`${name}: ${(cause as Error).message}`, { cause })
     }
     const call = unary(AdminClient, methodOf(rpc), request as never)
+    const waitMs = waitMsOf(rpc, request)
     const isAdministrative = isChange(rpc)
-    return sendRequest(engine, { name, access: adminAccess[rpc], isAdministrative, timeoutMs, signal }, call)
+    return sendRequest(
+      engine,
+      {
+        name,
+        access: adminAccess[rpc],
+        isAdministrative,
+        timeoutMs: timeoutMs + waitMs,
+        attemptMs: engine.retry.attemptMs + waitMs,
+        signal,
+      },
+      call,
+    )
   }
   return name => {
     const methods = (Object.keys(adminAccess) as AdminRpc[]).map(rpc => [

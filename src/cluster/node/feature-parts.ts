@@ -26,6 +26,9 @@ import { readSlowCalls } from './slow-log/cluster-log.ts'
 import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
 import { SlowLog } from './slow-log/slow-log.ts'
 import { Streams } from './streams/streams.ts'
+import { sampleCluster } from './top/cluster-sample.ts'
+import type { ClusterSample, TopQuery } from './top/ports.ts'
+import { Sampler } from './top/sampler.ts'
 import { Tracking } from './tracking/tracking.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
@@ -58,13 +61,17 @@ export abstract class FeatureParts extends ClusterParts {
   readonly scanCursors: ScanCursors
   readonly slowLog: SlowLog
   readonly slowCalls: (query: SlowCallsQuery) => Promise<SlowCalls>
+  readonly top: (query: TopQuery) => Promise<ClusterSample>
   readonly scriptKill: ScriptKill
 
   constructor(options: NodeOptions) {
     super(options)
     const { clock, peers, log, nodeId, memory } = options
     const { context, host, nodes } = this
+    const sampler = new Sampler({ ...context, streamName: id => this.streams.known(id)?.name })
+    this.top = query => sampleCluster(context, sampler, query)
     const slowLog = new SlowLog({
+      sampler,
       nodeId,
       clock,
       delays: host.delays,
@@ -126,6 +133,7 @@ export abstract class FeatureParts extends ClusterParts {
       others,
       log,
       directory: this.subscribers,
+      sampler,
       backlogBytesMax: memory?.publishedBytes,
     })
     this.scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })

@@ -11,6 +11,7 @@ import type { Scripts } from './scripts/scripts.ts'
 import type { Service } from './service.ts'
 import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
 import type { StreamStaging } from './streams/staging.ts'
+import type { ClusterSample, TopQuery } from './top/ports.ts'
 
 /** The whole node. A caller reaches what this adds to `Service` only through an operation (auth/operation.ts). */
 export interface NodeService extends Service {
@@ -26,6 +27,7 @@ export interface NodeService extends Service {
   readonly scripts: Pick<Scripts, 'modeOf'>
   /** Throws UNKNOWN_NODE. */
   slowCalls(query: SlowCallsQuery): Promise<SlowCalls>
+  top(query: TopQuery): Promise<ClusterSample>
   /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */
   checkStop(node: string): Promise<readonly StopBlocker[]>
   passwordUse(): Promise<ClusterPasswordUse>

@@ -47,6 +47,7 @@ export class PeerRequests {
       figures: ({ after }) => parts.metrics.own(after),
       sizes: () => parts.sizes.report(),
       'slow-log': ({ limit }) => parts.slowLog.list(limit),
+      top: query => parts.slowLog.sampler.sample(query),
       passwords: () => parts.options.passwordUse?.() ?? [],
       termination: () => ({ isPending: parts.termination.isPending }),
 

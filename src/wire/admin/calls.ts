@@ -6,6 +6,7 @@ import { databaseCalls } from './databases.ts'
 import { eventLogCalls } from './event-log.ts'
 import { placementCalls } from './placement.ts'
 import { slowLogCalls } from './slow-log.ts'
+import { topCalls } from './top.ts'
 import { userCalls } from './users.ts'
 
 /** An RPC without a definition is a type error here. */
@@ -14,6 +15,7 @@ const calls: AdminCalls = {
   ...placementCalls,
   ...databaseCalls,
   ...slowLogCalls,
+  ...topCalls,
   ...eventLogCalls,
   ...backupCalls,
   ...archiveCalls,

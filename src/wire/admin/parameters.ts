@@ -41,6 +41,11 @@ export const uint64 = kind(`an integer from 0 to ${Number.MAX_SAFE_INTEGER}`, gi
 export const timeForms = 'a time with a zone, such as 2026-11-20T02:00Z, or an age, such as 12h'
 export const time = kind(timeForms, (given, wallMs) => bigintOf(parseEventTime(given, wallMs, false)))
 
+export const milliseconds = kind(
+  'a positive duration, such as 500ms or 2s',
+  given => parseDuration(given) || undefined,
+)
+
 export const microseconds = kind('a duration, such as 500ms or 2s', given =>
   bigintOf(parseDuration(given), 1_000),
 )

@@ -25,11 +25,11 @@ export const visibleSlowCalls: Operation<SlowCallsQuery, SlowCalls> = {
   },
 }
 
-function maySee(rights: Rights, subject: Subject | null): boolean {
+export function maySee(rights: Rights, subject: Subject | null): boolean {
   if (subject === null) return true
   const { kind, name, database } = subject
   if (kind === 'stream') return knowsStream(rights, `stream:${name}`)
-  return rights.may('read', kind === 'key' ? keyObject(database, name) : `geo:${name}`)
+  return rights.may('read', kind === 'key' ? keyObject(database, name) : `${kind}:${name}`)
 }
 
 export const slowLogCalls = {

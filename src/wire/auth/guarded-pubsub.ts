@@ -76,9 +76,9 @@ export function guardedChannels(channels: ChannelService, { authorize, guard }: 
       const counts = await channels.count(query, scope)
       return new Map([...counts].filter(([name]) => rights.may('read', `channel:${name}`)))
     },
-    async publish(channel, message, isSharded) {
+    async publish(channel, message, isSharded, trace) {
       authorize('write', objectOf('channel', channel))
-      return channels.publish(channel, message, isSharded)
+      return channels.publish(channel, message, isSharded, trace)
     },
   }
 }

@@ -45,6 +45,7 @@ import type { CommandMethod, UnaryArrival } from './calls.ts'
 import { grpcLimits } from './limits.ts'
 import { type Arrived, fail, rawMethod, respond, timeLeftMs, unaryOf } from './method.ts'
 import { OrderedWindow, type Sized } from './ordered-window.ts'
+import { traceOf } from './trace.ts'
 
 export const clusterNodeMethods = {
   heartbeat: rawMethod(ClusterNodeService.heartbeat, HeartbeatRequest),
@@ -177,7 +178,7 @@ export class ClusterNodeHandlers {
       shard: null,
       timeoutMs,
       callerTimeoutMs: callerTimeoutOf(deadlineMs, message.timeoutMs),
-      trace: new Trace('grpc', connection.from),
+      trace: traceOf({ connection, principal }),
     }
     return writeAtomic(await service.execute(call), requested)
   }
@@ -231,7 +232,7 @@ export class ClusterNodeHandlers {
         callerTimeoutMs: callerTimeoutOf(stream.deadlineMs, message.startWithinMs),
         signal,
         order,
-        trace: new Trace('grpc', stream.connection.from),
+        trace: traceOf(stream),
       }
       return service
         .execute(call)
@@ -358,7 +359,7 @@ class UnaryCall implements Call, CallReceiver {
     this.hops = requested.hops
     this.shard = requested.shard
     this.timeoutMs = timeoutMs
-    this.trace = new Trace('grpc', arrival.from)
+    this.trace = new Trace('grpc', arrival.from, arrival.principal.user)
     this.arrival = arrival
   }
 

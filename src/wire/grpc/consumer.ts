@@ -2,13 +2,13 @@
 
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
-import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import type { StreamService } from '../../cluster/node/streams/ports.ts'
 import type { PartitionLocation } from '../../core/metadata/partition-slots.ts'
 import { follow, type Position, startOf } from '../shared/follow.ts'
 import type { Call } from './call.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'
 import { PacedWriter } from './paced-writer.ts'
+import { traceOf } from './trace.ts'
 
 export interface ConsumerOptions {
   readonly stream: Call<unknown>
@@ -47,7 +47,7 @@ export class Consumer {
     const promisedEnd = isLinearizable ? (await streams.rangeOf(location)).visibleEnd : 0
     const offset = await startOf(streams, location, position)
     const signal = AbortSignal.any([this.options.signal, this.over.signal])
-    const newTrace = () => new Trace('grpc', this.options.stream.connection.from)
+    const newTrace = () => traceOf(stream)
     const reading = { ...this.options, signal, promisedEnd, newTrace, pacedRead: stream.connection.pacedRead }
     for await (const next of follow(reading, location, offset)) {
       if (next.kind === 'gap') {

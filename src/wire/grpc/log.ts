@@ -18,7 +18,6 @@ import { type GrpcStatus, isExpected, statusOf } from '../../base/net/grpc/statu
 import { plainCall, type Session } from '../../cluster/node/ports.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
-import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { type Batch, offsetAt } from '../../cluster/node/streams/ports.ts'
 import type { PartitionLocation } from '../../core/metadata/partition-slots.ts'
 import { defaultStream } from '../../core/metadata/streams.ts'
@@ -38,6 +37,7 @@ import {
 } from './log-codec.ts'
 import { type Arrived, fail, rawMethod, respond, timeLeftMs } from './method.ts'
 import { OrderedWindow } from './ordered-window.ts'
+import { traceOf } from './trace.ts'
 
 export const logMethods = {
   produce: rawMethod(LogService.produce, produceRequestType),
@@ -133,7 +133,7 @@ export class LogHandlers {
     if (acks !== 0)
       throw invalid(`acks ${acks}`, '0 (ALL), which acknowledges a record once it is durable on a majority')
     const timeoutMs = this.timeoutMs(call)
-    const trace = new Trace('grpc', call.connection.from)
+    const trace = traceOf(call)
     const batch = { stream, partition, records, session: readSession(message), timeoutMs, signal, trace }
     return order === undefined ? batch : { ...batch, order }
   }
@@ -193,7 +193,7 @@ export class LogHandlers {
     const location = await locationOf(service, message)
     const from = await startOf(streams, location, this.positionOf(service, message))
     const bytesWanted = message.batches ? readBytesOf(message) : 1
-    const trace = new Trace('grpc', call.connection.from)
+    const trace = traceOf(call)
     const signal = signalOf(call)
     const { linearizable: isLinearizable } = message
     const found = await call.connection.pacedRead(bytesWanted, signal, async bytesMax => {

@@ -14,7 +14,7 @@ import type { Service } from '../../cluster/node/service.ts'
 import type { Principal } from '../auth/principal.ts'
 import { callLimits } from '../peer/call-codec.ts'
 import type { CallMemory } from '../shared/connections.ts'
-import type { Handler } from './call.ts'
+import type { Call, Handler } from './call.ts'
 import { grpcLimits } from './limits.ts'
 import type { Sized } from './ordered-window.ts'
 
@@ -123,12 +123,14 @@ export function unaryOf(onUnexpected: OnUnexpected) {
       service: Service,
       principal: Principal,
       session: Session | null,
+      call: Call<unknown>,
     ) => Promise<Buffer> | Buffer,
   ): Handler<Arrived<Message>> =>
-    ({ request, memory, principal, sessionText }, callback) =>
-      respond(callback, memory, onUnexpected, () => {
+    (call, callback) =>
+      respond(callback, call.memory, onUnexpected, () => {
+        const { request, principal, sessionText } = call
         if (request.message === null) throw request.error
-        return handle(request.message, principal.service, principal, sessionOf(sessionText))
+        return handle(request.message, principal.service, principal, sessionOf(sessionText), call)
       })
 }
 

@@ -22,6 +22,7 @@ import { Subscription } from '../shared/subscription.ts'
 import type { Call, Handlers } from './call.ts'
 import { type Arrived, rawMethod, unaryOf } from './method.ts'
 import { PacedWriter } from './paced-writer.ts'
+import { traceOf } from './trace.ts'
 
 export const pubsubMethods = {
   publish: rawMethod(PubSubService.publish, PublishRequest),
@@ -51,8 +52,11 @@ export class PubSubHandlers {
   handlers(): Handlers<typeof pubsubMethods> {
     return {
       publish: unaryOf(this.options.onUnexpected)(
-        async ({ channel, messages }: PublishRequest, { channels }) => {
-          const receivers = await Promise.all(messages.map(each => channels.publish(channel, each, false)))
+        async ({ channel, messages }: PublishRequest, { channels }, _principal, _session, call) => {
+          const trace = traceOf(call)
+          const receivers = await Promise.all(
+            messages.map(each => channels.publish(channel, each, false, trace)),
+          )
           return encodeMessage(PublishResponse, { receivers })
         },
       ),

@@ -58,7 +58,11 @@ class HttpCall implements Call {
 }
 
 export const traceOf = (request: HttpRequest) =>
-  new Trace(request.header(viewHeader) === undefined ? 'http' : null, request.connection.from)
+  new Trace(
+    request.header(viewHeader) === undefined ? 'http' : null,
+    request.connection.from,
+    request.principal.user,
+  )
 
 /** The header of routes that write. */
 export const idempotency = {

@@ -2,6 +2,7 @@
 import { setMaxListeners } from 'node:events'
 import { hasCode } from '../../base/errors.ts'
 import { Malformed } from '../../base/lib/byte-reader.ts'
+import { fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
 import { splitAddress } from '../../base/net/address.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
@@ -49,6 +50,8 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   private readonly onClosed = new AbortController()
   private readonly onInterrupt = new AbortController()
   private isAbandoned = false
+  /** The client ID of the latest request. `name` is the same with one character per byte. */
+  private client: { readonly id: string | null; readonly name: string } = { id: null, name: '' }
   /** Null after an invalid size, when the start of the next frame is unknown. */
   private frames: FrameSplitter | null = new FrameSplitter()
 
@@ -104,7 +107,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   }
 
   newTrace(): Trace {
-    return new Trace('kafka', this.connection.from)
+    return new Trace('kafka', this.connection.from, this.sasl.principal.user, this.client.name)
   }
 
   charge(bytes: number): void {
@@ -185,6 +188,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
 
   private contextOf(api: Api, { version, clientId }: RequestHeader): RequestContext {
     const { options, sasl } = this
+    if (clientId !== this.client.id) this.client = { id: clientId, name: toLatin1(fromUtf8(clientId ?? '')) }
     return {
       version,
       clientId,

@@ -27,6 +27,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
   readonly pipeline: Pipeline<Request>
   private readonly connection: Connection
   private readonly service: Service
+  private readonly user: string | null
   private readonly port: PortKind
   private readonly options: ProtocolOptions
   private readonly sessions: Sessions
@@ -48,7 +49,9 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     this.sessions = sessions
     this.connection = connection
     // The protocol has no login, so the certificate decides the user.
-    this.service = connection.credentials.connected().service
+    const { service, user } = connection.credentials.connected()
+    this.service = service
+    this.user = user
     this.port = port
     this.options = options
     setMaxListeners(0, this.abort.signal)
@@ -153,7 +156,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
       args,
       messageTimeoutMs,
       null,
-      new Trace('loggerhead', this.connection.from),
+      new Trace('loggerhead', this.connection.from, this.user),
     )
     if (this.port === 'read') return service.execute({ ...call, signal: this.abort.signal })
     const { time } = this.sessions

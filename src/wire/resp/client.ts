@@ -5,6 +5,7 @@ import { type Bytes, fromLatin1, toName } from '../../base/lib/bytes.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import { subjectOf } from '../../cluster/node/slow-log/subject.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { valueBytes } from '../../cluster/node/top/reply-bytes.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import type { Principal } from '../auth/principal.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
@@ -180,6 +181,12 @@ export class RespClient implements PipelineProtocol<Request> {
     return true
   }
 
+  /** Passes a finished call to the sampler of `top`. */
+  sample(name: string, args: readonly Bytes[], replyBytes: number, trace: Trace): void {
+    const origin = { client: this.connection.from, user: this.principal.user, clientName: this.clientName }
+    this.dispatcher.slowLog.sampler.note(origin, trace, name, args, this.database, replyBytes)
+  }
+
   parse(chunk: Buffer): number {
     if (this.isMalformed) return 0
     this.dispatcher.totals.noteActive(this)
@@ -235,6 +242,9 @@ export class RespClient implements PipelineProtocol<Request> {
       // A blocking command runs alone, so a change of `blocks` is its own. Its wait is not latency.
       if (request.kind === 'command')
         this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs, trace)
+      // The dispatcher samples a transaction as one call, with the keys of its commands.
+      if (this.dispatcher.slowLog.sampler.isActive && request.kind === 'command' && !isQueued)
+        this.sampleRequest(request, value, trace)
       // After a forced close the pipeline writes nothing more, so no later reply can be taken for this one.
       respond(this.encode(value, isSilent || this.connection.isForceClosed))
     }
@@ -340,6 +350,15 @@ export class RespClient implements PipelineProtocol<Request> {
       redis: redisFactsOf(name, args, this.clientName),
     } as const
     slowLog.add(call, trace, startedMs, nowMs)
+  }
+
+  private sampleRequest({ name, known, args }: RedisRequest, result: RespReply | Error, trace: Trace): void {
+    const isError = result instanceof Error
+    if (known === null || name === 'MULTI' || name === 'EXEC' || (isError && failedBeforeExecution(result)))
+      return
+    // The size of a login would reveal the length of its password.
+    const counted = name === 'AUTH' || name === 'HELLO' ? [] : args
+    this.sample(name, counted, isError || result.kind === 'pushes' ? 0 : valueBytes(result), trace)
   }
 
   private countQueued(bytes: number): void {

@@ -8,6 +8,7 @@ import { hasCode, isError } from '../../base/errors.ts'
 import { type Bytes, toName } from '../../base/lib/bytes.ts'
 import type { Call } from '../../cluster/node/ports.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
+import { replyBytes } from '../../cluster/node/top/reply-bytes.ts'
 import type { Command, Reply } from '../../core/commands/command.ts'
 import { isServed, redisCommand } from '../../core/commands/redis/call.ts'
 import { redisError, unknownCommandError } from '../../core/commands/redis/error.ts'
@@ -195,13 +196,17 @@ export class Dispatcher {
     if (client.mode === 'cluster' && name === exec.name) checkTransactionSlots(args)
     const sequence = access === 'read' ? null : this.takeSequence()
     const noteRevision = client.tracking?.calling(name)
+    let received: Reply | null = null
     try {
       const call = this.callOf(client, name, args, sequence, shards, trace)
       const { reply, revision } = await client.principal.service.execute(call)
       noteRevision?.(revision)
+      received = reply
       return reply
     } finally {
       sequence?.settle()
+      if (this.slowLog.sampler.isActive && name === exec.name)
+        client.sample(name, args, received === null ? 0 : replyBytes(received), trace)
     }
   }
 

@@ -1,5 +1,7 @@
 import { type Clock, systemClock } from '../../../src/base/lib/clock.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { SlowLog } from '../../../src/cluster/node/slow-log/slow-log.ts'
+import { Sampler } from '../../../src/cluster/node/top/sampler.ts'
 import { Delays } from '../../../src/cluster/shard/loop/delays.ts'
 
 /** The slow log of a fake node, whose shards never report a wait. */
@@ -8,6 +10,7 @@ export function idleSlowLog(clock: Clock = systemClock): SlowLog {
     nodeId: 'n1',
     clock,
     delays: new Delays(clock),
+    sampler: new Sampler({ clock, random: new Prng(1), shardCount: () => 1, streamName: () => undefined }),
     level: () => 1,
     hasQuorum: () => true,
     notePause: () => {},

@@ -77,7 +77,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
     'subscriber-directory:batchCharsMax',
     'scan-cursors:*',
     'trial/(listings:listedBytesMax|pass:pausedBytesMax)',
-    'slow-log/*',
+    '(slow-log|top)/*',
     'event-log:backlogMax',
     'journal-log:holesMax',
     'local-logs:unstampedMax',

@@ -4,6 +4,7 @@ import { resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { programVersion } from '../../../src/base/lib/version.ts'
+import { connect } from '../../../src/client/client.ts'
 import { ByteBar } from '../../../src/tools/cli/backup/byte-bar.ts'
 import { Nodes } from '../../../src/tools/cli/core/connection.ts'
 import { Cluster, fastFlags } from '../../support/cluster-harness.ts'
@@ -58,6 +59,34 @@ describe('the web UI in a browser', { skip }, () => {
       await call.getByText(/^execution [\d.,]+ m?s$/).waitFor()
       assert.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'))
       await end(page)
+    }),
+  )
+
+  it(
+    'shows the hottest keys and clients of a shard as text',
+    shared(async ({ nodes }) => {
+      const key = `${hostileKey}${'k'.repeat(200)}`
+      const url = `http://${nodes[1]!.address}/kv/${encodeURIComponent(key)}?database=3`
+      const reads = setInterval(() => fetch(url).catch(() => {}), 100)
+      try {
+        const page = await open(nodes[0]!.address, '#/shards/3')
+        const keys = page.getByRole('table', { name: 'Hottest keys' })
+        await keys
+          .getByRole('row')
+          .filter({ hasText: `${key} (database 3)100.0%` })
+          .waitFor()
+        await page.getByRole('table', { name: 'Hottest clients' }).getByText('127.0.0.1').waitFor()
+        await page.getByText('No partition is active.').waitFor()
+        assert.equal(await page.locator('main img').count(), 0)
+        for (const width of [1280, 390]) {
+          await page.setViewportSize({ width, height: 800 })
+          const box = (await keys.boundingBox())!
+          assert.ok(box.x + box.width <= width, JSON.stringify(box))
+        }
+        await end(page)
+      } finally {
+        clearInterval(reads)
+      }
     }),
   )
 
@@ -290,6 +319,30 @@ describe('the web UI in a browser', { skip }, () => {
       await page.setViewportSize({ width: 390, height: 844 })
       const clipped = `[...document.querySelectorAll('html, .scroll')].filter(each => each.scrollWidth > each.clientWidth).length`
       assert.equal(await page.evaluate(clipped), 0)
+      await end(page)
+    }),
+  )
+
+  it(
+    'shows the limit, the policy and the evictions of a cache',
+    shared(async ({ nodes }) => {
+      const { address } = nodes[0]!
+      const client = await connect({ addresses: [address], database: 2 })
+      try {
+        await client.admin.changeDatabase({ database: 2, maxBytes: 1024n ** 2n, eviction: 'allkeys-lru' })
+        for (let i = 0; i < 100; i++) await client.set(`cached:${i}`, 'x'.repeat(16_000))
+      } finally {
+        await client.close()
+      }
+      const page = await open(address, '#/databases', { viewport: { width: 390, height: 800 } })
+      const row = page.getByRole('row').filter({ hasText: /1 MiBallkeys-lru[1-9]/ })
+      await row.waitFor()
+      assert.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'))
+      await row.getByRole('link', { name: '2' }).click()
+      await page
+        .getByRole('link', { name: /^cached:/ })
+        .first()
+        .waitFor()
       await end(page)
     }),
   )

@@ -76,6 +76,7 @@ describe('administrative calls', () => {
       'images',
       'archives',
       'slowCalls',
+      'top',
     ])
       assert.ok(!(name in service), name)
   })

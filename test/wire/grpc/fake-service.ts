@@ -132,6 +132,11 @@ export class FakeService implements NodeService {
     decode: async () => fromUtf8('0'),
   }
   readonly replication: NodeService['replication'] = { wait: async () => 0 }
+  readonly top: NodeService['top'] = async () => ({
+    total: { reads: 0, writes: 0, bytes: 0 },
+    rows: [],
+    missing: [],
+  })
   readonly slowCalls: NodeService['slowCalls'] = async () => ({ calls: [], missing: [] })
   readonly pops: PopService = { take: pop => pop.pop() }
   readonly keyNotifications: KeyNotificationService = { join: async subscribe => subscribe() }

@@ -17,6 +17,7 @@ export const adminAccess = {
   listDatabases: 'read',
   changeDatabase: 'write',
   slowLog: 'read',
+  top: 'read',
   listEvents: 'read',
   recordBackup: 'write',
   cut: 'write',

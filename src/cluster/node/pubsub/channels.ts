@@ -10,6 +10,8 @@ import type { Logger } from '../../../base/lib/logger.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Call, CallResult, OtherNodes, Peers } from '../ports.ts'
+import type { Trace } from '../slow-log/trace.ts'
+import type { Sampler } from '../top/sampler.ts'
 import { PeerOutbox } from './peer-outbox.ts'
 import type { ChannelCounts, ChannelKind, ChannelQuery, ChannelService, Subscriber } from './ports.ts'
 import type { SubscriberDirectory } from './subscriber-directory.ts'
@@ -20,6 +22,7 @@ type Listener = readonly [subscriber: Subscriber, pattern: string | null]
 export interface ChannelsOptions extends OtherNodes {
   readonly peers: Peers
   readonly log: Logger
+  readonly sampler?: Sampler
   readonly directory?: Pick<SubscriberDirectory, 'set' | 'announced'>
   /** Overrides the limit of the messages that wait for one node. */
   readonly backlogBytesMax?: number | undefined
@@ -128,7 +131,10 @@ export class Channels implements ChannelService {
     }
   }
 
-  async publish(channel: Bytes, message: Bytes, isSharded: boolean): Promise<number> {
+  async publish(channel: Bytes, message: Bytes, isSharded: boolean, trace?: Trace): Promise<number> {
+    const { sampler } = this.options
+    if (sampler?.isActive === true && trace?.protocol != null)
+      sampler.note(trace, trace, isSharded ? 'SPUBLISH' : 'PUBLISH', [channel, message], 0, 0)
     const sent = this.options.others().map(address => {
       const outbox =
         this.outboxes.get(address) ??

@@ -102,7 +102,7 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
   const step = stepOf(call)
   const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
   const pop = async () => {
-    const result = await service.execute({ ...step, ...plain })
+    const result = await service.execute({ ...step, ...plain, trace: call.trace })
     return result.reply.kind === 'nil' ? null : result
   }
   const signal = call.signal ?? new AbortController().signal
@@ -121,7 +121,7 @@ async function blockingRead(service: Ports, name: string, call: Call): Promise<C
   const step = stepOf(call)
   const signal = call.signal ?? new AbortController().signal
   const started = await startRead(name, call.args, (command, args) =>
-    service.execute({ ...step, command, args }),
+    service.execute({ ...step, command, args, trace: command === name ? call.trace : undefined }),
   )
   if (started.kind === 'done') return started.result
   const result = await service.pops.take({ ...started.pop, database: call.database }, started.waitMs, signal)
@@ -153,7 +153,7 @@ async function publish(service: Ports, name: string, call: Call): Promise<CallRe
       usage: `${name} channel message`,
     })
   const count = await publishInOrder(call, () =>
-    service.channels.publish(channel, message, name === 'SPUBLISH'),
+    service.channels.publish(channel, message, name === 'SPUBLISH', call.trace),
   )
   return { reply: { kind: 'count', count }, revision: 0, lagMs: 0 }
 }

@@ -2,6 +2,7 @@
 import type { CollectionType } from '../../../base/api/pubsub/blocking-pops.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { StreamReader } from '../redis-streams/tail.ts'
+import type { Trace } from '../slow-log/trace.ts'
 
 /** `sharded` is the separate namespace of Redis's SSUBSCRIBE. */
 export type ChannelKind = 'channel' | 'pattern' | 'sharded'
@@ -37,7 +38,7 @@ export interface ChannelService {
   /** The number of subscribers by name, on this node or on all nodes that respond. Throws REPLY_TOO_LARGE. */
   count(query: ChannelQuery, scope: 'node' | 'cluster'): Promise<ReadonlyMap<string, number>>
   /** Resolves with the number of subscribers that received the message, on all nodes that respond. */
-  publish(channel: Bytes, message: Bytes, isSharded: boolean): Promise<number>
+  publish(channel: Bytes, message: Bytes, isSharded: boolean, trace?: Trace): Promise<number>
 }
 
 export interface KeyNotificationService {

@@ -1,6 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { callPeer } from '../peer-methods.ts'
-import { requireAddress, requireJoined } from '../require.ts'
+import { memberIds, queryNodes } from '../every-node.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { SlowCall, SlowCalls, SlowCallsQuery } from './ports.ts'
 import { type SlowLog, slowLogLimits } from './slow-log.ts'
@@ -13,7 +12,7 @@ const requestTimeoutMs = 1_000
 
 /** Merges the slow logs of the nodes. Throws UNKNOWN_NODE. */
 export async function readSlowCalls(
-  { nodeId, peers, metadata, addressOf, isDown }: NodeContext,
+  context: NodeContext,
   own: SlowLog,
   { node, limit: wanted, sinceMs = 0, minUs = 0, sort = 'time' }: SlowCallsQuery,
 ): Promise<SlowCalls> {
@@ -24,20 +23,16 @@ export async function readSlowCalls(
       .filter(({ timeMs, durationUs }) => timeMs >= sinceMs && durationUs >= minUs)
       .sort((a, b) => (sort === 'duration' && b.durationUs - a.durationUs) || b.timeMs - a.timeMs)
       .slice(0, wanted)
-  if (node === nodeId) return { calls: selected(own.list(limit)), missing: [] }
-  const members = requireJoined(metadata()).nodes.filter(({ state }) => state !== 'left')
-  const known = members.map(each => each.nodeId)
+  if (node === context.nodeId) return { calls: selected(own.list(limit)), missing: [] }
+  const known = memberIds(context)
   if (node !== undefined && !known.includes(node))
     throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(', ') })
-  const nodes = node === undefined ? known : [node]
-  const read = async (from: string): Promise<readonly SlowCall[] | null> => {
-    if (from === nodeId) return own.list(limit)
-    if (isDown(from)) return null
-    return callPeer(peers, requireAddress(from, addressOf(from)), 'slow-log', { limit }, requestTimeoutMs)
-  }
-  const logs = await Promise.all(nodes.map(each => read(each).catch(() => null)))
-  return {
-    calls: selected(logs.flatMap(log => log ?? [])),
-    missing: nodes.filter((_, i) => logs[i] === null),
-  }
+  const query = { method: 'slow-log', request: { limit }, timeoutMs: requestTimeoutMs } as const
+  const { responses, missing } = await queryNodes(
+    context,
+    node === undefined ? known : [node],
+    query,
+    own.list(limit),
+  )
+  return { calls: selected(responses.flat()), missing }
 }

@@ -2,7 +2,7 @@ import type { SlowCallSort, SlowPart } from '../../../base/api/slow-calls.ts'
 
 /** What a call was about, for the access rules. The name has one character per byte. */
 export interface Subject {
-  readonly kind: 'key' | 'stream' | 'geo'
+  readonly kind: 'key' | 'stream' | 'geo' | 'channel'
   readonly name: string
   readonly database: number
 }

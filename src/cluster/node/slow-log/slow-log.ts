@@ -1,6 +1,6 @@
 /**
  * The latest slow calls of this node's clients, in memory. A call is logged by the node that its client called. A leader that
- * serves it for that node adds a report to its response.
+ * serves it for that node adds a report to its response. The same hooks pass every client's call to the sampler of `top`.
  */
 import { partsOf } from '../../../base/api/slow-calls.ts'
 import { hasCode } from '../../../base/errors.ts'
@@ -9,6 +9,8 @@ import type { Clock } from '../../../base/lib/clock.ts'
 import { type Outcome, withReport } from '../../../core/commands/machine/call-codec.ts'
 import { type Delays, floorMsMax } from '../../shard/loop/delays.ts'
 import type { Call } from '../ports.ts'
+import { replyBytes } from '../top/reply-bytes.ts'
+import type { Sampler, StreamUse } from '../top/sampler.ts'
 import { causeFacts } from './causes.ts'
 import type { SlowCall, Subject } from './ports.ts'
 import { streamSubject, subjectOf } from './subject.ts'
@@ -31,6 +33,7 @@ export interface SlowLogOptions {
   readonly nodeId: string
   readonly clock: Clock
   readonly delays: Delays
+  readonly sampler: Sampler
   /** 0 disables the log. */
   readonly thresholdMs?: number | undefined
   readonly level: () => number
@@ -74,6 +77,7 @@ export class SlowLog {
   spikes: Spike[] = []
   /** The slowest spike since the last reset, even if it has left `spikes`. */
   slowestMs = 0
+  readonly sampler: Sampler
   private readonly options: SlowLogOptions
   private limitUs = 0
   private lengthMax: number = slowLogLimits.entries
@@ -82,6 +86,7 @@ export class SlowLog {
   constructor(options: SlowLogOptions) {
     const { thresholdMs = slowLogLimits.thresholdMs } = options
     this.options = options
+    this.sampler = options.sampler
     this.thresholdUs = thresholdMs === 0 ? -1 : thresholdMs * 1_000
   }
 
@@ -117,7 +122,13 @@ export class SlowLog {
       if (toMs - fromMs < delays.floorMs || level() < featureLevels.slowLogReports) return outcome
       return withReport(outcome, reportOf(this.timelineOf(trace, fromMs, toMs)))
     }
-    if (trace.protocol === null || !this.isSlow(fromMs, toMs)) return outcome
+    if (trace.protocol === null) return outcome
+    // A client that is redirected sends the call again.
+    if (this.sampler.isActive && (call.forward || !hasCode(outcome, 'NOT_LEADER'))) {
+      const bytes = outcome instanceof Error ? 0 : replyBytes(outcome.reply)
+      this.sampler.note(trace, trace, call.command, call.args, call.database ?? 0, bytes)
+    }
+    if (!this.isSlow(fromMs, toMs)) return outcome
     const { protocol, client } = trace
     const command = call.command.toUpperCase()
     const subject = subjectOf(command, call.args, call.database)
@@ -136,24 +147,26 @@ export class SlowLog {
     )
   }
 
-  /** Runs a client's call on a stream, and logs it as one whatever commands it takes. */
+  /** Runs a client's call on a stream, and logs it as one whatever commands it takes. `useOf` gets no result if it has failed. */
   onStream<Result>(
     command: 'PRODUCE' | 'CONSUME',
     name: string,
     trace: Trace | undefined,
     run: (trace: Trace | undefined) => Promise<Result>,
+    useOf: (result?: Result) => StreamUse,
   ): Promise<Result> {
     if (trace?.protocol == null) return run(trace)
     const { clock } = this.options
     const { protocol, client } = trace
     const fromMs = clock.now()
-    const end = (error: unknown) => {
+    const end = (error: unknown, result?: Result) => {
+      if (this.sampler.isActive) this.sampler.noteStream(trace, command, name, useOf(result))
       const toMs = clock.now()
       if (!this.isSlow(fromMs, toMs)) return
       this.add({ protocol, client, command, subject: streamSubject(name), error }, trace, fromMs, toMs)
     }
     const running = run(new SharedTrace([trace]))
-    running.then(() => end(null), end)
+    running.then(result => end(null, result), end)
     return running
   }
 

@@ -22,7 +22,7 @@ export function subjectOf(name: string, args: readonly Bytes[], database = 0): S
 export const streamSubject = (name: string) => named('stream', fromUtf8(name), 0)
 
 /** The access rules need the whole name, and one that is too long for a key is not kept. */
-function named(kind: Subject['kind'], name: Bytes | undefined, database: number): Subject | null {
+export function named(kind: Subject['kind'], name: Bytes | undefined, database: number): Subject | null {
   if (name === undefined || name.length === 0 || name.length > limits.keyBytesMax) return null
   return { kind, name: toLatin1(name), database }
 }

@@ -11,15 +11,25 @@ export class Trace implements SpanSink {
   readonly protocol: ProtocolName | null
   /** The client's address and port. */
   readonly client: string
+  readonly user: string | null
+  /** The name that the client has given itself, with one character per byte, or ''. */
+  readonly clientName: string
   private own: Span[] | null = null
   /** The call's only spans, until `own` is created from them. */
   private unread: Stages | null = null
   /** Most calls visit one shard, and need no array. */
   private visited: number | number[] | null = null
 
-  constructor(protocol: ProtocolName | null = null, client = '') {
+  constructor(
+    protocol: ProtocolName | null = null,
+    client = '',
+    user: string | null = null,
+    clientName = '',
+  ) {
     this.protocol = protocol
     this.client = client
+    this.user = user
+    this.clientName = clientName
   }
 
   /** The array still grows after the call has ended, if a leader responds late. */

@@ -312,8 +312,15 @@ export class Streams implements StreamService {
   // --- Records ------------------------------------------------------------------------------------------------------
 
   produce(batch: Batch): Promise<Produced> {
-    return this.options.slowLog.onStream('PRODUCE', named(batch.stream), batch.trace, trace =>
-      this.append(batch, trace),
+    return this.options.slowLog.onStream(
+      'PRODUCE',
+      named(batch.stream),
+      batch.trace,
+      trace => this.append(batch, trace),
+      produced => ({
+        partition: produced?.partition ?? batch.partition,
+        bytes: batch.records.reduce((sum, { key, value }) => sum + (key?.length ?? 0) + value.length, 0),
+      }),
     )
   }
 
@@ -353,8 +360,12 @@ export class Streams implements StreamService {
   }
 
   produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded> {
-    return this.options.slowLog.onStream('PRODUCE', named(batch.stream), batch.trace, trace =>
-      this.appendEncoded(batch, trace),
+    return this.options.slowLog.onStream(
+      'PRODUCE',
+      named(batch.stream),
+      batch.trace,
+      trace => this.appendEncoded(batch, trace),
+      () => ({ partition: batch.partition, bytes: batch.records.bytes.length }),
     )
   }
 
@@ -526,8 +537,12 @@ export class Streams implements StreamService {
     this.checkStreamExists(location)
     const { isLinearizable } = options
     try {
-      return await this.options.slowLog.onStream('CONSUME', location.stream, options.trace, trace =>
-        this.readOnce(location, from, options, trace),
+      return await this.options.slowLog.onStream(
+        'CONSUME',
+        location.stream,
+        options.trace,
+        trace => this.readOnce(location, from, options, trace),
+        found => ({ partition: location.partition, bytes: found?.stored.bytes ?? 0 }),
       )
     } catch (error) {
       if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error

@@ -65,13 +65,13 @@ export const slowlogSubcommand: Subcommand = {
       const colors = colorsFor(shell.stdout, shell.env)
       const text = log.calls.length === 0 ? 'no slow calls' : table(colors, head, log.calls.map(cellsOf))
       printResult(input, shell, slowLogJson(log), text)
-      for (const node of log.missingNodes)
-        shell.stderr.write(
-          `the calls of ${node} are missing: it did not respond, or runs an earlier release\n`,
-        )
+      for (const node of log.missingNodes) shell.stderr.write(missingCallsText(node))
     })
   },
 }
+
+export const missingCallsText = (node: string): string =>
+  `the calls of ${node} are missing: it did not respond, or runs an earlier release\n`
 
 function cellsOf(call: SlowCall): string[] {
   const { key, keyKind, shard } = call

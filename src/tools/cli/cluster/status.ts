@@ -3,12 +3,11 @@ import { pause } from '../../../base/lib/clock.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
-import { isJson } from '../core/print.ts'
+import { clearScreen, isJson } from '../core/print.ts'
 import type { Subcommand } from '../core/shell.ts'
 import { statusText } from './status-view.ts'
 
 const watchMs = 1_000
-const clearScreen = '\x1b[H\x1b[2J'
 
 export const statusSubcommand: Subcommand = {
   path: ['status'],

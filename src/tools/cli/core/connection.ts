@@ -18,6 +18,7 @@ import {
   methodOf,
   type RequestOf,
   type ResponseOf,
+  waitMsOf,
 } from '../../../client/cluster/admin.ts'
 import { factsOf } from '../../../client/commands/method.ts'
 import { decodeBytes } from '../../../client/commands/reply.ts'
@@ -232,6 +233,7 @@ export class Nodes {
     request: Request,
     attemptMs: number = attemptMsMax,
     isAdministrative = access === 'write',
+    waitMs = 0,
   ): Promise<Response> {
     const { engine, timeoutMs, signal } = this
     const requestOptions: RequestOptions = {
@@ -239,8 +241,8 @@ export class Nodes {
       access: access === 'read' ? 'read' : 'write',
       isRepeatable: access !== 'once',
       isAdministrative,
-      attemptMs,
-      timeoutMs,
+      attemptMs: attemptMs + waitMs,
+      timeoutMs: timeoutMs + waitMs,
       signal,
     }
     const send = unary(service, method, request)
@@ -259,7 +261,15 @@ export class Nodes {
     request: RequestOf<Rpc>,
     attemptMs?: number,
   ): Promise<ResponseOf<Rpc>> {
-    return this.call('read', AdminClient, methodOf(rpc), request, attemptMs, isChange(rpc))
+    return this.call(
+      'read',
+      AdminClient,
+      methodOf(rpc),
+      request,
+      attemptMs,
+      isChange(rpc),
+      waitMsOf(rpc, request),
+    )
   }
 
   /** Runs one command. A write is applied at most once, however often it is retried. */

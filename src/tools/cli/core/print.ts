@@ -131,6 +131,8 @@ export function printJson(output: Output, value: unknown): void {
   output.write(`${jsonText(value)}\n`)
 }
 
+export const clearScreen = '\x1b[H\x1b[2J'
+
 export const isJson = ({ options }: Pick<Input, 'options'>) => options.output === 'json'
 
 /** Prints a subcommand's result as JSON or as text, depending on --output. */

@@ -65,6 +65,7 @@ const loaders: Readonly<Record<string, Loader>> = {
   import: async () => [(await import('../backup/import.ts')).importSubcommand],
   restore: async () => [(await import('../backup/restore.ts')).restoreSubcommand],
   slowlog: async () => [(await import('../cluster/slowlog.ts')).slowlogSubcommand],
+  top: async () => [(await import('../cluster/top.ts')).topSubcommand],
   health: async () => [(await import('../cluster/health.ts')).healthSubcommand],
   config: async () => [
     (await import('../server/config-check.ts')).configCheckSubcommand,

@@ -8,6 +8,7 @@ import { slotCount, slotsOfShard } from '../../../base/api/slot.ts'
 import { bytesText, countText, leaderlessText } from '../format.ts'
 import { Command, Facts, NodeName } from '../parts.tsx'
 import { useTheme } from '../theme.ts'
+import { Hottest } from './top.tsx'
 
 const hottestMax = 5
 
@@ -72,6 +73,9 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
           ['Load', `${countText(total)} operations/s`],
         ]}
       />
+      <Hottest by="key" shard={shard} />
+      <Hottest by="partition" shard={shard} />
+      <Hottest by="client" shard={shard} />
       <h2>Slots</h2>
       <div
         class="slot-grid"

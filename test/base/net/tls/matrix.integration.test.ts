@@ -458,7 +458,7 @@ describe('a port with TLS, a CA and rules', () => {
 
   const rowWithRules = (method: Method) => {
     if (method.path.startsWith('/grpc.health.')) return 'health'
-    return /^\/roundhouse\.v1\.Admin\/(Status|Map|Stats|CheckStop|PlanRebalance|ListEvents|ListDatabases|SlowLog)$/.test(
+    return /^\/roundhouse\.v1\.Admin\/(Status|Map|Stats|CheckStop|PlanRebalance|ListEvents|ListDatabases|SlowLog|Top)$/.test(
       method.path,
     )
       ? 'reading'

@@ -46,12 +46,14 @@ import { restart } from './restart.ts'
 import { shrink } from './shrink.ts'
 import { simulated } from './simulated.ts'
 import { type Context, lineOf, type Suite, type SuiteOptions, type SuiteResult } from './suite.ts'
+import { top } from './top.ts'
 import { transactions } from './transactions.ts'
 
 const suites: readonly Suite[] = [
   ...[
     quick,
     cpu,
+    top,
     patterns,
     delay,
     collections,

@@ -77,7 +77,7 @@ const endless: readonly Row[] = [
 const stopping = ['serve', 'dev start']
 /** These make a few calls, or run without a cluster. No status of theirs is 0 after a signal either. */
 const short =
-  /^(get|getservers|publish|geo (save|get|within|nearest|fence)|stream .*|database .*|nodes|shards|unpin|slowlog|recover|config .*|user .*|dev add-node|completion|help|version)$/
+  /^(get|getservers|publish|geo (save|get|within|nearest|fence)|stream .*|database .*|nodes|shards|unpin|slowlog|top|recover|config .*|user .*|dev add-node|completion|help|version)$/
 
 describe('a signal', () => {
   let clusters: Cluster[] = []

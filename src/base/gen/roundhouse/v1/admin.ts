@@ -274,6 +274,64 @@ export interface MapResponse {
   featureLevel?: number | undefined;
 }
 
+export interface TopRequest {
+  /** key (the default) | prefix | partition | shard | client | command */
+  by: string;
+  /** calls (the default) | bytes */
+  sort: string;
+  /** From 100 to 60,000. 0 means 3,000. A request shares an equal sample that is in progress, and then returns earlier. */
+  durationMs: number;
+  /** Only the calls that use this shard. */
+  shard?:
+    | number
+    | undefined;
+  /** At most 100. 0 means 20. */
+  limit: number;
+}
+
+export interface TopResponse {
+  by: string;
+  sort: string;
+  durationMs: number;
+  /** All calls, or all that use the requested shard. */
+  total:
+    | TopRates
+    | undefined;
+  /** Busiest first. */
+  rows: TopRow[];
+  /** The nodes that did not respond, or that run an earlier release. The calls of their clients are not counted. */
+  missingNodes: string[];
+}
+
+export interface TopRates {
+  readsPerSecond: number;
+  writesPerSecond: number;
+  /** The size of the arguments and the replies. */
+  bytesPerSecond: number;
+}
+
+export interface TopRow {
+  /** key | geo | channel | prefix | stream | shard | client | command */
+  kind: string;
+  /** Absent if the caller may not see it. A client without a name has that of its host. */
+  name?: Buffer | undefined;
+  database: number;
+  /** Only for a stream. */
+  partition?:
+    | number
+    | undefined;
+  /** Only for a client that has identified itself. */
+  user: string;
+  rates:
+    | TopRates
+    | undefined;
+  /** The row's part of the total calls or bytes, from 0 to 1. A call with several keys counts for each. */
+  share: number;
+  /** Absent unless all of the row's calls used one shard. */
+  shard?: number | undefined;
+  leader: string;
+}
+
 export interface SlowLogRequest {
   /** Only the calls that clients sent to this node. Empty: all nodes. */
   nodeId: string;
@@ -2797,6 +2855,468 @@ export const MapResponse: MessageFns<MapResponse> = {
     message.missingVoters = object.missingVoters ?? undefined;
     message.restore = object.restore ?? undefined;
     message.featureLevel = object.featureLevel ?? undefined;
+    return message;
+  },
+};
+
+function createBaseTopRequest(): TopRequest {
+  return { by: "", sort: "", durationMs: 0, shard: undefined, limit: 0 };
+}
+
+export const TopRequest: MessageFns<TopRequest> = {
+  encode(message: TopRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.by !== "") {
+      writer.uint32(10).string(message.by);
+    }
+    if (message.sort !== "") {
+      writer.uint32(18).string(message.sort);
+    }
+    if (message.durationMs !== 0) {
+      writer.uint32(24).uint32(message.durationMs);
+    }
+    if (message.shard !== undefined) {
+      writer.uint32(32).uint32(message.shard);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(40).uint32(message.limit);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.by = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.sort = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.durationMs = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shard = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopRequest>): TopRequest {
+    return TopRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopRequest>): TopRequest {
+    const message = createBaseTopRequest();
+    message.by = object.by ?? "";
+    message.sort = object.sort ?? "";
+    message.durationMs = object.durationMs ?? 0;
+    message.shard = object.shard ?? undefined;
+    message.limit = object.limit ?? 0;
+    return message;
+  },
+};
+
+function createBaseTopResponse(): TopResponse {
+  return { by: "", sort: "", durationMs: 0, total: undefined, rows: [], missingNodes: [] };
+}
+
+export const TopResponse: MessageFns<TopResponse> = {
+  encode(message: TopResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.by !== "") {
+      writer.uint32(10).string(message.by);
+    }
+    if (message.sort !== "") {
+      writer.uint32(18).string(message.sort);
+    }
+    if (message.durationMs !== 0) {
+      writer.uint32(24).uint32(message.durationMs);
+    }
+    if (message.total !== undefined) {
+      TopRates.encode(message.total, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.rows) {
+      TopRow.encode(v!, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.missingNodes) {
+      writer.uint32(50).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.by = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.sort = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.durationMs = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.total = TopRates.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.rows.push(TopRow.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.missingNodes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopResponse>): TopResponse {
+    return TopResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopResponse>): TopResponse {
+    const message = createBaseTopResponse();
+    message.by = object.by ?? "";
+    message.sort = object.sort ?? "";
+    message.durationMs = object.durationMs ?? 0;
+    message.total = (object.total !== undefined && object.total !== null)
+      ? TopRates.fromPartial(object.total)
+      : undefined;
+    message.rows = object.rows?.map((e) => TopRow.fromPartial(e)) || [];
+    message.missingNodes = object.missingNodes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseTopRates(): TopRates {
+  return { readsPerSecond: 0, writesPerSecond: 0, bytesPerSecond: 0 };
+}
+
+export const TopRates: MessageFns<TopRates> = {
+  encode(message: TopRates, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.readsPerSecond !== 0) {
+      writer.uint32(9).double(message.readsPerSecond);
+    }
+    if (message.writesPerSecond !== 0) {
+      writer.uint32(17).double(message.writesPerSecond);
+    }
+    if (message.bytesPerSecond !== 0) {
+      writer.uint32(25).double(message.bytesPerSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopRates {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopRates();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.readsPerSecond = reader.double();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.writesPerSecond = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.bytesPerSecond = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopRates>): TopRates {
+    return TopRates.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopRates>): TopRates {
+    const message = createBaseTopRates();
+    message.readsPerSecond = object.readsPerSecond ?? 0;
+    message.writesPerSecond = object.writesPerSecond ?? 0;
+    message.bytesPerSecond = object.bytesPerSecond ?? 0;
+    return message;
+  },
+};
+
+function createBaseTopRow(): TopRow {
+  return {
+    kind: "",
+    name: undefined,
+    database: 0,
+    partition: undefined,
+    user: "",
+    rates: undefined,
+    share: 0,
+    shard: undefined,
+    leader: "",
+  };
+}
+
+export const TopRow: MessageFns<TopRow> = {
+  encode(message: TopRow, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.kind !== "") {
+      writer.uint32(10).string(message.kind);
+    }
+    if (message.name !== undefined) {
+      writer.uint32(18).bytes(message.name);
+    }
+    if (message.database !== 0) {
+      writer.uint32(24).uint32(message.database);
+    }
+    if (message.partition !== undefined) {
+      writer.uint32(32).uint32(message.partition);
+    }
+    if (message.user !== "") {
+      writer.uint32(42).string(message.user);
+    }
+    if (message.rates !== undefined) {
+      TopRates.encode(message.rates, writer.uint32(50).fork()).join();
+    }
+    if (message.share !== 0) {
+      writer.uint32(57).double(message.share);
+    }
+    if (message.shard !== undefined) {
+      writer.uint32(64).uint32(message.shard);
+    }
+    if (message.leader !== "") {
+      writer.uint32(74).string(message.leader);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TopRow {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTopRow();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.kind = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.partition = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.rates = TopRates.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 57) {
+              break;
+            }
+
+            message.share = reader.double();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.shard = reader.uint32();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.leader = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TopRow>): TopRow {
+    return TopRow.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TopRow>): TopRow {
+    const message = createBaseTopRow();
+    message.kind = object.kind ?? "";
+    message.name = object.name ?? undefined;
+    message.database = object.database ?? 0;
+    message.partition = object.partition ?? undefined;
+    message.user = object.user ?? "";
+    message.rates = (object.rates !== undefined && object.rates !== null)
+      ? TopRates.fromPartial(object.rates)
+      : undefined;
+    message.share = object.share ?? 0;
+    message.shard = object.shard ?? undefined;
+    message.leader = object.leader ?? "";
     return message;
   },
 };
@@ -9588,6 +10108,19 @@ export const AdminService = {
     responseDeserialize: (value: Buffer): SlowLogResponse => SlowLogResponse.decode(value),
   },
   /**
+   * Samples the calls of all nodes and protocols, and returns the busiest keys, partitions or clients. It needs no quorum.
+   * It responds after the sample's duration, or up to 3 s later if a node does not respond.
+   */
+  top: {
+    path: "/roundhouse.v1.Admin/Top" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: TopRequest): Buffer => Buffer.from(TopRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): TopRequest => TopRequest.decode(value),
+    responseSerialize: (value: TopResponse): Buffer => Buffer.from(TopResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): TopResponse => TopResponse.decode(value),
+  },
+  /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
    * result is current, but it reserves nothing. A node that reaches no majority fails with NO_MAJORITY, except for itself.
    */
@@ -9929,6 +10462,11 @@ export interface AdminServer extends UntypedServiceImplementation {
   /** Returns the latest slow calls of all nodes and protocols, and where their time went. */
   slowLog: handleUnaryCall<SlowLogRequest, SlowLogResponse>;
   /**
+   * Samples the calls of all nodes and protocols, and returns the busiest keys, partitions or clients. It needs no quorum.
+   * It responds after the sample's duration, or up to 3 s later if a node does not respond.
+   */
+  top: handleUnaryCall<TopRequest, TopResponse>;
+  /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
    * result is current, but it reserves nothing. A node that reaches no majority fails with NO_MAJORITY, except for itself.
    */
@@ -10073,6 +10611,22 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: SlowLogResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Samples the calls of all nodes and protocols, and returns the busiest keys, partitions or clients. It needs no quorum.
+   * It responds after the sample's duration, or up to 3 s later if a node does not respond.
+   */
+  top(request: TopRequest, callback: (error: ServiceError | null, response: TopResponse) => void): ClientUnaryCall;
+  top(
+    request: TopRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: TopResponse) => void,
+  ): ClientUnaryCall;
+  top(
+    request: TopRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: TopResponse) => void,
   ): ClientUnaryCall;
   /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the

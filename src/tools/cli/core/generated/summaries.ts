@@ -49,6 +49,7 @@ export const summaries = [
   {"path":["import"],"group":"data","summary":"Import data from JSON lines, Redis or another cluster"},
   {"path":["restore"],"summary":"Restore a backup into a new cluster, or selected keys and streams into any cluster"},
   {"path":["slowlog"],"summary":"List the latest slow calls of all nodes and protocols, and where their time went"},
+  {"path":["top"],"summary":"Show the keys, partitions, clients or commands that make the cluster busy"},
   {"path":["health"],"summary":"Check that a node is serving (exit status 0 or 1), or wait for the cluster"},
   {"path":["config","check"],"group":"node","summary":"Validate a settings file and the files it names; exits with status 78 on errors"},
   {"path":["config","show"],"group":"node","summary":"Show the effective value and the source of every setting"},

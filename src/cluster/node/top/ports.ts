@@ -1,0 +1,74 @@
+import type { TopSort, TopView } from '../../../base/api/top.ts'
+import type { Subject } from '../slow-log/ports.ts'
+
+export interface TopQuery {
+  readonly by: TopView
+  readonly sort: TopSort
+  readonly durationMs: number
+  /** Absent: all shards. */
+  readonly shard?: number | undefined
+}
+
+export interface Counts {
+  reads: number
+  writes: number
+  /** The size of the arguments and the replies. */
+  bytes: number
+}
+
+/** Identifies a row. Its name has one character per byte. */
+export interface Label {
+  readonly kind: Subject['kind'] | 'prefix' | 'shard' | 'client' | 'command'
+  readonly name: string
+  readonly database: number
+  readonly partition?: number
+  readonly user?: string
+  /** One of the keys of a prefix. A reader who may see the key may see the prefix. */
+  readonly example?: string
+}
+
+export interface Row extends Counts {
+  readonly label: Label
+  /** Null unless all of its calls used the same shard. */
+  shard: number | null
+}
+
+/** The rates per second of one node's clients. Nodes exchange it as JSON. */
+export interface Sample {
+  readonly total: Counts
+  /** Busiest first. */
+  readonly rows: readonly Row[]
+}
+
+export interface ClusterSample extends Sample {
+  readonly rows: readonly (Row & { readonly leader: string | null })[]
+  readonly missing: readonly string[]
+}
+
+/** One key, partition, namespace or channel that a call has used. */
+export interface Access {
+  /** Null if it has no name that is safe to show. */
+  readonly label: Label | null
+  readonly shard: number | null
+  readonly isWrite: boolean
+}
+
+export interface Origin {
+  /** The client's address and port. */
+  readonly client: string
+  readonly user: string | null
+  /** The name that the client has given itself, with one character per byte, or ''. */
+  readonly clientName: string
+}
+
+export interface SampledCall {
+  readonly origin: Origin
+  readonly command: string
+  readonly bytes: number
+  /** The number of calls that this one stands for. */
+  readonly weight: number
+  /** Never empty. */
+  readonly accesses: readonly Access[]
+  /** The number of the call's accesses that each of these stands for. */
+  readonly accessWeight: number
+}

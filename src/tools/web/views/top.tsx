@@ -1,0 +1,61 @@
+/** The hottest keys, partitions or clients of a shard. The nodes sample only while this is visible. */
+import type { TopJson, TopRowJson } from '../../../base/api/json/top.ts'
+import { get } from '../api.ts'
+import { bytesText, countText } from '../format.ts'
+import { ErrorMessage, useLoaded } from '../parts.tsx'
+import { Table } from '../table.tsx'
+import { textOf } from '../text.ts'
+
+const heads = { key: 'Key', partition: 'Partition', client: 'Client' } as const
+/** The pause between two samples. */
+const everyMs = 2_000
+
+export function Hottest({ by, shard }: { readonly by: keyof typeof heads; readonly shard: number }) {
+  const path = `/top?by=${by}&shard=${shard}&limit=5&duration=2s`
+  const { value: top, problem } = useLoaded(path, signal => get<TopJson>(path, signal), everyMs)
+  const title = `Hottest ${by}s`
+  return (
+    <section>
+      <h2>{title}</h2>
+      {problem !== null && <ErrorMessage problem={problem} />}
+      {top === null && problem === null && <p class="caption">Sampling…</p>}
+      {top?.rows.length === 0 && <p class="caption">No {by} is active.</p>}
+      {top !== null && top.rows.length > 0 && (
+        <Table
+          label={title}
+          heads={[
+            heads[by],
+            ['Share', 'number'],
+            ['Reads/s', 'number'],
+            ['Writes/s', 'number'],
+            ['Bytes/s', 'number'],
+          ]}
+          rows={top.rows.map(row => [
+            <Name row={row} />,
+            `${(100 * row.share).toFixed(1)}%`,
+            countText(row.reads_per_second),
+            countText(row.writes_per_second),
+            bytesText(row.bytes_per_second),
+          ])}
+        />
+      )}
+      {top !== null && top.missing_nodes.length > 0 && (
+        <p class="caption">
+          The calls of {top.missing_nodes.join(', ')} are missing: no response, or an earlier release.
+        </p>
+      )}
+    </section>
+  )
+}
+
+function Name({ row: { kind, name, database, partition, user } }: { readonly row: TopRowJson }) {
+  return (
+    <span class="name">
+      {name === null ? '(hidden)' : <code>{textOf(name)}</code>}
+      {partition !== null && `/${partition}`}
+      {kind === 'geo' && ' (geo)'}
+      {database > 0 && ` (database ${database})`}
+      {user !== null && ` (user ${user})`}
+    </span>
+  )
+}
