@@ -1,15 +1,20 @@
 /**
  * A connection of any protocol: who is at its other end, and how much memory it may make this node hold.
  *
- * Each call is charged a fixed cost, its request bytes as they arrive, and its response until that has been sent. Three
- * rules limit the total:
+ * This file is the ledger: each call is charged a fixed cost, its request bytes as they arrive, and its response until that has been
+ * sent. Four files keep the total low. They cannot share a queue, because each learns a size at another time and has another remedy:
  *
- * - Requests are read only as fast as they finish (request-budget.ts).
+ *     file                            the size is               while memory is short
+ *     request-budget.ts               announced by the sender   the request waits in the socket
+ *     read-budget.ts                  chosen by the node        a consumer's read shrinks
+ *     node/routing/reply-budget.ts    known after the read      the reply is dropped, and the read runs again later
+ *     slow-readers.ts                 already spent             a connection that takes nothing is closed
+ *
+ * The ledger has two rules of its own:
+ *
  * - Unread responses cause back-pressure. A running call is expected to return as much as the largest recent response,
  *   and a call waits until there is space for that. A client that does not read delays only its own calls, until they
- *   fail with OVERLOADED. A call that waits behind running ones does not time out. Large replies also share a budget
- *   of the node (node/routing/reply-budget.ts), and a connection that takes nothing loses its part (slow-readers.ts).
- *   Consumers read only as much as fits (read-budget.ts).
+ *   fail with OVERLOADED. A call that waits behind running ones does not time out.
  * - Estimates can be wrong, and a client may keep sending without reading. A connection that exceeds its hard limit
  *   is closed. If all connections together exceed theirs, those that do not read are closed, and then the largest. Their
  *   calls have an unknown outcome, as after any broken connection.
