@@ -183,4 +183,6 @@ export const featureLevels = {
   writeMemory: 11,
   /** A script asks its node for the position of an unknown cursor. */
   sharedCursors: 11,
+  /** The coordinator of an interactive transaction decides OOM, instead of each leader. */
+  oomPerCall: 11,
 } as const

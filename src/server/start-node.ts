@@ -193,6 +193,7 @@ async function bind(
     clock: systemClock,
     log,
     reserveBytes: settings.diskReserveBytes,
+    volumeBytes: diskBytes,
     dataBytes: () => storedBytes() + journalBytes(),
     reusableBytes: () => reusableBytes(),
     pendingBytes: () => pendingBytes(),
@@ -210,6 +211,7 @@ async function bind(
     clock: systemClock,
     random: systemRandom,
     budgetBytes: settings.journalBudgetBytes,
+    volumeBytes: diskBytes,
     cacheBytes: plan.journalCacheBytes,
     load: loader.filesIn(path),
     onNoSpace: () => space.noteNoSpace(),
@@ -369,7 +371,8 @@ async function bind(
     log,
     state: state.upkeep,
     journal,
-    isShort: () => space.isShort,
+    isShort: () => space.isShort || node.evictor.needsDiskSpace,
+    isUrgent: () => node.evictor.needsDiskSpace,
     checkpointSoon: () => host.checkpointer.checkpointSoon(),
   })
   reusableBytes = () => reclaimer.reusableBytes

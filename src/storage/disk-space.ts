@@ -29,6 +29,8 @@ export interface DiskSpaceOptions {
   readonly log: Logger
   /** 0 disables the reserve. A full disk is then detected only by a failed write. */
   readonly reserveBytes: number
+  /** The size of the file system. */
+  readonly volumeBytes?: number
   /** The node's data size, which caps the reserve down to a minimum. If absent, the reserve has its full size. */
   readonly dataBytes?: () => number
   /** Free space inside the state file. */
@@ -53,6 +55,9 @@ const reserveBytesMin = 8 * 1024 * 1024
 
 /** The most that reusable pages count for, as a multiple of the real headroom. */
 const reusableFactorMax = 2
+
+/** Caches leave a share of the volume spare, but no more than a few seconds of writes need. */
+const cacheMargin = { share: 1 / 16, bytes: 256 * 1024 * 1024 } as const
 
 export class DiskSpace {
   private readonly options: DiskSpaceOptions
@@ -107,6 +112,24 @@ export class DiskSpace {
     return Math.max(0, disk.freeBytes() + this.heldBytes - 2 * reserveBytes)
   }
 
+  /** See `CacheSpace`. The margin exceeds the quarter of a reserve that a nearly full disk needs to accept writes again. */
+  cacheSpace(): { readonly spareBytes: number; readonly marginBytes: number } {
+    const { disk, reserveBytes, pendingBytes, volumeBytes = 0 } = this.options
+    const headroom = disk.freeBytes() + this.heldBytes
+    return {
+      // Rows can take twice as much space in pages as in memory.
+      spareBytes: headroom + this.reusableWith(headroom) - 2 * (pendingBytes?.() ?? 0) - 2 * reserveBytes,
+      marginBytes: Math.max(
+        (3 / 8) * reserveBytes,
+        Math.min(cacheMargin.share * volumeBytes, cacheMargin.bytes),
+      ),
+    }
+  }
+
+  private reusableWith(headroom: number): number {
+    return Math.min(this.options.reusableBytes?.() ?? 0, reusableFactorMax * headroom)
+  }
+
   /** Bytes of the reserve that are on the disk. */
   get reservedBytes(): number {
     return this.heldBytes
@@ -145,7 +168,7 @@ export class DiskSpace {
 
   private updateState(): void {
     const headroom = this.free + this.heldBytes
-    const reusable = Math.min(this.options.reusableBytes?.() ?? 0, reusableFactorMax * headroom)
+    const reusable = this.reusableWith(headroom)
     const pendingBytes = this.options.pendingBytes?.() ?? 0
     const next = this.stateAt(headroom + reusable, pendingBytes, this.current)
     this.real = this.stateAt(headroom, pendingBytes, this.real)

@@ -21,13 +21,16 @@ export interface SpaceReclaimerOptions {
   readonly state: ReclaimedState
   /** See `Journal.shrink`. */
   readonly journal: { shrink(budgetBytes: number): boolean }
-  /** Whether the file system is nearly full, not counting reusable pages. */
+  /** Whether the file system is nearly full, not counting reusable pages, or a cache is about to give way. */
   readonly isShort: () => boolean
+  /** Whether the writes of a cache depend on prompt checks. */
+  readonly isUrgent?: () => boolean
   /** Called at every check while space is short: a deletion frees no page until it is checkpointed. */
   readonly checkpointSoon: () => void
 }
 
 const checkIntervalMs = 2_000
+const urgentIntervalMs = 400
 /** Checkpoints get the write lock between two steps. */
 const stepPauseMs = 25
 /** Repacking is interrupted after this long for the next check. */
@@ -88,7 +91,7 @@ export class SpaceReclaimer {
           this.options.log.warn('cannot return free space to the file system; will retry', { error: message })
         this.lastError = message
       }
-      await this.pause(checkIntervalMs)
+      await this.pause(this.options.isUrgent?.() ? urgentIntervalMs : checkIntervalMs)
     }
   }
 
@@ -137,7 +140,7 @@ export class SpaceReclaimer {
 
   private async repack(): Promise<void> {
     const { clock, state } = this.options
-    const untilMs = clock.now() + repackMsMax
+    const untilMs = clock.now() + (this.options.isUrgent?.() ? urgentIntervalMs : repackMsMax)
     while (!this.isClosed && clock.now() < untilMs && (await state.repack())) await this.pause(stepPauseMs)
   }
 

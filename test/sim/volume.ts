@@ -43,6 +43,7 @@ export class SimVolume {
       reserveBytes,
       pendingBytes: () => this.sum('memtableBytes'),
     })
+    const isUrgent = () => machine.node?.evictor.needsDiskSpace === true
     new SpaceReclaimer({
       clock,
       log,
@@ -52,7 +53,8 @@ export class SimVolume {
         punch: async () => ({ kind: 'done' }),
         repack: async () => false,
       },
-      isShort: () => this.space.isShort,
+      isShort: () => this.space.isShort || isUrgent(),
+      isUrgent,
       checkpointSoon: () => machine.node?.host.checkpointer.checkpointSoon(),
     }).start()
     return this.space

@@ -82,8 +82,11 @@ export abstract class FeatureParts extends ClusterParts {
     })
     this.slowLog = slowLog
     this.slowCalls = query => readSlowCalls(context, slowLog, query)
+    const leaderTerm = (shard: number) => this.view.leaderOf(shard)?.term ?? 0
     const evictor = new Evictor({
       ...context,
+      leaderTerm,
+      space: () => options.disk?.cacheSpace?.(),
       recencyBytesMax: memory?.recencyBytes,
       onFatal: error => this.fail(error),
     })
@@ -95,7 +98,7 @@ export abstract class FeatureParts extends ClusterParts {
       callBytesMax: memory?.callsBytes,
       replyBytesMax: memory?.repliesBytes,
       recentWritesBytesMax: memory?.recentWritesBytes,
-      leaderTerm: shard => this.view.leaderOf(shard)?.term ?? 0,
+      leaderTerm,
       hasQuorum: shard => this.view.hasQuorum(shard),
       catalog: (command, args, session) => this.fences.execute(command, args, session),
       pauses: this.pauses,
@@ -192,6 +195,7 @@ export abstract class FeatureParts extends ClusterParts {
       evictor,
       shards: this.router.shards,
       catchUp: () => this.placement.catchUp(),
+      sizes: this.sizes,
     })
     this.administration = new Administration(this)
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })

@@ -237,6 +237,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     return extended(this.view.status(), {
       timeMs: this.clusterClock.timeMs,
       archives: this.archives.status(),
+      databasePressure: this.databases.pressure(),
     })
   }
 

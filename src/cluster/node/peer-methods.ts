@@ -261,6 +261,8 @@ const peerMethods = {
       Array.isArray(value) &&
       value.every(item => Array.isArray(item) && item.length >= 6 && item.every(isInteger)),
     uses: isString,
+    node: optional(isName),
+    ceilingBytes: optional(isCount),
   }),
 
   // Scans

@@ -20,6 +20,8 @@ export interface Call {
   readonly session: Session | null
   /** The session belongs to this node, and the client cannot send the call again under it. */
   readonly isSessionOwn?: true | undefined
+  /** CLIENT NO-TOUCH: reading a key does not protect it from eviction. */
+  readonly isNoTouch?: boolean
   readonly read: 'linearizable' | 'stale'
   /** If false, a node that is not the leader returns NOT_LEADER instead of forwarding. */
   readonly forward: boolean

@@ -304,6 +304,7 @@ export type CommandTable = ReadonlyMap<string, Command>
 export interface InnerRunner {
   budget: Budget | null
   readonly mayStoreScripts: boolean
+  readonly isDatabaseFull: boolean
   /** Known only to a run at the leader. Without it, PUBLISH returns 0. */
   readonly subscribers: SubscriberCounts | undefined
   /** A script was stored, or has called a write command that does more than remove data. */

@@ -67,6 +67,8 @@ export interface JournalOptions {
   readonly segmentBytes?: number
   /** The target size of all files together. Unapplied entries may exceed it. */
   readonly budgetBytes?: number
+  /** The size of the file system. A small one gets small files, because the journal cannot shrink below two of them. */
+  readonly volumeBytes?: number
   /** The size limit of the cache of recent entries. */
   readonly cacheBytes?: number
   /** If absent, all entries count as loaded. */
@@ -203,14 +205,14 @@ export class Journal {
 
   private static *opening(options: JournalOptions): Generator<undefined, OpenedJournal> {
     const { disk, directory, budgetBytes = 512 * 1024 * 1024 } = options
-    const { segmentBytes } = options
+    const { segmentBytes, volumeBytes = Number.POSITIVE_INFINITY } = options
     assert(
       segmentBytes === undefined || (segmentBytes % pageBytes === 0 && segmentBytes > 0),
       `journal: segments of ${segmentBytes} bytes`,
     )
     const sizes = {
       firstBytes: segmentBytes ?? segmentBytesRange.min,
-      bytesMax: segmentBytes ?? segmentBytesOf(budgetBytes),
+      bytesMax: segmentBytes ?? segmentBytesOf(Math.min(budgetBytes, volumeBytes / 4)),
     }
     disk.makeDirectory(directory)
     const parts = directory.split('/')

@@ -70,7 +70,9 @@ export const databaseCalls = {
         throw invalid(`eviction policy '${policy}'`, evictionPolicies.join(', '))
       const maxBytes = size === undefined ? undefined : Number(size)
       if (!Number.isSafeInteger(maxBytes ?? 0)) throw invalid(`size limit ${size}`, 'less than 8 PiB')
-      return limitMessage(await databases.change({ database, maxBytes, eviction }, session))
+      const limit = await databases.change({ database, maxBytes, eviction }, session)
+      const warning = await databases.checkFit(limit)
+      return { ...limitMessage(limit), ...(warning !== undefined && { warning }) }
     },
   },
 } satisfies Partial<AdminCalls>

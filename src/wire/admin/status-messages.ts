@@ -47,6 +47,7 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     rebalance: rebalanceMessage(status.rebalance),
     pins: (status.pins ?? []).map(({ shard, ...pin }) => ({ shardId: shard, ...pin })),
     restoring: status.isRestoring,
+    databasePressure: status.databasePressure,
     awaitsRestore: status.awaitsRestore || undefined,
     timeMs: BigInt(status.timeMs),
     replicationFactor: status.replicationFactor,

@@ -132,8 +132,13 @@ const client: Run<RedisValue> = (client, [first, ...args]) => {
       principal.authorize('operate', 'unblock clients')
       return unblock(client, args.map(toLatin1))
     case 'NO-EVICT':
-    case 'NO-TOUCH':
+    case 'NO-TOUCH': {
+      if (args.length !== 1) wrongArity(`client|${subcommand.toLowerCase()}`)
+      const wanted = toLatin1(args[0]!).toLowerCase()
+      if (wanted !== 'on' && wanted !== 'off') throw new RespError('ERR syntax error')
+      client[subcommand === 'NO-TOUCH' ? 'isNoTouch' : 'isNoEvict'] = wanted === 'on'
       return ok
+    }
   }
   return trackingSubcommands.get(subcommand)?.(client, args) ?? unknownSubcommand('CLIENT', first)
 }
@@ -181,6 +186,8 @@ function lineOf(client: RespClient): string {
     transaction === null ? '' : 'x',
     client.isBlocked ? 'b' : '',
     client.tracking === null ? '' : 't',
+    client.isNoEvict ? 'e' : '',
+    client.isNoTouch ? 'T' : '',
   ]
   const facts = {
     id,

@@ -62,6 +62,9 @@ export class RespClient implements PipelineProtocol<Request> {
   database = 0
   /** CLIENT REPLY. `skip`: the next command gets no reply. `skipped`: the current one gets none. */
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'
+  isNoTouch = false
+  /** Only CLIENT LIST shows it. In Redis, it exempts a connection from `maxmemory-clients`, which a node does not have. */
+  isNoEvict = false
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingPort<RespClient> | null = null
   /** The latest known command that has started, from `fullNameOf`, and when the latest command started. */
@@ -132,6 +135,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.clientName = ''
     this.database = 0
     this.replies = 'on'
+    this.isNoTouch = this.isNoEvict = false
     this.transaction = null
     this.watched = new Map()
   }

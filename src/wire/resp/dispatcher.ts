@@ -232,6 +232,7 @@ export class Dispatcher {
         ackedBelow: sequence.ackedBelow(),
       },
       isSessionOwn: true,
+      isNoTouch: client.isNoTouch,
       read: 'linearizable',
       forward: true,
       hops: 0,

@@ -46,6 +46,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   lockedKeys,
   metaShard,
   disks,
+  databases,
   missingReplicas,
   lostEntries,
   duplicates,
@@ -277,6 +278,29 @@ function disks(status: StatusResponse): Finding[] {
       actions: [{ text: 'Reads and deletions still work. Writes resume when there is free space.' }],
     })
   return findings
+}
+
+function databases({ databasePressure }: StatusResponse): Finding[] {
+  const { full = [], shrunk = [] } = databasePressure ?? {}
+  const change = (database: number) => ['database', 'change', String(database), '--max-size', 'SIZE']
+  return [
+    ...full.map(
+      (database): Finding => ({
+        code: 'database_full',
+        severity: 'degraded',
+        message: `database ${database} is at its size limit and rejects writes that add data (OOM)`,
+        actions: [{ text: 'Delete keys, or raise the limit:', command: change(database) }],
+      }),
+    ),
+    ...shrunk.map(
+      (database): Finding => ({
+        code: 'database_shrunk',
+        severity: 'warning',
+        message: `database ${database} is kept below its size limit for lack of disk space`,
+        actions: [{ text: 'Free disk space, or lower the limit:', command: change(database) }],
+      }),
+    ),
+  ]
 }
 
 function missingReplicas(status: StatusResponse): Finding[] {

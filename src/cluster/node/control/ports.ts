@@ -83,6 +83,8 @@ export interface ClusterStatus {
   /** Scheduled backups, latest first. */
   readonly backups: readonly BackupRecord[]
   readonly archives: readonly ArchiveStatus[]
+  /** The numbers of the databases that are full or shrunk (eviction/ports.ts). Absent if there are none. */
+  readonly databasePressure?: { readonly full: number[]; readonly shrunk: number[] } | undefined
 }
 
 export interface NodeStatus {
@@ -146,6 +148,14 @@ export interface NodeDisk {
   /** Below this much free space, only deletions may use the rest. */
   readonly lastBytes?: number
   readonly freeBytes: number
+  cacheSpace?(): CacheSpace
+}
+
+export interface CacheSpace {
+  /** What can be written before the disk is nearly full. It is negative beyond that point. */
+  readonly spareBytes: number
+  /** What the databases that evict must leave spare. */
+  readonly marginBytes: number
 }
 
 export interface ShardStatus {

@@ -1,19 +1,29 @@
 /** The administration of databases: lists them and changes their limits. */
-import { type DatabaseLimit, databaseCount, noLimit, shardOfDatabase } from '../../../base/api/databases.ts'
-import { isTransient, RoundhouseError } from '../../../base/errors.ts'
+import {
+  type DatabaseLimit,
+  databaseCount,
+  evicts,
+  noLimit,
+  shardOfDatabase,
+} from '../../../base/api/databases.ts'
+import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
+import { bytesText } from '../../../base/lib/units.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import { type ShardUsage, sampleSize, usage } from '../../../core/commands/eviction/eviction.ts'
 import { integerBytes } from '../../../core/commands/shared/integer.ts'
 import { changeDatabase, type DatabaseChange } from '../../../core/metadata/databases.ts'
 import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import type { ClusterStatus } from '../control/ports.ts'
+import type { SizeSurvey } from '../control/size-survey.ts'
 import { plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
+import { diskBytesPerByte } from './disk-ceilings.ts'
 import type { Evictor } from './evictor.ts'
 import type { DatabaseStatus, DatabaseUsage } from './ports.ts'
 
@@ -21,6 +31,7 @@ export interface DatabasesOptions
   extends Pick<NodeContext, 'clock' | 'metadata' | 'shardCount' | 'decide' | 'timeoutMsMax'> {
   readonly shards: Pick<ShardCalls, 'run'>
   readonly evictor: Pick<Evictor, 'status'>
+  readonly sizes: Pick<SizeSurvey, 'collect'>
   /** Resolves when the local metadata has every acknowledged change. */
   readonly catchUp: () => Promise<void>
 }
@@ -50,6 +61,36 @@ export class Databases {
   /** What this node knows without a call. */
   status(): DatabaseStatus[] {
     return this.options.evictor.status()
+  }
+
+  pressure(): ClusterStatus['databasePressure'] {
+    const all = this.status()
+    const full = all.filter(each => each.isFull).map(each => each.database)
+    const shrunk = all.filter(each => each.isShrunk).map(each => each.database)
+    return full.length + shrunk.length === 0 ? undefined : { full, shrunk }
+  }
+
+  /** Returns a warning if the disk of some node may fill up before the database reaches its limit. */
+  async checkFit(limit: DatabaseLimit): Promise<string | undefined> {
+    if (limit.maxBytes === 0) return undefined
+    const own = new Set(this.shardsOf(limit.database))
+    const [{ reports }, { bytes }] = await Promise.all([
+      this.options.sizes.collect(),
+      // The change has been applied, so it must not fail here.
+      this.measure(limit).catch(error => (hasCode(error) ? unmeasured(limit) : Promise.reject(error))),
+    ])
+    for (const [node, { shards, capacityBytes }] of reports) {
+      if (capacityBytes === null) continue
+      const spareBytes = shards.reduce((left, [, flushedBytes]) => left - flushedBytes, capacityBytes)
+      const share = shards.filter(([shard]) => own.has(shard)).length / own.size
+      const neededBytes = diskBytesPerByte * share * (limit.maxBytes - bytes)
+      if (neededBytes <= Math.max(0, spareBytes)) continue
+      const outcome = evicts(limit)
+        ? 'keys are then evicted below the limit'
+        : 'writes then fail with DISK_FULL'
+      return `the limit may not fit: reaching it can take another ${bytesText(neededBytes)} on the disk of ${node}, which has ${bytesText(spareBytes)} to spare; ${outcome}`
+    }
+    return undefined
   }
 
   /** The limits that were ever changed. */

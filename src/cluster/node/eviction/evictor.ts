@@ -5,26 +5,45 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import type { CacheSpace } from '../control/ports.ts'
+import type { Call } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { LimitedDatabase } from './limited-database.ts'
+import { DiskCeilings } from './disk-ceilings.ts'
+import { LimitedDatabase, type LimitedDatabaseOptions } from './limited-database.ts'
 import { evictionLimits } from './limits.ts'
 import type { DatabaseReport, DatabaseStatus } from './ports.ts'
 import { hashOfKey, slotBytes } from './recency.ts'
 import { Reports, type ReportsOptions, visitUses } from './reports.ts'
 
-export interface EvictorOptions extends ReportsOptions, Pick<NodeContext, 'host'> {
+export interface EvictorOptions
+  extends ReportsOptions,
+    Pick<NodeContext, 'host'>,
+    Pick<LimitedDatabaseOptions, 'leaderTerm'> {
+  readonly space: () => CacheSpace | undefined
   readonly recencyBytesMax: number | undefined
   readonly onFatal: (error: Error) => void
 }
 
-/** As in Redis, inspecting a key does not use it. */
-const inspections = ['EXISTS', 'TYPE', 'TTL', 'PTTL', 'EXPIRETIME', 'PEXPIRETIME', 'OBJECT', 'MEMORY']
+/** As in Redis, inspecting or watching a key does not use it. */
+const inspections = [
+  'EXISTS',
+  'TYPE',
+  'TTL',
+  'PTTL',
+  'EXPIRETIME',
+  'PEXPIRETIME',
+  'OBJECT',
+  'MEMORY',
+  'KEY.REVISION',
+  'KEY.WATCH',
+]
 
 export class Evictor {
   static readonly tickMs = 200
   private readonly options: EvictorOptions
   private readonly all = new Map<number, { readonly database: LimitedDatabase; readonly reports: Reports }>()
   private readonly isUse = new Map<Command, boolean>()
+  private readonly ceilings = new DiskCeilings()
   private shardCount = 0
   private isScheduled = false
   private hasYielded = false
@@ -34,7 +53,7 @@ export class Evictor {
   }
 
   registered({ databases = [], settings }: ClusterMetadata): void {
-    const { clock, host, recencyBytesMax = evictionLimits.recencyBytesMax } = this.options
+    const { clock, host, leaderTerm, recencyBytesMax = evictionLimits.recencyBytesMax } = this.options
     const changed = databases.filter(
       each => each.revision !== this.all.get(each.database)?.database.limit.revision,
     )
@@ -44,7 +63,11 @@ export class Evictor {
       this.all.get(limit.database)?.database.change(limit)
       if (this.all.has(limit.database)) continue
       const shardCount = limit.database === 0 ? this.shardCount : 1
-      const database = new LimitedDatabase(limit, shardCount, clock, replica => host.touch(replica))
+      const database = new LimitedDatabase(limit, shardCount, {
+        clock,
+        leaderTerm,
+        touch: replica => host.touch(replica),
+      })
       this.all.set(limit.database, { database, reports: new Reports(this.options, database) })
     }
     const slotsMax = recencyBytesMax / slotBytes / Math.max(1, databases.filter(evicts).length)
@@ -72,9 +95,14 @@ export class Evictor {
     const { all } = this
     const { clock } = this.options
     replica.writes.sizeLimits = {
-      isFull: number => all.get(number)?.database.isFull === true,
-      mustWait: (number, inFlightBytes) =>
-        all.get(number)?.database.mustWait(replica, inFlightBytes) === true,
+      isFull: number => this.isFull(number),
+      mustWait: (number, inFlightBytes) => {
+        const database = all.get(number)?.database
+        if (database === undefined) return false
+        return (
+          (this.ceilings.isPausing && evicts(database.limit)) || database.mustWait(replica, inFlightBytes)
+        )
+      },
     }
     replica.sizes.onStored = (number, name, header) => {
       const database = all.get(number)?.database
@@ -91,10 +119,38 @@ export class Evictor {
         if (host.group(group) === shard.replica) shard.retryLocked()
         else database.forget(group)
       }
+    this.updateCeilings()
     for (const replica of host.all()) this.progressed(replica)
     for (const { reports } of this.all.values()) reports.tick()
     // Expired keys and trimmed elements count until they are swept.
     if ([...this.all.values()].some(({ database }) => database.isNearLimit)) host.sweep()
+  }
+
+  /** The databases that evict and take space on this node's disk. */
+  private get caches(): LimitedDatabase[] {
+    const databases = [...this.all.values()].map(({ database }) => database)
+    return databases.filter(({ limit, shards }) => evicts(limit) && shards.size > 0)
+  }
+
+  private updateCeilings(): void {
+    const { caches } = this
+    for (const { database } of this.all.values()) {
+      if (caches.includes(database)) database.applyCeilings()
+      else database.setCeiling(Number.POSITIVE_INFINITY)
+    }
+    const space = this.options.space()
+    if (space !== undefined) this.ceilings.tick(space, caches, this.options.clock.now())
+  }
+
+  /** Whether the journal and free pages should return their space now, so that no key is evicted for them. */
+  get needsDiskSpace(): boolean {
+    const space = this.caches.length === 0 ? undefined : this.options.space()
+    return space !== undefined && space.spareBytes < 2 * space.marginBytes
+  }
+
+  /** See `SizeLimits.isFull`. */
+  isFull(database: number): boolean {
+    return this.all.get(database)?.database.isFull === true
   }
 
   /** The increment runs at the start of a turn, so its entries precede the writes of that turn. */
@@ -127,7 +183,8 @@ export class Evictor {
   }
 
   /** Called by the node that a client has called, whichever replica or thread then reads the keys. */
-  noteUse(number: number, command: Command, keys: readonly Bytes[]): void {
+  noteUse({ database: number = 0, isNoTouch }: Call, command: Command, keys: readonly Bytes[]): void {
+    if (isNoTouch === true && command.name !== 'TOUCH') return
     const found = this.all.get(number)
     if (found === undefined || !evicts(found.database.limit)) return
     if (!this.isUse.has(command))
@@ -143,13 +200,14 @@ export class Evictor {
     }
   }
 
-  receive({ database: number, shards, uses }: DatabaseReport): void {
+  receive({ database: number, shards, uses, node, ceilingBytes }: DatabaseReport): void {
     const found = this.all.get(number)
     if (found === undefined) return
     const { database, reports } = found
     const nowMs = this.options.clock.now()
     visitUses(uses, (shard, hash) => database.shards.get(shard)?.use(hash, nowMs))
     for (const report of shards) if (this.hasShard(number, report[0])) database.receive(report)
+    if (node !== undefined) database.receiveCeiling(node, ceilingBytes)
     if (database.isOver) this.schedule()
     reports.sendIfUrgent()
   }

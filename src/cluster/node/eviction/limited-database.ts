@@ -5,6 +5,7 @@
  *
  * As with sweeps (shard/upkeep/sweep-debt.ts), writes pay for the work that they cause. What they add above the limit is
  * *debt*, and writers wait while that is large. A database that is far above a lowered limit thus still accepts writes.
+ * While a size is counted, any write may be above the limit. All of them then run up a second debt, which the count pays off.
  */
 import { type DatabaseLimit, evicts } from '../../../base/api/databases.ts'
 import { isError } from '../../../base/errors.ts'
@@ -28,6 +29,17 @@ const shares = {
 const ageRatioMin = 0.7
 /** No node waits for a shard whose leader has not reported for this long. */
 const reportAgeMsMax = 1_000
+/** A node repeats its report well within this time (reports.ts). */
+const reportLifeMs = 5_000
+/** Writers may add this share of the data that a count passes. The count thus ends, and the size grows by little until then. */
+const countedShare = 0.1
+
+export interface LimitedDatabaseOptions {
+  readonly clock: Clock
+  readonly touch: (replica: Replica) => void
+  /** The term of the shard's leader, or 0 if this node knows none. */
+  readonly leaderTerm: (shard: number) => number
+}
 
 interface Known {
   readonly bytes: number
@@ -36,6 +48,8 @@ interface Known {
   readonly isExhausted: boolean
   readonly horizonMs: number | null
   readonly atMs: number
+  readonly term: number
+  readonly isCounted: boolean
 }
 
 export class LimitedDatabase {
@@ -46,12 +60,20 @@ export class LimitedDatabase {
   slotsMax = 0
   /** How soon the other nodes need a report. */
   news: 'none' | 'some' | 'urgent' = 'some'
+  /** The sum of the known sizes. */
+  bytes = 0
+  /** What this node's disk has space for (disk-ceilings.ts). */
+  ceilingBytes = Number.POSITIVE_INFINITY
+  private readonly peerCeilings = new Map<string, { readonly bytes: number; readonly atMs: number }>()
+  /** The lowest of the limit and all ceilings, or 0 without a limit. */
+  private maxBytes: number
   private readonly shardCount: number
-  private readonly clock: Clock
-  private readonly touch: (replica: Replica) => void
+  private readonly options: LimitedDatabaseOptions
   private readonly led = new Set<LimitedShard>()
   private readonly known = new Map<number, Known>()
-  private bytes = 0
+  /** Those of `led` whose size is being counted. */
+  private readonly counting = new Set<LimitedShard>()
+  private countDebtBytes = 0
   private exhaustedShards = 0
   private unreportedBytes = 0
   private debtBytes = 0
@@ -61,41 +83,82 @@ export class LimitedDatabase {
   private isProgressing = true
   private readonly waiting = new Set<Replica>()
 
-  constructor(limit: DatabaseLimit, shardCount: number, clock: Clock, touch: (replica: Replica) => void) {
+  constructor(limit: DatabaseLimit, shardCount: number, options: LimitedDatabaseOptions) {
     this.limit = limit
     this.shardCount = shardCount
-    this.clock = clock
-    this.touch = touch
+    this.options = options
+    this.maxBytes = limit.maxBytes
   }
 
   change(limit: DatabaseLimit): void {
     this.limit = limit
+    this.applyCeilings()
     for (const shard of this.shards.values()) shard.change(limit)
-    for (const [shard, known] of this.known) this.learn(shard, { ...known, isExhausted: false })
+    for (const [shard, known] of this.known)
+      this.learn(shard, { ...known, isExhausted: false, isCounted: false })
+  }
+
+  setCeiling(bytes: number): void {
+    if (Math.ceil(bytes) !== this.ceilingBytes) this.news = 'urgent'
+    this.ceilingBytes = Math.ceil(bytes)
+    this.applyCeilings()
+  }
+
+  receiveCeiling(node: string, bytes: number | undefined): void {
+    if (bytes === undefined) this.peerCeilings.delete(node)
+    else this.peerCeilings.set(node, { bytes, atMs: this.options.clock.now() })
+    this.applyCeilings()
+  }
+
+  applyCeilings(): void {
+    let lowest = this.ceilingBytes
+    for (const [node, { bytes, atMs }] of this.peerCeilings) {
+      if (this.options.clock.now() - atMs > reportLifeMs) this.peerCeilings.delete(node)
+      else lowest = Math.min(lowest, bytes)
+    }
+    const { maxBytes } = this.limit
+    this.maxBytes = evicts(this.limit) ? Math.max(1, Math.min(maxBytes, lowest)) : maxBytes
   }
 
   // --- Sizes --------------------------------------------------------------------------------------------------------
 
   get isOver(): boolean {
-    return this.limit.maxBytes > 0 && this.bytes > this.limit.maxBytes
+    return this.maxBytes > 0 && this.bytes > this.maxBytes
   }
 
   get isNearLimit(): boolean {
-    return this.limit.maxBytes > 0 && this.bytes > (1 - shares.victimsInFlight) * this.limit.maxBytes
+    return this.maxBytes > 0 && this.bytes > (1 - shares.victimsInFlight) * this.maxBytes
   }
 
+  /** A ceiling never causes OOM: the keys that cannot be evicted have the same right to the disk as those of other databases. */
   get isFull(): boolean {
-    return this.isOver && (!evicts(this.limit) || this.exhaustedShards === this.shardCount)
+    if (!this.isOver || this.bytes <= this.limit.maxBytes) return false
+    return !evicts(this.limit) || this.exhaustedShards === this.shardCount
+  }
+
+  /** Whether `bytes` is the whole size. */
+  get isCounted(): boolean {
+    const nowMs = this.options.clock.now()
+    return (
+      this.known.size === this.shardCount &&
+      [...this.known].every(([shard, known]) => known.isCounted && !this.isOutdated(shard, known, nowMs))
+    )
+  }
+
+  /** Whether the shard may have shrunk without this node's knowledge, as during a pause. Without a leader, it keeps its size. */
+  private isOutdated(shard: number, { term, atMs }: Known, nowMs: number): boolean {
+    const leaderTerm = this.options.leaderTerm(shard)
+    return leaderTerm > term || (leaderTerm > 0 && nowMs - atMs > reportLifeMs)
   }
 
   /** This node's part of a share of the limit. */
   private own(share: number): number {
-    return (share * this.limit.maxBytes * this.led.size) / this.shardCount
+    return (share * this.maxBytes * this.led.size) / this.shardCount
   }
 
   /** Returns whether `work` has something to do. */
   refresh(replica: Replica): boolean {
-    const atMs = this.clock.now()
+    const atMs = this.options.clock.now()
     let shard = this.shards.get(replica.group)
     if (shard?.replica !== replica) {
       this.forget(replica.group)
@@ -103,6 +166,11 @@ export class LimitedDatabase {
       this.shards.set(replica.group, shard)
     }
     haltIfCorrupt(replica, () => shard.refresh(this.slotsMax / this.shards.size))
+    const addedBytes = shard.takeAddedBytes()
+    if (shard.isLeading && shard.needs === 'count') this.counting.add(shard)
+    else this.counting.delete(shard)
+    if (this.counting.size === 0) this.countDebtBytes = 0
+    else if (shard.isLeading) this.countDebtBytes += addedBytes
     if (!shard.isLeading) {
       this.led.delete(shard)
       return false
@@ -114,9 +182,12 @@ export class LimitedDatabase {
     this.led.add(shard)
     this.unreportedBytes += growth
     const { isFull: wasFull } = this
-    this.learn(replica.group, { bytes, keys, evictedKeys, isExhausted, horizonMs, atMs })
+    const { term } = replica.raft
+    const isCounted = needs === 'nothing'
+    this.learn(replica.group, { bytes, keys, evictedKeys, isExhausted, horizonMs, atMs, term, isCounted })
     const isUrgent =
-      old === undefined ||
+      old?.term !== term ||
+      old.isCounted !== isCounted ||
       Math.abs(this.unreportedBytes) > this.own(shares.unreported) ||
       this.isFull !== wasFull ||
       (this.isOver && horizonMs !== old?.horizonMs)
@@ -127,7 +198,9 @@ export class LimitedDatabase {
 
   forget(group: number): void {
     const shard = this.shards.get(group)
-    if (shard !== undefined) this.led.delete(shard)
+    if (shard === undefined) return
+    this.led.delete(shard)
+    this.counting.delete(shard)
     this.shards.delete(group)
   }
 
@@ -139,7 +212,7 @@ export class LimitedDatabase {
     // A shard without a horizon may still be counting what it had before.
     if (old !== undefined && (old.horizonMs !== null || old.isExhausted))
       this.debtBytes += known.bytes - old.bytes
-    this.debtBytes = Math.max(0, Math.min(this.debtBytes, this.bytes - this.limit.maxBytes))
+    this.debtBytes = Math.max(0, Math.min(this.debtBytes, this.bytes - this.maxBytes))
     this.resumeWriters()
   }
 
@@ -149,21 +222,29 @@ export class LimitedDatabase {
   }
 
   report(): ShardReport[] {
-    const nowMs = this.clock.now()
+    const nowMs = this.options.clock.now()
     return [...this.led].map(({ replica: { group } }) => {
-      const { bytes, keys, evictedKeys, isExhausted, horizonMs } = this.known.get(group)!
+      const { bytes, keys, evictedKeys, isExhausted, horizonMs, term, isCounted } = this.known.get(group)!
       const ageMs = horizonMs === null ? -1 : Math.max(0, Math.round(nowMs - horizonMs))
-      return [group, bytes, keys, evictedKeys, Number(isExhausted), ageMs]
+      return [group, bytes, keys, evictedKeys, Number(isExhausted), ageMs, term, Number(isCounted)]
     })
   }
 
-  receive([shard, bytes, keys, evictedKeys, exhausted, ageMs]: ShardReport): void {
+  receive([shard, bytes, keys, evictedKeys, exhausted, ageMs, reportedTerm, counted]: ShardReport): void {
     if (this.shards.get(shard)?.isLeading) return
-    const atMs = this.clock.now()
+    const atMs = this.options.clock.now()
+    const old = this.known.get(shard)
+    // A former leader may not know yet that it was replaced. The known term expires, because a forced recovery can lower it.
+    const knownTerm = old !== undefined && atMs - old.atMs <= reportLifeMs ? old.term : 0
+    const termMin = Math.max(knownTerm, this.options.leaderTerm(shard))
+    const term = reportedTerm ?? termMin
+    if (term < termMin) return
     // The sender has just learned of the limit, so it has dropped any earlier report.
-    if (!this.known.has(shard)) this.news = 'urgent'
+    if (old === undefined) this.news = 'urgent'
     const horizonMs = ageMs < 0 ? null : atMs - ageMs
-    this.learn(shard, { bytes, keys, evictedKeys, isExhausted: exhausted === 1, horizonMs, atMs })
+    const isExhausted = exhausted === 1
+    const isCounted = counted === undefined ? isExhausted || horizonMs !== null : counted === 1
+    this.learn(shard, { bytes, keys, evictedKeys, isExhausted, horizonMs, atMs, term, isCounted })
   }
 
   status(): DatabaseStatus {
@@ -171,46 +252,66 @@ export class LimitedDatabase {
       [...this.known.values()].reduce((all, each) => all + each[field], 0)
     const { bytes, isFull } = this
     const isKnown = this.known.size === this.shardCount
-    return { ...this.limit, bytes, isFull, isKnown, keys: sum('keys'), evictedKeys: sum('evictedKeys') }
+    const isShrunk = this.maxBytes < this.limit.maxBytes && this.isNearLimit
+    return {
+      ...this.limit,
+      bytes,
+      isFull,
+      isShrunk,
+      isKnown,
+      keys: sum('keys'),
+      evictedKeys: sum('evictedKeys'),
+    }
   }
 
   // --- Backpressure -------------------------------------------------------------------------------------------------
 
   private get isInDebt(): boolean {
     return (
-      this.debtBytes > shares.debt * this.limit.maxBytes + this.credit * this.limit.maxBytes &&
+      this.debtBytes > shares.debt * this.maxBytes + this.credit * this.maxBytes &&
       this.isOver &&
       this.isProgressing &&
       !this.isFull
     )
   }
 
+  /** A count that is stalled holds up only the writers of its own shard. */
+  private outrunsCount(replica: Replica): boolean {
+    if (this.countDebtBytes <= this.own(shares.debt)) return false
+    const nowMs = this.options.clock.now()
+    return [...this.counting].some(shard => shard.replica === replica || !shard.isStalled(nowMs))
+  }
+
   /** See `SizeLimits.mustWait`. */
   mustWait(replica: Replica, inFlightBytes: number): boolean {
-    const { maxBytes } = this.limit
+    const { maxBytes } = this
     if (maxBytes === 0 || this.isFull) return false
-    if (this.isInDebt) {
+    if (this.isInDebt || this.outrunsCount(replica)) {
       this.waiting.add(replica)
       return true
     }
     if (inFlightBytes <= evictionLimits.windowBytesMin) return false
     // The size shows a write only when it is applied.
-    const windowBytes = Math.max(shares.writesInFlight * maxBytes, (maxBytes - this.bytes) / 2)
+    const freeBytes = this.counting.size > 0 ? 0 : maxBytes - this.bytes
+    const windowBytes = Math.max(shares.writesInFlight * maxBytes, freeBytes / 2)
     const share = (this.known.get(replica.group)?.bytes ?? 0) / Math.max(maxBytes, this.bytes)
     return inFlightBytes > windowBytes * Math.max(share, 1 / this.shardCount)
   }
 
   private resumeWriters(): void {
     if (this.waiting.size === 0 || this.isInDebt) return
-    for (const replica of this.waiting) replica.writes.resume()
-    this.waiting.clear()
+    for (const replica of this.waiting) {
+      if (this.outrunsCount(replica)) continue
+      this.waiting.delete(replica)
+      replica.writes.resume()
+    }
   }
 
   // --- Entries ------------------------------------------------------------------------------------------------------
 
   /** Does one increment, and returns whether the next one need not wait for an entry or a report. */
   work(): boolean {
-    const nowMs = this.clock.now()
+    const nowMs = this.options.clock.now()
     const shards = [...this.led].filter(shard => !shard.isStalled(nowMs))
     let counts = shards.filter(({ needs, inFlight }) => needs === 'count' && inFlight.length > 0).length
     for (const shard of shards) {
@@ -218,20 +319,33 @@ export class LimitedDatabase {
         shard.needs === 'limit' || (shard.needs === 'count' && counts < evictionLimits.countsInFlightMax)
       if (!isDue || !shard.prepare(nowMs)) continue
       counts++
-      this.touch(shard.replica)
+      if (shard.needs === 'count' && this.countDebtBytes > 0)
+        this.countDebtBytes -=
+          countedShare * (haltIfCorrupt(shard.replica, () => shard.nextCountedBytes()) ?? 0)
+      this.options.touch(shard.replica)
     }
     if (!this.isOver || !evicts(this.limit)) return false
     let oldestMs = Number.POSITIVE_INFINITY
-    for (const { horizonMs, atMs } of this.known.values())
+    let excessBytes = -this.maxBytes
+    for (const [shard, known] of this.known) {
+      if (this.isOutdated(shard, known, nowMs)) continue
+      const { bytes, horizonMs, atMs } = known
+      excessBytes += bytes
       if (horizonMs !== null && nowMs - atMs <= reportAgeMsMax) oldestMs = Math.min(oldestMs, horizonMs)
-    this.isProgressing = Number.isFinite(oldestMs)
+    }
+    this.isProgressing = excessBytes > 0 && Number.isFinite(oldestMs)
     this.resumeWriters()
-    return this.evict(shards, Math.max(oldestMs, nowMs - ageRatioMin * (nowMs - oldestMs)), nowMs)
+    const horizonMsMax = Math.max(oldestMs, nowMs - ageRatioMin * (nowMs - oldestMs))
+    return excessBytes > 0 && this.evict(shards, excessBytes, horizonMsMax, nowMs)
   }
 
-  private evict(shards: readonly LimitedShard[], horizonMsMax: number, nowMs: number): boolean {
+  private evict(
+    shards: readonly LimitedShard[],
+    excessBytes: number,
+    horizonMsMax: number,
+    nowMs: number,
+  ): boolean {
     const { evictionsInFlightMax, victimsPerEntryMax, scannedRowsMax, scannedBytesMax } = evictionLimits
-    const { maxBytes } = this.limit
     const sum = (of: (shard: LimitedShard) => number) => shards.reduce((all, shard) => all + of(shard), 0)
     const ownBytes = sum(shard => shard.bytes)
     const keyBytes =
@@ -242,7 +356,7 @@ export class LimitedDatabase {
       )
     const inFlightBytes = sum(shard => shard.inFlightBytes)
     // All nodes see the same excess, so each takes only its part, and reports before it has taken much.
-    const dueBytes = ((this.bytes - maxBytes) * ownBytes) / this.bytes
+    const dueBytes = (excessBytes * ownBytes) / this.bytes
     const batchBytes = Math.min(this.own(shares.batch), victimsPerEntryMax * keyBytes)
     let bytesLeft = 1 + Math.min(dueBytes + batchBytes, shares.victimsInFlight * ownBytes - inFlightBytes)
     let entriesLeft = evictionsInFlightMax - sum(shard => shard.inFlight.length)
@@ -261,14 +375,14 @@ export class LimitedDatabase {
         this.refresh(shard.replica)
         if (victims.names.length === 0) continue
         entriesLeft--
-        this.touch(shard.replica)
+        this.options.touch(shard.replica)
       }
     }
     return spent > 0 && this.isOver
   }
 }
 
-function haltIfCorrupt<Result>(replica: Replica, read: () => Result): Result | null {
+export function haltIfCorrupt<Result>(replica: Replica, read: () => Result): Result | null {
   try {
     return read()
   } catch (error) {

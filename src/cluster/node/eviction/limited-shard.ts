@@ -6,6 +6,7 @@ import type { Command } from '../../../core/commands/command.ts'
 import { countSize, evict, setLimit } from '../../../core/commands/eviction/eviction.ts'
 import { integerBytes } from '../../../core/commands/shared/integer.ts'
 import { flushedBefore } from '../../../core/keyspace/flushes.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
 import type { RowStore } from '../../../core/keyspace/rows/row-store.ts'
 import { readCount, systemRows } from '../../../core/keyspace/rows/rows.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
@@ -32,11 +33,13 @@ export class LimitedShard {
   private readonly recency: Recency
   private hand: Hand
   private term = 0
+  private addedBytes: number
 
   constructor(replica: Replica, limit: DatabaseLimit, nowMs: number) {
     this.replica = replica
     this.limit = limit
     this.rows = replica.sizes.rowsOf(limit.database)
+    this.addedBytes = replica.sizes.addedBytes[limit.database]!
     this.recency = new Recency(nowMs)
     this.hand = new Hand(limit.eviction, this.recency)
   }
@@ -65,6 +68,8 @@ export class LimitedShard {
     const { slotsMin, slotsPerKey } = evictionLimits
     this.recency.fit(Math.max(slotsMin, slotsPerKey * this.keys), evicts(limit) ? slotsMax : 1)
     this.isLeading = replica.isCaughtUpLeader
+    const size = replica.sizes.of(limit.database)
+    this.bytes = size?.bytes ?? 0
     if (!this.isLeading) return
     if (this.term !== replica.raft.term) {
       this.term = replica.raft.term
@@ -74,14 +79,26 @@ export class LimitedShard {
     if (this.needs !== 'nothing' || this.inFlight.length > 0)
       this.evictedKeys = readCount(rows, systemRows.evicted)
     while (this.inFlight.length > 0 && this.inFlight[0]!.index <= replica.appliedIndex) this.inFlight.shift()
-    const size = replica.sizes.of(limit.database)
-    this.bytes = Math.max(0, (size?.bytes ?? 0) - this.inFlightBytes)
+    this.bytes = Math.max(0, this.bytes - this.inFlightBytes)
     if (this.needs === 'nothing' && size?.isComplete !== false) return
     // An image brings keys that the hand was not told about.
     this.hand.state = 'moving'
     const revision = readCount(rows, systemRows.limit)
     if (revision !== limit.revision) this.needs = revision < limit.revision ? 'limit' : 'metadata'
     else this.needs = size?.isComplete === false ? 'count' : 'nothing'
+  }
+
+  /** What writes have added since the last call. */
+  takeAddedBytes(): number {
+    const before = this.addedBytes
+    this.addedBytes = this.replica.sizes.addedBytes[this.limit.database]!
+    return Math.max(0, this.addedBytes - before)
+  }
+
+  /** What the next entry of the count passes. Throws CORRUPT. */
+  nextCountedBytes(): number {
+    const size = this.replica.sizes.of(this.limit.database)
+    return size?.bytesAhead(evictionLimits.countedRowsMax, limits.sweepBytesMax) ?? 0
   }
 
   get inFlightBytes(): number {

@@ -10,11 +10,13 @@ export interface DatabaseUsage extends DatabaseLimit {
 export interface DatabaseStatus extends DatabaseUsage {
   /** Writes that add data are rejected. */
   readonly isFull: boolean
+  /** It is kept below its limit, because a disk is short of space. */
+  readonly isShrunk: boolean
   /** Every shard has been reported since this node started. */
   readonly isKnown: boolean
 }
 
-/** `ageMs` is that of the shard's next victims, or -1 if it will not evict soon. */
+/** `ageMs` is that of the shard's next victims, or -1 if it will not evict soon. Release 0.10.0 omits the optional fields. */
 export type ShardReport = readonly [
   shard: number,
   bytes: number,
@@ -22,6 +24,8 @@ export type ShardReport = readonly [
   evictedKeys: number,
   isExhausted: number,
   ageMs: number,
+  term?: number,
+  isCounted?: number,
 ]
 
 export interface DatabaseReport {
@@ -30,4 +34,7 @@ export interface DatabaseReport {
   readonly shards: readonly ShardReport[]
   /** The keys that the sender's clients have used, in base64: for each, its shard (2) and its hash (4), little-endian. */
   readonly uses: string
+  readonly node?: string | undefined
+  /** The size that the disk of that node has space for, if it is short (disk-ceilings.ts). */
+  readonly ceilingBytes?: number | undefined
 }

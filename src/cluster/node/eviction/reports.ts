@@ -88,18 +88,22 @@ export class Reports {
 
   /** One request at a time keeps the reports in order. */
   private async send(node: string, peer: Peer): Promise<void> {
-    const { peers, addressOf } = this.options
+    const { nodeId, peers, addressOf } = this.options
     peer.isSending = true
     while (peer.isDue) {
       peer.isDue = false
       const address = addressOf(node)
+      const { ceilingBytes } = this.database
+      const hasCeiling = Number.isFinite(ceilingBytes)
       const report = {
+        node: nodeId,
+        ...(hasCeiling && { ceilingBytes }),
         database: this.database.limit.database,
         shards: this.database.report(),
         uses: encodeUses(peer.uses),
       }
       peer.uses = []
-      if (address !== null && report.shards.length + report.uses.length > 0)
+      if (address !== null && (hasCeiling || report.shards.length + report.uses.length > 0))
         await callPeer(peers, address, 'database-report', report, requestTimeoutMs).catch(() => {})
     }
     peer.isSending = false

@@ -39,7 +39,7 @@ export interface RouterOptions extends TransactionOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalog: (command: Command, args: readonly Bytes[], session: Session | null) => Promise<CallResult>
   readonly slowLog: Pick<SlowLog, 'end'>
-  readonly evictor?: Pick<Evictor, 'isActive' | 'noteUse'>
+  readonly evictor?: Pick<Evictor, 'isActive' | 'isFull' | 'noteUse'>
   /** Overrides `callBytesMax`. */
   readonly callBytesMax?: number | undefined
 }
@@ -124,7 +124,7 @@ export class Router {
     const admitted = this.admit(command, call, receiver)
     const { evictor } = this.options
     if (evictor?.isActive === true && parsed !== null && call.hops === 0)
-      for (const each of parsed.statements) evictor.noteUse(call.database ?? 0, each.command, each.keys)
+      for (const each of parsed.statements) evictor.noteUse(call, each.command, each.keys)
     try {
       if (parsed !== null && this.isDirect(command, call)) this.startDirect(parsed, admitted)
       else this.finishAfter(admitted, run?.() ?? this.run(parsed!, call))

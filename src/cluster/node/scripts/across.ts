@@ -7,6 +7,7 @@ import { finishedReply } from '../../../core/commands/scripts/outcome.ts'
 import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
 import type { ScriptSource } from '../../../core/commands/scripts/source.ts'
 import { rejectedReply } from '../../../core/commands/server/exec.ts'
+import { type SizeCheckOptions, withSizeCheck } from '../eviction/size-check.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { runStatements } from '../transactions/transactions.ts'
 import type { Procedure, Trial } from '../transactions/trial/ports.ts'
@@ -29,12 +30,13 @@ export interface AcrossRun {
 export function procedureOf(
   { call, scripts, statements, transaction }: ScriptCall,
   { sources, caller }: AcrossRun,
-  { commands, random, subscribers }: Pick<NodeContext, 'commands' | 'random' | 'subscribers'>,
+  options: SizeCheckOptions & Pick<NodeContext, 'random' | 'subscribers'>,
 ): Procedure {
+  const { commands, random, subscribers } = options
   const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
   // Every pass of a trial must draw the same numbers.
   const seeds = new Map(scripts.map(script => [script, random.below(2 ** 32)]))
-  const evaluate = async (trial: Trial, script: Evaluation): Promise<Reply> => {
+  const evaluate = async (trial: Trial, script: Evaluation, isDatabaseFull: boolean): Promise<Reply> => {
     const budget = budgets.get(trial) ?? new TrialBudget(trial.level)
     budgets.set(trial, budget)
     const program = programOf(sources.get(script.sha) ?? null, budget)
@@ -45,6 +47,7 @@ export function procedureOf(
       table: commands,
       budget,
       seed,
+      isDatabaseFull,
       access: call.access,
       subscribers,
     }
@@ -52,10 +55,11 @@ export function procedureOf(
     if (outcome.value.kind === 'error' && isAllOrNothing) throw scriptError(outcome.value.text)
     return finishedReply({ ...outcome, isNew: false, caller })
   }
-  return trial =>
+  return withSizeCheck(options, statements, (trial, isDatabaseFull) =>
     runStatements(transaction, statements, ({ command, args, script }) =>
-      script === null ? trial.call(command, args) : evaluate(trial, script),
-    )
+      script === null ? trial.call(command, args) : evaluate(trial, script, isDatabaseFull),
+    ),
+  )
 }
 
 /** A missing or invalid script fails only its own statement. */

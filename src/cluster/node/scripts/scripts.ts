@@ -62,7 +62,7 @@ export interface ScriptsOptions
   readonly kill: () => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
   readonly slowLog: Pick<SlowLog, 'follow'>
-  readonly evictor?: Pick<Evictor, 'noteUse'>
+  readonly evictor?: Pick<Evictor, 'isFull' | 'noteUse'>
   readonly cacheBytes?: number | undefined
 }
 
@@ -135,7 +135,7 @@ export class Scripts {
       const isLogged = call.trace?.protocol != null
       const attempted = isLogged ? changedCall(call, { trace: new SharedTrace([call.trace]) }) : call
       const scriptCall = new ScriptCall(attempted, command, operations, commands)
-      this.options.evictor?.noteUse(call.database ?? 0, command, scriptCall.keys)
+      this.options.evictor?.noteUse(call, command, scriptCall.keys)
       // No leader checks the level of the other commands if the call runs across shards.
       if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.statements, commands)
       if (!isLogged) return this.start(scriptCall)

@@ -60,6 +60,7 @@ export interface TrialContext {
   readonly table: CommandTable
   readonly budget: TrialBudget
   readonly seed: number
+  readonly isDatabaseFull: boolean
   readonly access: ScriptAccess | undefined
   readonly subscribers: SubscriberCounts
 }
@@ -71,7 +72,7 @@ export async function runInTrial(
   context: TrialContext,
 ): Promise<Evaluated> {
   const { budget, trial } = context
-  const calls = new ScriptCalls(new TrialBackend(context), script.isReadOnly || program.isReadOnly)
+  const calls = new ScriptCalls(new TrialBackend(context), program, script.isReadOnly)
   // A pause copies the script's memory, so a larger one pauses less often.
   let heldBytes = 0
   const wantsPause = (stepsLeft: number) =>
@@ -90,6 +91,7 @@ class TrialBackend implements Backend {
   readonly level: number
   /** Every other database is in one shard. */
   readonly database = 0
+  readonly isDatabaseFull: boolean
   readonly shardCount: number
   readonly hasShortCursors: boolean
   readonly may: Backend['may']
@@ -99,6 +101,7 @@ class TrialBackend implements Backend {
     const { table, access } = context
     this.context = context
     this.table = table
+    this.isDatabaseFull = context.isDatabaseFull
     this.level = context.trial.level
     this.shardCount = context.trial.shardCount
     this.hasShortCursors = this.level >= featureLevels.scriptCursors

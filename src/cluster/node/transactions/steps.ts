@@ -31,6 +31,7 @@ import {
 import { dumpKey, putKey } from '../../../core/commands/transactions/transfer.ts'
 import { decodeOutcome, type Outcome } from '../../../core/keyspace/transactions/rows.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
+import type { SizeCheckOptions } from '../eviction/size-check.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import { applied, type CallOutcome, notSent, unwrap } from '../routing/call-outcome.ts'
@@ -38,7 +39,7 @@ import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { Leases } from './leases.ts'
 
-export interface TransactionOptions extends ShardCallsOptions {
+export interface TransactionOptions extends ShardCallsOptions, Pick<SizeCheckOptions, 'evictor'> {
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs?: () => number
   readonly recentWritesBytesMax?: number | undefined

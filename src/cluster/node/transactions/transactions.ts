@@ -14,6 +14,7 @@ import { Split, type Statement } from '../../../core/commands/transactions/split
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import { noLocks } from '../../../core/keyspace/transactions/rows.ts'
 import { rejectAbove } from '../../../core/metadata/feature-level.ts'
+import { withSizeCheck } from '../eviction/size-check.ts'
 import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
 import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
 import { readInOrder } from '../routing/ordered-reads.ts'
@@ -242,8 +243,9 @@ export class Transactions {
     const { command } = parsed
     const operations = operationsOf(statements)
     const transaction = command.operations === undefined ? null : command
-    const procedure: Procedure = trial =>
-      runStatements(transaction, operations, each => trial.call(each.command, each.args))
+    const procedure = withSizeCheck(this.options, operations, trial =>
+      runStatements(transaction, operations, each => trial.call(each.command, each.args)),
+    )
     const isGuarded = statements.some(statement => statement.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
     const planned = plannedShardOf(parsed, this.options.shardCount()!)

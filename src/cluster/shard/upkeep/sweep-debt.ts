@@ -44,6 +44,10 @@ export class SweepDebt {
     return this.behindSinceMs === null ? null : nowMs - this.behindSinceMs
   }
 
+  get hasGarbage(): boolean {
+    return this.machine.nextExpiry() === 0
+  }
+
   get isOwed(): boolean {
     return this.machine.rowsWritten - this.settledRows >= paidSweepRows
   }

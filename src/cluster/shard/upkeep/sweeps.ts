@@ -59,6 +59,11 @@ export class Sweeps {
   }
 
   /** Runs `work`, which reads the rows that are due, if the replica leads and knows the time. */
+  /** Whether deleted rows wait for a sweep. A follower knows that too. Throws CORRUPT. */
+  get hasGarbage(): boolean {
+    return this.debt.hasGarbage
+  }
+
   private withTime<Result>(work: (stampMs: number) => Result): Result | null {
     const { replica } = this
     const stampMs = replica.isLeader && replica.rules.upkeep !== 'reject' ? replica.stampMs() : null

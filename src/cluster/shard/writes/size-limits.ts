@@ -1,3 +1,4 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import type { CommandTable } from '../../../core/commands/command.ts'
 import { addsData } from '../../../core/commands/eviction/rules.ts'
@@ -14,13 +15,21 @@ export interface SizeLimits {
   mustWait(database: number, inFlightBytes: number): boolean
 }
 
-/** Scripts and packed writes are checked when they run (commands/effects/runner.ts). FINISH must never be rejected. */
-export function growsDatabase(operations: readonly Operation[], table: CommandTable): boolean {
+/**
+ * Scripts and packed writes are checked when they run (commands/effects/runner.ts). FINISH must never be rejected.
+ * `skipsChecked` leaves out the pieces for which the coordinator has decided OOM (node/eviction/size-check.ts).
+ */
+export function growsDatabase(
+  operations: readonly Operation[],
+  table: CommandTable,
+  skipsChecked = false,
+): boolean {
   return operations.some(({ command: name, args }) => {
     // Its second argument is the event, and RENAME adds nothing.
     if (name === putKey.name) return args.length > 2 && toLatin1(args[1]!) !== 'rename_to'
     if (name !== prepare.name && name !== commit.name) return table.has(name) && addsData(table.get(name)!)
     const { isDry, piece } = name === prepare.name ? decodePrepare(args) : decodeCommit(args)
+    if (skipsChecked && piece.isTried === true && piece.level >= featureLevels.oomPerCall) return false
     return !isDry && growsDatabase(piece.operations, table)
   })
 }

@@ -272,7 +272,7 @@ export class Writes {
   /** Throws OOM, unless the write is a copy of one that was applied. */
   private checkSizeLimit({ database = 0, operations, session }: Write, nowMs: number): void {
     const { table, machine } = this.options
-    if (this.sizeLimits?.isFull(database) !== true || !growsDatabase(operations, table)) return
+    if (this.sizeLimits?.isFull(database) !== true || !growsDatabase(operations, table, true)) return
     if (session === null || machine.checkSession(session, nowMs).kind === 'new')
       throw new RoundhouseError('OOM', { database })
   }

@@ -122,7 +122,7 @@ export class JobRunner {
     inner.supervise(keyspace, supervisor)
     inner.mayStoreScripts = !job.isOutOfSpace
     inner.hasAddedData = false
-    inner.rejectsGrowth = job.isDatabaseFull === true
+    inner.isDatabaseFull = job.isDatabaseFull === true
     inner.subscribers = job.subscribers
     const commands = job.operations.map(({ command }) => operations.commandOf(command))
     let applied: Applied

@@ -1,10 +1,8 @@
-import { RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { withoutWorkLimits } from '../../keyspace/limits.ts'
 import type { Overlay, RowMeter } from '../../keyspace/rows/overlay.ts'
 import { type Command, isFreeing, type Reply } from '../command.ts'
-import { addsData } from '../eviction/rules.ts'
 import { Budget } from '../scripts/engine.ts'
 import type { SubscriberCounts } from '../scripts/receivers.ts'
 import { SupervisedRows, type Supervisor } from '../scripts/supervision.ts'
@@ -28,8 +26,7 @@ export class InnerCalls {
   /** These serve only a run at the leader, which resets them (effects/runner.ts). */
   mayStoreScripts = true
   hasAddedData = false
-  /** The database is full. As in Redis, a script that has written something may finish. */
-  rejectsGrowth = false
+  isDatabaseFull = false
   subscribers: SubscriberCounts | undefined = undefined
 
   constructor(rows: Overlay, events: KeyEvents) {
@@ -48,8 +45,6 @@ export class InnerCalls {
   /** A command that throws changes nothing. `args` have been prepared. A `meter` replaces that of the rows. */
   run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter | null): Reply {
     const { rows, events } = this
-    if (this.rejectsGrowth && addsData(command))
-      throw new RoundhouseError('OOM', { database: keyspace.database })
     const savepoint = command.access === 'write' ? rows.savepoint() : null
     const outer = rows.meter
     rows.meter = meter ?? outer
@@ -57,7 +52,6 @@ export class InnerCalls {
       const reply = command.run(keyspace, args)
       if (savepoint === null) return reply
       events.applied(command, args)
-      this.rejectsGrowth = false
       this.hasAddedData ||= !isFreeing(command, args)
       return reply
     } catch (error) {

@@ -4,12 +4,13 @@
  */
 
 import { isBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
-import type { RoundhouseError } from '../../../base/errors.ts'
+import { LimitError, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../../base/lib/bytes.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { LimitExceeded } from '../../lua/budget.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
+import { addsData } from '../eviction/rules.ts'
 import { hasSurplusOption, redisError } from '../redis/error.ts'
 import { redisValue } from '../redis/reply.ts'
 import { lacksSubcommand } from '../redis/subcommands.ts'
@@ -19,6 +20,7 @@ import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { withoutLongKeys } from '../shared/long-keys.ts'
 import { SortPatternError } from '../shared/sort.ts'
 import { type CursorSearch, cursorIndexes, positionOf, type ScriptScan, withScriptCursor } from './cursors.ts'
+import type { Program } from './engine.ts'
 import { type ScriptNeed, scriptNeedsOf } from './grants.ts'
 import type { Meter, ScriptHost } from './redis-library.ts'
 
@@ -28,6 +30,8 @@ export interface Backend {
   /** Commands of a later feature level are unknown. */
   readonly level: number
   readonly database: number
+  /** Whether it was full when the call started. Never true in an entry that every replica runs. */
+  readonly isDatabaseFull: boolean
   /** The shards of that database. */
   readonly shardCount: number
   /** Whether every node understands cursors of 14 digits. */
@@ -87,6 +91,8 @@ function arityErrorOf(command: Command, args: readonly Bytes[]): RedisValue {
 export class ScriptCalls implements ScriptHost {
   private readonly backend: Backend
   private readonly isReadOnly: boolean
+  /** As in Redis, a script in a full database may finish once it has called a write command. */
+  private rejectsGrowth: boolean
   /** To be published once the script's writes are committed. */
   readonly messages: Message[] = []
   private messageBytes = 0
@@ -97,9 +103,14 @@ export class ScriptCalls implements ScriptHost {
   /** The last command that exceeded a limit, and the error value that the script received for it. */
   private overLimit: { readonly error: RoundhouseError; readonly text: string } | null = null
 
-  constructor(backend: Backend, isReadOnly: boolean) {
+  /** Throws OOM. */
+  constructor(backend: Backend, program: Program, isReadOnly: boolean) {
     this.backend = backend
-    this.isReadOnly = isReadOnly
+    this.isReadOnly = isReadOnly || program.isReadOnly
+    this.rejectsGrowth = backend.isDatabaseFull && !this.isReadOnly && program.allowsOom !== true
+    // A script that declares its flags is rejected like a command that adds data, together with its transaction.
+    if (this.rejectsGrowth && program.allowsOom === false)
+      throw new LimitError('OOM', { database: backend.database })
   }
 
   seed(): number {
@@ -125,6 +136,14 @@ export class ScriptCalls implements ScriptHost {
       if (rejection !== null) return rejection
     }
     if (this.isReadOnly && command.access === 'write') return notInReadOnly
+    if (this.rejectsGrowth && addsData(command)) {
+      meter.spend(callCosts.error)
+      return {
+        kind: 'error',
+        text: redisError(new RoundhouseError('OOM', { database: this.backend.database })),
+      }
+    }
+    if (command.access === 'write') this.rejectsGrowth = false
     // A script's rows and grants are those of one database.
     if (name === 'FLUSHALL' && (this.backend.database !== 0 || this.backend.may !== null))
       return flushesOthers

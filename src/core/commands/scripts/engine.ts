@@ -20,6 +20,8 @@ export interface Program {
   readonly sha: string
   /** The script starts with `#!lua flags=no-writes`. */
   readonly isReadOnly: boolean
+  /** Whether its `#!lua` line has the flag `allow-oom`. Null without such a line. */
+  readonly allowsOom: boolean | null
   /** The memory with the error handler and the compiled script on the stack. */
   readonly saved: SavedMemory
   readonly variant: Variant
@@ -136,7 +138,7 @@ export function compile(source: ScriptSource, budget: Budget): Program {
 /** Compiling has a full budget of its own, so that its result can be cached. A failure is never cached, and is charged here. */
 function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
   const { variant } = budget
-  const { isReadOnly, code } = splitShebang(body())
+  const { isReadOnly, allowsOom, code } = splitShebang(body())
   const { lua, saved: base, state } = loaded(variant)
   const own = new Budget()
   const spent = () => luaLimits.stepsMax - own.steps
@@ -149,7 +151,7 @@ function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
       collectGarbage(lua)
       return lua.capture()
     })
-    return { sha, isReadOnly, saved, variant, compileSteps: spent() + (saved.heap.length >> 1) }
+    return { sha, isReadOnly, allowsOom, saved, variant, compileSteps: spent() + (saved.heap.length >> 1) }
   } catch (error) {
     budget.steps = Math.max(0, budget.steps - spent())
     throw error instanceof LimitExceeded ? limitError(error) : error
@@ -161,8 +163,8 @@ function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
 const shebangFlags = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys']
 
 /** The line break stays in the code, so that line numbers are right. */
-function splitShebang(body: Bytes): { readonly isReadOnly: boolean; readonly code: Bytes } {
-  if (toLatin1(body.subarray(0, 2)) !== '#!') return { isReadOnly: false, code: body }
+function splitShebang(body: Bytes): Pick<Program, 'isReadOnly' | 'allowsOom'> & { readonly code: Bytes } {
+  if (toLatin1(body.subarray(0, 2)) !== '#!') return { isReadOnly: false, allowsOom: null, code: body }
   const end = body.indexOf(0x0a)
   if (end === -1) rejectScript('Invalid script shebang')
   const [engine, ...options] = toLatin1(body.subarray(0, end)).match(/[^ \t\r]+/g)!
@@ -173,7 +175,11 @@ function splitShebang(body: Bytes): { readonly isReadOnly: boolean; readonly cod
   })
   for (const flag of flags)
     if (!shebangFlags.includes(flag)) rejectScript(`Unexpected flag in script shebang: ${flag}`)
-  return { isReadOnly: flags.includes('no-writes'), code: body.subarray(end) }
+  return {
+    isReadOnly: flags.includes('no-writes'),
+    allowsOom: flags.includes('allow-oom'),
+    code: body.subarray(end),
+  }
 }
 
 function rejectScript(message: string): never {

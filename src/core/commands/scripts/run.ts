@@ -98,7 +98,7 @@ function evaluate(
     inner!.hasAddedData = true
   }
   const backend = new ShardBackend(keyspace, inner!, commands, request)
-  const calls = new ScriptCalls(backend, !mayWrite || request.isReadOnly || program.isReadOnly)
+  const calls = new ScriptCalls(backend, program, !mayWrite || request.isReadOnly)
   const { value, messages, denied, flush } = calls.finish(runScript(program, request, calls, budget))
   if (value.kind === 'error' && request.isAllOrNothing) throw scriptError(value.text)
   return finishedReply({ value, isNew, caller, messages, denied, flush })

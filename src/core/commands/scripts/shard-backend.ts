@@ -34,6 +34,7 @@ export class ShardBackend implements Backend {
   readonly table: CommandTable
   readonly level: number
   readonly database: number
+  readonly isDatabaseFull: boolean
   readonly shardCount: number
   readonly hasShortCursors: boolean
   readonly may: Backend['may']
@@ -52,6 +53,7 @@ export class ShardBackend implements Backend {
     this.table = commands.table()
     this.level = keyspace.level
     this.database = keyspace.database
+    this.isDatabaseFull = inner.isDatabaseFull
     this.shardCount = keyspace.database === 0 ? request.shardCount : 1
     this.hasShortCursors = request.hasShortCursors === true && this.level >= featureLevels.effects
     this.shard = this.shardOf(request.routingKey)

@@ -90,31 +90,41 @@ export class DatabaseSize {
     return name.length + (generation === null ? payloadOf(header) : readCount(this.rows, generation))
   }
 
-  /** Must be called before the row changes. */
-  note(row: string, value: RowValue | null): void {
-    if (row >= this.cursor || !overheads.has(row[0]!)) return
+  /** Must be called before the row changes. Returns how many bytes longer it becomes, also if it is ahead of the cursor. */
+  note(row: string, value: RowValue | null): number {
+    const isAhead = row >= this.cursor
+    if (!overheads.has(row[0]!) || (isAhead && value === null)) return 0
     const { bytes } = this
-    this.replace(row, getPaged(this.rows, row) ?? null, value)
+    const old = getPaged(this.rows, row) ?? null
+    if (!isAhead) this.replace(row, old, value)
     if (this.bytes !== bytes) this.save()
+    return Math.max(0, lengthOf(row, value) - lengthOf(row, old))
   }
 
-  /** Moves the cursor over at least one row. */
-  advance(rowsMax: number, bytesMax: number): void {
+  /** The length of the rows that `advance` would pass, whether or not they count. */
+  bytesAhead(rowsMax: number, bytesMax: number): number {
+    return this.ahead(rowsMax, bytesMax).found.reduce((sum, [row, value]) => sum + lengthOf(row, value), 0)
+  }
+
+  private ahead(rowsMax: number, bytesMax: number): { found: (readonly [string, Bytes])[]; cursor: string } {
     const found: (readonly [row: string, value: Bytes])[] = []
     const from = this.cursor
     let bytes = 0
-    this.cursor = pastAllRows
     for (const prefix of [prefixes.generationSize, ...(this.isWanted ? overheads.keys() : [])]) {
-      if (!this.isComplete || from >= endOf(prefix)) continue
+      if (from >= endOf(prefix)) continue
       for (const row of this.rows.range(from > prefix ? from : prefix, endOf(prefix))) {
-        if (found.length >= rowsMax || bytes > bytesMax) {
-          this.cursor = row[0]
-          break
-        }
+        if (found.length >= rowsMax || bytes > bytesMax) return { found, cursor: row[0] }
         found.push(row)
         bytes += row[1].length
       }
     }
+    return { found, cursor: pastAllRows }
+  }
+
+  /** Moves the cursor over at least one row. */
+  advance(rowsMax: number, bytesMax: number): void {
+    const { found, cursor } = this.ahead(rowsMax, bytesMax)
+    this.cursor = cursor
     for (const [row, value] of found) {
       if (row[0] === prefixes.generationSize) this.rows.delete(row)
       else this.replace(row, null, value)
@@ -172,6 +182,8 @@ export class DatabaseSize {
   }
 }
 
+const lengthOf = (row: string, value: RowValue | null) => (value === null ? 0 : row.length + value.length)
+
 /** The bytes of a string, or of the elements of a packed collection. */
 const payloadOf = (header: RowValue) => Math.max(0, header.length - generationAt(bytesOf(header, true), 0))
 
@@ -190,6 +202,8 @@ const systemCode = prefixes.clock.charCodeAt(0)
 export class DatabaseSizes {
   /** Called for each header that is stored in a database whose size is kept. It must not change any row. */
   onStored: (database: number, name: string, header: Bytes) => void = () => {}
+  /** By database, what writes have added to its rows. It is not part of the state, and only paces the writers during a count. */
+  readonly addedBytes = new Float64Array(databaseMax + 1)
   private readonly rows: RowStore
   /** By database. Undefined until it is loaded. */
   private readonly loaded = new Array<DatabaseSize | null | undefined>(databaseMax + 1).fill(undefined)
@@ -222,7 +236,7 @@ export class DatabaseSizes {
     const size = this.of(database)
     if (size === null) return
     const own = rowInDatabase(row)
-    size.note(own, value)
+    this.addedBytes[database]! += size.note(own, value)
     if (value !== null && own[0] === prefixes.header)
       this.onStored(database, own.slice(1), bytesOf(value, true))
   }

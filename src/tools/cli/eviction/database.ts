@@ -85,6 +85,7 @@ const change: Subcommand = {
       }
       const response = await nodes.admin('changeDatabase', request)
       printResult(input, shell, snakeJson(response), `database ${database}: ${limitText(response)}`)
+      if (response.warning !== undefined) shell.stderr.write(`warning: ${response.warning}\n`)
       return exitCodes.done
     })
   },

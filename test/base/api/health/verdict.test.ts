@@ -88,6 +88,15 @@ describe('the verdict', () => {
     assert.match(findings[1]!.actions[0]!.text, /until 1 unavailable shard can decide/)
   })
 
+  it('reports a database that rejects writes, and warns of one that lacks disk space', () => {
+    const brief = (full: number[], shrunk: number[]) => {
+      const { state, findings } = verdict([], [], { databasePressure: { full, shrunk } })
+      return [state, ...findings.map(({ code }) => code)]
+    }
+    assert.deepEqual(brief([2], []), ['degraded', 'database_full'])
+    assert.deepEqual(brief([], [0]), ['healthy', 'database_shrunk'])
+  })
+
   it('reports lost entries and a rejected duplicate', () => {
     const { state, findings } = verdict([{ duplicateAddress: 'b:1' }, { divergedReplicas: 2 }])
     assert.deepEqual(

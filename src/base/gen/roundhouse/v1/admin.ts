@@ -51,6 +51,8 @@ export interface StatusResponse {
   /** The cluster was created with await_restore, and no restore has started. `restoring` is true as well. */
   awaitsRestore?: boolean | undefined;
   archives: Archive[];
+  /** Absent if no database is full or shrunk. */
+  databasePressure: DatabasePressure | undefined;
 }
 
 /** A continuous backup, as its writer last reported it. */
@@ -945,6 +947,13 @@ export interface Database {
   evictedKeys: bigint;
 }
 
+export interface DatabasePressure {
+  /** The databases that reject writes with OOM. */
+  full: number[];
+  /** The databases that evict below their limit, because a disk is short of space. */
+  shrunk: number[];
+}
+
 /** An absent setting keeps its value. */
 export interface ChangeDatabaseRequest {
   /** Required: 0 to 15. */
@@ -963,6 +972,8 @@ export interface ChangeDatabaseResponse {
   database: number;
   maxBytes: bigint;
   eviction: string;
+  /** Set if the limit may not fit on the disks. It applies anyway. */
+  warning?: string | undefined;
 }
 
 function createBaseStatusRequest(): StatusRequest {
@@ -1037,6 +1048,7 @@ function createBaseStatusResponse(): StatusResponse {
     pins: [],
     awaitsRestore: undefined,
     archives: [],
+    databasePressure: undefined,
   };
 }
 
@@ -1092,6 +1104,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     for (const v of message.archives) {
       Archive.encode(v!, writer.uint32(258).fork()).join();
+    }
+    if (message.databasePressure !== undefined) {
+      DatabasePressure.encode(message.databasePressure, writer.uint32(322).fork()).join();
     }
     return writer;
   },
@@ -1229,6 +1244,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.archives.push(Archive.decode(reader, reader.uint32()));
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.databasePressure = DatabasePressure.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1265,6 +1288,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.pins = object.pins?.map((e) => Pin.fromPartial(e)) || [];
     message.awaitsRestore = object.awaitsRestore ?? undefined;
     message.archives = object.archives?.map((e) => Archive.fromPartial(e)) || [];
+    message.databasePressure = (object.databasePressure !== undefined && object.databasePressure !== null)
+      ? DatabasePressure.fromPartial(object.databasePressure)
+      : undefined;
     return message;
   },
 };
@@ -9899,6 +9925,101 @@ export const Database: MessageFns<Database> = {
   },
 };
 
+function createBaseDatabasePressure(): DatabasePressure {
+  return { full: [], shrunk: [] };
+}
+
+export const DatabasePressure: MessageFns<DatabasePressure> = {
+  encode(message: DatabasePressure, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.full.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.full) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.shrunk.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.shrunk) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DatabasePressure {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDatabasePressure();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.full.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.full.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.shrunk.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.shrunk.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DatabasePressure>): DatabasePressure {
+    return DatabasePressure.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DatabasePressure>): DatabasePressure {
+    const message = createBaseDatabasePressure();
+    message.full = object.full?.map((e) => e) || [];
+    message.shrunk = object.shrunk?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseChangeDatabaseRequest(): ChangeDatabaseRequest {
   return { database: undefined, maxBytes: undefined, eviction: undefined };
 }
@@ -9984,7 +10105,7 @@ export const ChangeDatabaseRequest: MessageFns<ChangeDatabaseRequest> = {
 };
 
 function createBaseChangeDatabaseResponse(): ChangeDatabaseResponse {
-  return { database: 0, maxBytes: 0n, eviction: "" };
+  return { database: 0, maxBytes: 0n, eviction: "", warning: undefined };
 }
 
 export const ChangeDatabaseResponse: MessageFns<ChangeDatabaseResponse> = {
@@ -10000,6 +10121,9 @@ export const ChangeDatabaseResponse: MessageFns<ChangeDatabaseResponse> = {
     }
     if (message.eviction !== "") {
       writer.uint32(26).string(message.eviction);
+    }
+    if (message.warning !== undefined) {
+      writer.uint32(34).string(message.warning);
     }
     return writer;
   },
@@ -10041,6 +10165,14 @@ export const ChangeDatabaseResponse: MessageFns<ChangeDatabaseResponse> = {
             message.eviction = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10061,6 +10193,7 @@ export const ChangeDatabaseResponse: MessageFns<ChangeDatabaseResponse> = {
     message.database = object.database ?? 0;
     message.maxBytes = (object.maxBytes !== undefined && object.maxBytes !== null) ? BigInt(object.maxBytes) : 0n;
     message.eviction = object.eviction ?? "";
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };
