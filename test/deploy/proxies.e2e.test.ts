@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { after, describe, it } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
+import { Redis } from 'ioredis'
 import { Client, requestOf } from '../support/cluster-client.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
@@ -131,6 +132,32 @@ describe('the shipped configurations of nginx and HAProxy', { skip }, () => {
       for (const result of await Promise.allSettled([calls.finally(end), restart().finally(end)]))
         if (result.status === 'rejected') throw result.reason
       t.diagnostic(`responses: ${JSON.stringify(responded)}`)
+    }),
+  )
+
+  it(
+    'move the connected clients of a frozen node through HAProxy',
+    shared(async (cluster, t) => {
+      const { address } = proxies.find(({ name }) => name === 'haproxy')!
+      const frozen = cluster.node(3)
+      const idOf = async (redis: Redis) => /run_id:\w+/.exec(await redis.info('server'))![0]
+      const open = (at: string) => {
+        const redis = new Redis(`redis://${at}`, { commandTimeout: 5_000 }).on('error', () => {})
+        t.after(() => redis.disconnect())
+        return redis
+      }
+      const frozenId = await idOf(open(frozen.address))
+      const redis = await eventually('a client reaches the node', timeoutMs, async () => {
+        const candidate = open(address)
+        return (await idOf(candidate)) === frozenId && candidate
+      })
+      frozen.freeze()
+      const startedMs = Date.now()
+      await eventually('the client continues', timeoutMs, () => redis.set('after', 'freeze')).finally(() =>
+        frozen.resume(),
+      )
+      t.diagnostic(`the client continued after ${Date.now() - startedMs} ms`)
+      await cluster.settled()
     }),
   )
 

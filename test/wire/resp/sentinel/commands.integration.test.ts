@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { Redis } from 'ioredis'
 import { createSentinel } from 'redis'
+import { connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { freePort } from '../../../core/commands/redis/real-redis.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
@@ -95,6 +96,35 @@ describe('SENTINEL on the main port', () => {
       )
     await assert.rejects(redis.call('SENTINEL', 'master'), /wrong number of arguments for 'sentinel\|master'/)
     await assert.rejects(redis.call('SENTINEL', 'nope'), /unknown subcommand 'nope'/)
+  })
+
+  it('sends new clients to a new leader, and leaves the others, whose calls a reconnect would fail', async t => {
+    const sentinels = ports.map(port => ({ host: '127.0.0.1', port }))
+    const follow = async () => {
+      const options = { failoverDetector: true, enableOfflineQueue: false, lazyConnect: true }
+      const redis = new Redis({ sentinels, name: 'db1', db: 1, ...options }).on('error', () => {})
+      t.after(() => redis.disconnect())
+      await redis.connect()
+      return redis
+    }
+    const redis = await follow()
+    const { stream } = redis
+    const next = ports.findIndex(port => port !== stream.remotePort)
+    const client = await connect({ addresses: cluster.addresses })
+    t.after(() => client.close())
+    await client.admin.moveShard({ shardId: 1, toNodeId: `node${next + 1}`, role: 'leader' })
+    await eventually('a new client reaches the leader', 60_000, async () => {
+      const other = await follow()
+      const { remotePort } = other.stream
+      other.disconnect()
+      return remotePort === ports[next]
+    })
+    assert.equal(await redis.incr('calls'), 1)
+    assert.equal(redis.stream, stream)
+
+    // This is what ioredis does on +switch-master.
+    redis.disconnect(true)
+    await assert.rejects(redis.incr('calls'), /enableOfflineQueue/)
   })
 
   it('announces a node that stops, and delivers no announcement that a client publishes', async t => {
