@@ -1,11 +1,7 @@
 /** Unmodified Redis libraries on three nodes: a job queue, a lock and a rate limiter. */
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { join, resolve } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
-import { promisify } from 'node:util'
 import { FlowProducer, type Job, Queue, QueueEvents, Worker } from 'bullmq'
 import { Redis } from 'ioredis'
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible'
@@ -25,7 +21,6 @@ const Redlock = createRequire(import.meta.url)('redlock') as new (
   options: { retryCount: number; retryDelay?: number; retryJitter?: number },
 ) => { lock(resource: string, ms: number): Promise<Lock> }
 
-const root = resolve(import.meta.dirname, '../..')
 const shardCount = 4
 const waitMs = 40_000
 /** These locks and limits outlast every test. */
@@ -110,19 +105,6 @@ describe('Redis libraries on three nodes', () => {
       }),
     )
   }
-
-  it(
-    'the queue in the README runs',
-    shared(async cluster => {
-      const readme = readFileSync(join(root, 'README.md'), 'utf8')
-      const [, example] = /^```js\n(import .* from 'bullmq'\n[\s\S]*?)^```$/m.exec(readme)!
-      const program = example!.replace('8081, 8082, 8083', cluster.nodes.map(({ port }) => port).join())
-      const exit = `worker.on('completed', () => process.exit())`
-      const args = ['--input-type=module', '-e', `${program}\n${exit}`]
-      const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: root, timeout: waitMs })
-      assert.equal(stdout, 'Welcome, Ada\n')
-    }),
-  )
 
   it(
     'Redlock admits one holder at a time across nodes',

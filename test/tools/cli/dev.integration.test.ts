@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer, type Server } from 'node:net'
+import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { after, afterEach, describe, it } from 'node:test'
@@ -13,6 +13,7 @@ import { shortOf } from '../../../src/tools/cli/dev/echo.ts'
 import { socketPath } from '../../../src/tools/cli/dev/socket.ts'
 import { devStartSubcommand } from '../../../src/tools/cli/dev/start.ts'
 import { Lines, LogFile } from '../../../src/tools/cli/server/log-file.ts'
+import { basePort } from '../../support/base-port.ts'
 import { programArguments } from '../../support/program.ts'
 import { type FakeShell, fakeNode, fakeShell } from './fake-cluster.ts'
 
@@ -62,23 +63,6 @@ async function endOf({ ended }: { readonly ended: Promise<number> }): Promise<nu
   } finally {
     late.catch(() => {})
     abort.abort()
-  }
-}
-
-/** Finds consecutive free ports, far from those of a development cluster on this machine. */
-async function basePort(): Promise<number> {
-  const taken = (port: number) =>
-    new Promise<Server | null>(done => {
-      const server = createServer()
-      server.once('error', () => done(null))
-      server.listen(port, '127.0.0.1', () => done(server))
-    })
-  // Stay below the ephemeral port range.
-  for (let base = 10_000 + (process.pid % 2_000) * 10; ; base += 10) {
-    const servers = await Promise.all([0, 1, 2, 3, 4].map(index => taken(base + index)))
-    for (const server of servers)
-      await new Promise(done => (server === null ? done(null) : server.close(done)))
-    if (servers.every(server => server !== null)) return base
   }
 }
 

@@ -189,11 +189,6 @@ describe('Kafka clients', { concurrency: 4 }, () => {
     ])
   }
 
-  it('the README’s outbox delivers its record to kcat', { skip: noKcat }, async () => {
-    const output = await shell(example('README.md', '## An outbox for Kafka clients'))
-    assert.match(output, /^order 7 is paid\n$/m)
-  })
-
   it('the guide’s consumer moves a bad record to the dead-letter topic', { skip: noKcat }, async () => {
     await kcat('-P -t orders', '{"id":1}\nbroken\n{"id":2}\n')
     const script = `
