@@ -88,6 +88,16 @@ groups:
           action: >-
             The streams keep growing. roundhouse events names the partitions and the cause.
 
+      - alert: RoundhouseTransactionHoldsStream
+        expr: max by (job, stream) (roundhouse_stream_transaction_age_seconds) > 900
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Consumers of {{ $labels.stream }} have waited over 15 minutes for a Kafka transaction'
+          action: >-
+            roundhouse stream describe names its producer and timeout. Restart that application, or discard the
+            transaction with roundhouse stream abort.
+
       - alert: RoundhouseDiskNearlyFull
         expr: roundhouse_disk_nearly_full == 1
         labels: { severity: critical }

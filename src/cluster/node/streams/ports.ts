@@ -163,6 +163,13 @@ export interface StreamChanges extends ChangedSettings {
   readonly ifId?: number
 }
 
+export interface HeldPartition {
+  readonly stream: string
+  readonly partition: number
+  /** The age of its first record in an open transaction. */
+  readonly ageMs: number
+}
+
 export interface PartitionStatus {
   readonly partition: number
   readonly shard: number
@@ -266,6 +273,8 @@ export interface StreamService {
   seek(location: PartitionLocation, timestampMs: number): Promise<number>
   /** Returns the partition's offsets, as known to the leader. */
   rangeOf(location: PartitionLocation, timeoutMs?: number): Promise<PartitionRange>
+  /** The partitions that this node leads and that have an open transaction, oldest first. Only the metrics need it. */
+  held?(): readonly HeldPartition[]
   /** Oldest first. */
   openTransactions(location: PartitionLocation): Promise<readonly OpenTransaction[]>
   /** Resolves to true when there may be committed records from `offset` on, and to false on timeout or abort. */

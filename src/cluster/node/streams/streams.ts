@@ -50,6 +50,7 @@ import {
 import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords } from './compress.ts'
+import { heldPartitions } from './held-back.ts'
 import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
 import { isUnseen, named, StreamNames } from './names.ts'
 import { ShardedWatch } from './partition-watch.ts'
@@ -58,6 +59,7 @@ import type {
   CopiedRecord,
   EncodedBatch,
   FoundTime,
+  HeldPartition,
   LogServer,
   OnApplied,
   PartitionStatus,
@@ -594,6 +596,10 @@ export class Streams implements StreamService {
     this.checkStreamExists(location)
     const { start, visibleEnd, stable, end } = await this.info(location, timeoutMs)
     return { start, visibleEnd, stable, end }
+  }
+
+  held(): readonly HeldPartition[] {
+    return heldPartitions(this.options.host.all(), this.names, this.options.timeMs())
   }
 
   async openTransactions(

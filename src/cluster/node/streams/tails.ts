@@ -59,7 +59,7 @@ interface Tail extends TailLocation {
 }
 
 /** Reads from the replica's rows, without opening any file. Returns undefined if the replica cannot be read now. */
-function peek<Result>(replica: Replica, look: (partitions: Partitions) => Result): Result | undefined {
+export function peek<Result>(replica: Replica, look: (partitions: Partitions) => Result): Result | undefined {
   let result: Result | undefined
   const run: Command['run'] = ({ partitions }) => {
     result = look(partitions)

@@ -113,6 +113,18 @@ export class PartitionTransactions {
     return found
   }
 
+  /** Returns the oldest open transaction of each partition in the shard. It visits only partitions that have rows here. */
+  oldestOfEach(): (PartitionId & OpenTransaction)[] {
+    const found = []
+    for (let from: string = allTransactionRows[0]; ; ) {
+      const [next] = this.keys.rows.range(from, allTransactionRows[1])
+      if (next === undefined) return found
+      const id = partitionOfRow(next[0])
+      for (const oldest of this.list(id, 0, 1)) found.push({ ...id, ...oldest })
+      from = endOf(prefixes.node + transactionGenerationOf(id))
+    }
+  }
+
   commit(id: PartitionId, state: TransactionState, first: number): TransactionState | null {
     const { inlineRangesMax } = partitionTransactionLimits
     const ranges = this.rangesOf(id, first)
@@ -218,6 +230,11 @@ const unlessEmpty = (state: TransactionState) => (state.open + state.abortedReco
 /** Its first byte sets it apart from the generations of collections and of producer-times.ts. */
 export function transactionGenerationOf({ stream, partition }: PartitionId): string {
   return `\x02${numberKey(stream).slice(1)}${numberKey(partition).slice(4)}`
+}
+
+function partitionOfRow(row: string): PartitionId {
+  const numberAt = (from: number, to: number) => readNumberKey(row.slice(from, to).padStart(8, '\0'), 0)
+  return { stream: numberAt(2, 9), partition: numberAt(9, 13) }
 }
 
 export const abortedPrefixOf = (id: PartitionId): string => `${prefixes.node}${transactionGenerationOf(id)}a`

@@ -88,12 +88,12 @@ export class TransactionalProducers {
     })
   }
 
-  /** Does nothing if the transaction has ended. It is a piece of a transaction across shards, so it throws only LOCKED. */
-  end(id: PartitionId, { producer, number, deadlineMs }: EndedTransaction, isCommit: boolean): void {
+  /** Returns whether it had open records here. This is a piece of a transaction across shards, so it throws only LOCKED. */
+  end(id: PartitionId, { producer, number, deadlineMs }: EndedTransaction, isCommit: boolean): boolean {
     this.keys.onAccess?.(producerLock(producer))
-    if (this.partitions.find(id) === null && this.partitions.isGone(id.stream)) return
+    if (this.partitions.find(id) === null && this.partitions.isGone(id.stream)) return false
     const latest = this.find(id, producer)
-    if (latest !== null && latest.number > number) return
+    if (latest !== null && latest.number > number) return false
     this.replace(
       id,
       producer,
@@ -101,6 +101,7 @@ export class TransactionalProducers {
       { number, deadlineMs, first: null },
       isCommit && latest?.number === number,
     )
+    return latest !== null && latest.first !== null
   }
 
   /** Handles a due row of this file or of partition-transactions.ts, and returns how much of `rowsMax` it has used. */

@@ -9,9 +9,12 @@ import { lagByNode, type NodeLag } from '../../../base/api/health/lag.ts'
 import type { DurationCounts, Durations } from '../../../base/lib/durations.ts'
 import type { ArchiveStatus, ClusterStatus, NodeStatus } from '../../../cluster/node/control/ports.ts'
 import type { DatabaseStatus } from '../../../cluster/node/eviction/ports.ts'
+import type { HeldPartition } from '../../../cluster/node/streams/ports.ts'
 import { lagMessage } from '../../admin/status-messages.ts'
 import type { Measured } from '../../shared/options.ts'
 import { type GroupLag, lagLimits } from './group-lag.ts'
+
+const heldSeriesMax = 1_000
 
 /** The input of one scrape. */
 export interface Scrape {
@@ -24,6 +27,7 @@ export interface Scrape {
   readonly wallMs: number
   /** The largest lag first. */
   readonly lags: readonly GroupLag[]
+  readonly held?: readonly HeldPartition[]
   readonly measured: Measured | null
 }
 
@@ -426,6 +430,17 @@ export const families: readonly Family[] = [
     'stream_maintenance_failing',
     'Tasks of retention, compaction or stream removal that keep failing.',
     'stream_maintenance_failing',
+  ),
+  gauge(
+    'stream_transaction_age_seconds',
+    `Age of a partition's oldest open Kafka transaction. Each leader reports its ${heldSeriesMax} oldest.`,
+    ({ held = [] }) =>
+      held
+        .slice(0, heldSeriesMax)
+        .map(({ stream, partition, ageMs }) => ({
+          value: ageMs / 1_000,
+          labels: { stream, partition: String(partition) },
+        })),
   ),
   gauge('blocked_pops', 'Blocking pops waiting for an element.', 'blocked_pops'),
   gauge('watches', 'Open watches.', 'watches'),

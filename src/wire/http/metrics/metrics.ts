@@ -41,6 +41,7 @@ export function metricsRoute(
 class Metrics {
   private readonly options: ProtocolOptions
   private readonly stats: () => Scrape['stats']
+  private readonly streams: Service['streams']
   private readonly lags: GroupLags
   private registry: Promise<Registry> | null = null
   private current: Scrape
@@ -48,6 +49,7 @@ class Metrics {
   constructor(options: ProtocolOptions, service: Service, stats: () => Scrape['stats']) {
     this.options = options
     this.stats = stats
+    this.streams = service.streams
     this.lags = new GroupLags(service, options.clock)
     this.current = null!
   }
@@ -105,6 +107,7 @@ class Metrics {
       stats: this.stats(),
       own: status.nodes.find(each => each.nodeId === nodeId),
       wallMs: clock.wall(),
+      held: this.streams.held?.() ?? [],
       lags: status.meta.leader === nodeId ? this.lags.read() : [],
     }
   }
