@@ -32,6 +32,7 @@ import { keys, nodes, shards, values } from './growth.ts'
 import { idle, move } from './idle-and-move.ts'
 import { kafka } from './kafka.ts'
 import { kafkaCost, kafkaParts } from './kafka-cost.ts'
+import { kafkaTransactions } from './kafka-transactions.ts'
 import { large, largeRows } from './large.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
@@ -60,6 +61,7 @@ const suites: readonly Suite[] = [
     streams,
     kafka,
     kafkaCost,
+    kafkaTransactions,
     nats,
     transactions,
     queues,
