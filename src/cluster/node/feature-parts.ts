@@ -14,6 +14,8 @@ import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
 import type { NodeOptions } from './node-options.ts'
 import type { Call, CallResult } from './ports.ts'
+import { ProducerCoordinator } from './producers/coordinator.ts'
+import { ProducerTimeouts } from './producers/timeouts.ts'
 import { Channels } from './pubsub/channels.ts'
 import { KeyNotifications } from './pubsub/key-notifications.ts'
 import { PromptExpiry } from './pubsub/prompt-expiry.ts'
@@ -39,6 +41,8 @@ export abstract class FeatureParts extends ClusterParts {
   readonly evictor: Evictor
   readonly databases: Databases
   readonly streams: Streams
+  readonly producers: ProducerCoordinator
+  readonly producerTimeouts: ProducerTimeouts
   readonly fences: Fences
   readonly watches: Watches
   readonly geoWatches: GeoWatches
@@ -112,6 +116,8 @@ export abstract class FeatureParts extends ClusterParts {
       onEvent: event => this.eventLog.note(event),
     })
     this.staging = this.streams.staging
+    this.producers = new ProducerCoordinator({ ...context, router: this.router, streams: this.streams })
+    this.producerTimeouts = new ProducerTimeouts(context, this.producers.calls)
     this.fences = new Fences({
       ...context,
       execute: call => this.router.execute(call),

@@ -1,6 +1,7 @@
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { ClusterStatus, ReplicationService } from './control/ports.ts'
 import type { Call, CallReceiver, CallResult, Heartbeat, ScanCursorService, Transfer } from './ports.ts'
+import type { ProducerService } from './producers/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { StreamService } from './streams/ports.ts'
 import type { TrackingService } from './tracking/ports.ts'
@@ -26,6 +27,7 @@ export interface Service {
   /** True if `isHealthy` and the node can reach a quorum of at least one shard. */
   isServing(): boolean
   readonly streams: StreamService
+  readonly producers: ProducerService
   readonly watches: WatchService
   readonly geoWatches: GeoWatchService
   readonly channels: ChannelService

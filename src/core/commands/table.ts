@@ -13,6 +13,7 @@ import { hyperLogLogCommands } from './hyperloglog/hyperloglog.ts'
 import { keyCommands } from './keys/keys.ts'
 import { listCommands } from './lists/lists.ts'
 import { packedWrite } from './machine/large-writes.ts'
+import { producerCommands } from './producers/producers.ts'
 import { checkSubcommand } from './redis/subcommands.ts'
 import { redisStreamCommands } from './redis-streams/redis-streams.ts'
 import { scriptCommands } from './scripts/scripts.ts'
@@ -46,6 +47,7 @@ export const commands: CommandTable = new Map(
     ...geoCommands,
     ...streamCommands,
     ...groupCommands,
+    ...producerCommands,
     ...scriptCommands({ table: () => commands, check: checkInScript }),
     ...transactionCommands,
   ].map(command => [command.name, command]),

@@ -25,6 +25,7 @@ import { type Checks, checksOf } from './checks.ts'
 import { flushPermitted } from './databases.ts'
 import type { Guard } from './guard.ts'
 import { guardedPartitionWatch } from './guarded-partition-watch.ts'
+import { guardedProducers } from './guarded-producers.ts'
 import { guardedChannels, guardedPops } from './guarded-pubsub.ts'
 import { guardedTracking } from './guarded-tracking.ts'
 import { audited } from './operation.ts'
@@ -33,7 +34,7 @@ import { type Action, keyObject, knowsStream, objectOf, type Rights } from './ru
 import { scriptAccess } from './script-access.ts'
 import { streamChanges } from './stream-changes.ts'
 
-export function guardedService(service: Service, guard: Guard): Service {
+export function guardedService(service: Service, guard: Guard, user: string | null): Service {
   const checks = checksOf(service, guard)
   const { denial, deny, authorize, authorizeAppend, streamObject } = checks
   const denyPeer = (description: string): never => rejectPeer(guard, description)
@@ -135,6 +136,7 @@ export function guardedService(service: Service, guard: Guard): Service {
     isHealthy: () => service.isHealthy(),
     isServing: () => service.isServing(),
     streams,
+    producers: guardedProducers(service.producers, checks, user),
     watches: guardedWatches(service.watches, authorize, guard),
     geoWatches: guardedGeoWatches(service.geoWatches, authorize),
     channels: guardedChannels(service.channels, checks),

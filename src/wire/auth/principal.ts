@@ -174,7 +174,7 @@ export function guardedPrincipal(node: NodePorts, guard: Guard, user: string | n
     user,
     key,
     caller: null,
-    service: guardedService(service, guard),
+    service: guardedService(service, guard, user),
     peerService: noPeerService(guard),
     authorize(need, what) {
       if (may(need)) return

@@ -2,6 +2,7 @@ import type { Api } from './api.ts'
 import { apiVersions } from './api-versions.ts'
 import { clusterApis } from './cluster/apis.ts'
 import { groupApis } from './groups/apis.ts'
+import { producerApis } from './producers/apis.ts'
 import { recordApis } from './records/apis.ts'
 import { saslAuthenticate, saslHandshake } from './sasl.ts'
 import { topicApis } from './topics/apis.ts'
@@ -13,6 +14,7 @@ const advertised = [
   ...topicApis,
   ...recordApis,
   ...groupApis,
+  ...producerApis,
   ...clusterApis,
   ...unsupportedApis,
 ]

@@ -84,6 +84,12 @@ export class BrokerView {
     return this.brokerFor(this.status.shards[shard])
   }
 
+  /** The shards whose groups and transactional IDs this node coordinates. */
+  ownShards(): Set<number> {
+    const all = Array.from({ length: this.status.shardCount }, (_, shard) => shard)
+    return new Set(all.filter(shard => this.leaderOf(shard).nodeId === this.self.nodeId))
+  }
+
   shardOf(key: Bytes): number {
     return shardOfSlot(slotOf(key), Math.max(1, this.status.shardCount))
   }

@@ -176,7 +176,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
       if (api.isPublic !== true) this.connection.admit(context.principal, 'client', `call ${schema.name}`)
       response = await api.handle(request, context)
     } catch (error) {
-      if (hasCode(error, 'UNAUTHENTICATED', 'GROUP_FULL', 'GROUPS_FULL'))
+      if (hasCode(error, 'UNAUTHENTICATED', 'GROUP_FULL', 'GROUPS_FULL', 'TRANSACTIONS_FULL'))
         this.report(schema.name, error.message)
       // Once the restore ends, a later batch on this connection would overtake the rejected one (records/producer-starts.ts).
       if (api === produce && hasCode(error, 'RESTORING')) this.close(error.message)

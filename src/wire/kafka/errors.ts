@@ -43,8 +43,12 @@ export const errorCodes = {
   OUT_OF_ORDER_SEQUENCE_NUMBER: 45,
   DUPLICATE_SEQUENCE_NUMBER: 46,
   INVALID_PRODUCER_EPOCH: 47,
+  INVALID_TXN_STATE: 48,
+  INVALID_PRODUCER_ID_MAPPING: 49,
+  INVALID_TRANSACTION_TIMEOUT: 50,
   TRANSACTIONAL_ID_AUTHORIZATION_FAILED: 53,
   SECURITY_DISABLED: 54,
+  OPERATION_NOT_ATTEMPTED: 55,
   KAFKA_STORAGE_ERROR: 56,
   SASL_AUTHENTICATION_FAILED: 58,
   UNKNOWN_PRODUCER_ID: 59,
@@ -59,6 +63,8 @@ export const errorCodes = {
   FENCED_INSTANCE_ID: 82,
   GROUP_SUBSCRIBED_TO_TOPIC: 86,
   INVALID_RECORD: 87,
+  UNSTABLE_OFFSET_COMMIT: 88,
+  PRODUCER_FENCED: 90,
   RESOURCE_NOT_FOUND: 91,
   UNKNOWN_TOPIC_ID: 100,
   TRANSACTIONAL_ID_NOT_FOUND: 105,
@@ -102,7 +108,7 @@ export interface Failure {
 }
 
 /** What a request acts on. Clients expect different codes for the same condition. */
-export type Resource = 'topic' | 'group' | 'cluster'
+export type Resource = 'topic' | 'group' | 'transaction' | 'cluster'
 
 /** A message can quote the client's input, and must fit a Kafka string. */
 const messageLengthMax = 1_000
@@ -119,6 +125,12 @@ const byCode: Partial<Record<ErrorCode, KafkaErrorName>> = {
   PRODUCER_SEQUENCE: 'OUT_OF_ORDER_SEQUENCE_NUMBER',
   PRODUCER_UNKNOWN: 'OUT_OF_ORDER_SEQUENCE_NUMBER',
   PRODUCER_FORGOTTEN: 'UNKNOWN_PRODUCER_ID',
+  // A producer that still waits for the response has timed out or was fenced. Kafka Streams recovers from this code.
+  TRANSACTION_ENDED: 'INVALID_PRODUCER_EPOCH',
+  TRANSACTION_FENCED: 'INVALID_PRODUCER_EPOCH',
+  TRANSACTION_STATE: 'INVALID_TXN_STATE',
+  TRANSACTIONAL_ID_UNKNOWN: 'INVALID_PRODUCER_ID_MAPPING',
+  TRANSACTIONS_FULL: 'POLICY_VIOLATION',
   TOO_LARGE: 'MESSAGE_TOO_LARGE',
   LEVEL_TOO_LOW: 'UNSUPPORTED_VERSION',
   NO_SUCH_GROUP: 'GROUP_ID_NOT_FOUND',
@@ -144,8 +156,8 @@ const forTopics: Record<ErrorKind, KafkaErrorName> = {
 }
 
 /**
- * Neither resource uses COORDINATOR_NOT_AVAILABLE. The Java consumer throws if OffsetFetch returns it. After InitProducerId,
- * the Java producer would look for a transaction coordinator, which fails permanently.
+ * No resource uses COORDINATOR_NOT_AVAILABLE. The Java consumer throws if OffsetFetch returns it. After InitProducerId,
+ * a Java producer without a transactional ID would look for a transaction coordinator, which fails permanently.
  */
 const forCoordinators = (
   retry: KafkaErrorName,
@@ -163,6 +175,7 @@ const forCoordinators = (
 const byKind: Record<Resource, Record<ErrorKind, KafkaErrorName>> = {
   topic: forTopics,
   group: forCoordinators('NOT_COORDINATOR', 'GROUP_AUTHORIZATION_FAILED'),
+  transaction: forCoordinators('NOT_COORDINATOR', 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'),
   cluster: forCoordinators('COORDINATOR_LOAD_IN_PROGRESS', 'CLUSTER_AUTHORIZATION_FAILED'),
 }
 

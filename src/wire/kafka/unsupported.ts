@@ -24,7 +24,6 @@ import {
   structs,
 } from './codec/schema.ts'
 import { errorCodes, KafkaError } from './errors.ts'
-import { noTransactions } from './records/init-producer-id.ts'
 import { mapPartitions } from './records/partitions.ts'
 
 interface Outcome {
@@ -105,8 +104,6 @@ const changeToken = (name: string, key: number) =>
     respond: outcomeOnly,
   })
 
-const producer = { transactionalId: string, producerId: int64, producerEpoch: int16 }
-const topics = array(topic)
 const topicErrors = structs({ name: string, partitions: structs({ partition: int32, errorCode: int16 }) })
 
 export const unsupportedApis: readonly Api[] = [
@@ -307,137 +304,6 @@ export const unsupportedApis: readonly Api[] = [
     request: struct({ owners: nullableArray(principal) }),
     response: struct({ errorCode: int16, tokens: emptyList, throttleTimeMs }),
     cause: noTokens,
-    respond: outcomeOnly,
-  }),
-
-  // Kafka's transactions. A producer learns from FindCoordinator or InitProducerId that there are none.
-  // Later versions are only for brokers.
-  unsupported({
-    name: 'AddPartitionsToTxn',
-    key: 24,
-    versions: [0, 3],
-    flexibleSince: 3,
-    request: struct({ ...producer, topics }),
-    response: struct({ throttleTimeMs, topics: topicErrors }),
-    cause: noTransactions,
-    respond: (request, failure) => ({
-      topics: mapPartitions(request.topics, (_, partition) => ({ partition, ...failure })),
-    }),
-  }),
-  unsupported({
-    name: 'AddOffsetsToTxn',
-    key: 25,
-    versions: [0, 4],
-    flexibleSince: 3,
-    request: struct({ ...producer, groupId: string }),
-    response: struct({ throttleTimeMs, errorCode: int16 }),
-    cause: noTransactions,
-    respond: outcomeOnly,
-  }),
-  unsupported({
-    name: 'EndTxn',
-    key: 26,
-    versions: [0, 5],
-    flexibleSince: 3,
-    request: struct({ ...producer, committed: boolean }),
-    response: struct({
-      throttleTimeMs,
-      errorCode: int16,
-      producerId: int64.since(5).default(-1),
-      producerEpoch: int16.since(5).default(-1),
-    }),
-    cause: noTransactions,
-    respond: outcomeOnly,
-  }),
-  unsupported({
-    name: 'TxnOffsetCommit',
-    key: 28,
-    versions: [0, 5],
-    flexibleSince: 3,
-    request: struct({
-      transactionalId: string,
-      groupId: string,
-      producerId: int64,
-      producerEpoch: int16,
-      generationId: int32.since(3),
-      memberId: string.since(3),
-      groupInstanceId: nullableString.since(3),
-      topics: structs({
-        name: string,
-        partitions: structs({
-          partition: int32,
-          offset: int64,
-          leaderEpoch: int32.since(2),
-          metadata: nullableString,
-        }),
-      }),
-    }),
-    response: struct({ throttleTimeMs, topics: topicErrors }),
-    cause: noTransactions,
-    respond: (request, failure) => ({
-      topics: mapPartitions(request.topics, (_, { partition }) => ({ partition, ...failure })),
-    }),
-  }),
-  unsupported({
-    name: 'DescribeProducers',
-    key: 61,
-    versions: [0, 0],
-    flexibleSince: 0,
-    request: struct({ topics }),
-    response: struct({
-      throttleTimeMs,
-      topics: structs({
-        name: string,
-        partitions: structs({ partition: int32, ...failureFields, producers: emptyList }),
-      }),
-    }),
-    cause: () =>
-      new KafkaError(
-        'UNSUPPORTED_VERSION',
-        'the producers of a partition cannot be listed, and none has an open transaction',
-      ),
-    respond: (request, failure) => ({
-      topics: mapPartitions(request.topics, (_, partition) => ({ partition, ...failure })),
-    }),
-  }),
-  unsupported({
-    name: 'DescribeTransactions',
-    key: 65,
-    versions: [0, 0],
-    flexibleSince: 0,
-    request: struct({ transactionalIds: array(string) }),
-    response: struct({
-      throttleTimeMs,
-      states: structs({
-        errorCode: int16,
-        transactionalId: string,
-        state: string.default(''),
-        timeoutMs: int32.default(0),
-        startTimeMs: int64.default(-1),
-        producerId: int64.default(-1),
-        producerEpoch: int16.default(-1),
-        topics: emptyList,
-      }),
-    }),
-    respond: ({ transactionalIds }, { errorCode }) => ({
-      states: transactionalIds.map(transactionalId => ({
-        transactionalId,
-        errorCode: errorCode || errorCodes.TRANSACTIONAL_ID_NOT_FOUND,
-      })),
-    }),
-  }),
-  unsupported({
-    name: 'ListTransactions',
-    key: 66,
-    versions: [0, 2],
-    flexibleSince: 0,
-    request: struct({
-      stateFilters: array(string),
-      producerIdFilters: array(int64),
-      durationFilterMs: int64.since(1),
-      transactionalIdPattern: nullableString.since(2),
-    }),
-    response: struct({ throttleTimeMs, errorCode: int16, unknownStateFilters: emptyList, states: emptyList }),
     respond: outcomeOnly,
   }),
 ]

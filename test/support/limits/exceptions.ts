@@ -48,6 +48,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
       'keyspace/scan:probesMax',
       'write-size:writeMebibytesMax',
       'keyspace/geo/fences:*',
+      'keyspace/producers/rows:*',
       'keyspace/streams/(partitions|producers):*',
       'types/(choice|descent|sets|list-rows):*',
       'overlay:copiedBytesPerWritten',

@@ -125,6 +125,7 @@ export class FakeService implements NodeService {
   readonly watches = new FakeWatches()
   geoWatches: GeoWatchService = { open: () => Promise.reject(new Error('no things here')) }
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
+  readonly producers: NodeService['producers'] = null as never
   readonly scripts: NodeService['scripts'] = { modeOf: () => 'alone' }
   readonly scanCursors: NodeService['scanCursors'] = {
     encode: () => 0,

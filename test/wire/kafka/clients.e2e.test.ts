@@ -58,6 +58,44 @@ describe('Kafka clients', { concurrency: 4 }, () => {
       assert.equal(await run(python, ['-B', path, address, `python${i}`]), 'done\n')
     })
 
+  it('kafkajs commits and aborts overlapping transactions, with offsets of an active group', async t => {
+    const kafka = openKafkajs()
+    const topic = 'kafkajs-transactions'
+    const [admin, consumer] = [kafka.admin(), kafka.consumer({ groupId: topic, maxWaitTimeInMs: 200 })]
+    const producers = ['committing', 'aborting'].map(transactionalId =>
+      kafka.producer({ transactionalId, idempotent: true }),
+    )
+    const all = [admin, consumer, ...producers]
+    t.after(() => Promise.all(all.map(each => each.disconnect())))
+    await Promise.all(all.map(each => each.connect()))
+    await admin.createTopics({ topics: [{ topic }] })
+    const found: string[] = []
+    await consumer.subscribe({ topics: [topic], fromBeginning: true })
+    await consumer.run({
+      autoCommit: false,
+      eachMessage: async ({ message }) => void found.push(`${message.value}`),
+    })
+    for (const value of numbers(5)) {
+      const [committing, aborting] = [await producers[0]!.transaction(), await producers[1]!.transaction()]
+      for (const [transaction, offset] of [
+        [aborting, '98'],
+        [committing, value],
+        [aborting, '99'],
+      ] as const) {
+        await transaction.send({ topic, messages: [{ value: offset }] })
+        await transaction.sendOffsets({
+          consumerGroupId: topic,
+          topics: [{ topic, partitions: [{ partition: 0, offset }] }],
+        })
+      }
+      await Promise.all([committing.commit(), aborting.abort()])
+    }
+    await until('the last record arrives', () => found.includes('4'), waitMs)
+    assert.deepEqual(found, numbers(5))
+    const [offsets] = await admin.fetchOffsets({ groupId: topic, topics: [topic] })
+    assert.equal(offsets!.partitions[0]!.offset, '4')
+  })
+
   it('kafkajs produces, rebalances, seeks and administers', async t => {
     const kafka = openKafkajs()
     const topic = 'kafkajs'

@@ -352,7 +352,9 @@ export class Groups {
     const name = toLatin1(group)
     const row = this.store.load(name)
     if (row === undefined) return false
-    if (row.members > 0 && !isForced) throwActive(group, row.members)
+    // A producer whose transaction has offsets for the group counts as a member.
+    const members = row.members || this.store.openTransactions(name)
+    if (members > 0 && !isForced) throwActive(group, members)
     this.store.drop(name, row)
     return true
   }

@@ -21,7 +21,7 @@ import { type Strategy, strategies } from './assignment.ts'
  *  'o' 'b' name 0 member             last heartbeat ms, timeout ms (separate: most heartbeats change nothing else)
  *  'f' life(12) stream(8) partition(8)   offset, generation, committed ms [, negative(1), metadata  (since level 5)
  *                                        [, leader epoch]]  (since level 7)
- *  'o' 'k' | 'n' | 'p' | 'a'         see kafka/rows.ts
+ *  'o' 'k' | 'n' | 'p' | 'a' | 't'   see kafka/rows.ts
  *  'e' filed(8) 'o' name             when the sweep checks the group
  * ```
  * Numbers without a width are varints, and lists are sorted by (stream, partition). A name has no control characters,
@@ -37,6 +37,7 @@ export const groupKeys = {
   kafkaMembers: (name: string) => `${prefixes.group}n${name}\0`,
   kafkaMetadata: (name: string) => `${prefixes.group}p${name}\0`,
   kafkaAssignments: (name: string) => `${prefixes.group}a${name}\0`,
+  pendingOffsets: (name: string) => `${prefixes.group}t${name}\0`,
   offsets: (incarnation: string) => prefixes.field + incarnation,
 } as const
 

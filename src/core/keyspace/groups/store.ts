@@ -89,7 +89,9 @@ export class GroupStore {
   /** Deletes the empty groups that are closest to their expiry. Groups that have no offsets to lose go first. */
   private evictAbandoned(): void {
     const { groupsMax, evictedGroups } = largeGroupLimits
-    const empty = [...this.all()].filter(([, row]) => row.emptySinceMs !== null)
+    const empty = [...this.all()].filter(
+      ([name, row]) => row.emptySinceMs !== null && this.openTransactions(name) === 0,
+    )
     if (empty.length === 0) throw new RoundhouseError('GROUPS_FULL', { max: groupsMax })
     const expiryMs = ({ emptySinceMs, offsets }: GroupRow) =>
       emptySinceMs! + (offsets > 0 ? limits.groupEmptyMs : limits.kafkaUnusedGroupMs)
@@ -117,8 +119,9 @@ export class GroupStore {
     const { rows } = this.keys
     const going = [groupKeys.group(name), dueKey(row.filedMs, 'group', name)]
     if (rows.get(groupKeys.kafkaGroup(name)) !== undefined) going.push(groupKeys.kafkaGroup(name))
-    const { members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments } = groupKeys
-    for (const prefix of [members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments].map(of => of(name)))
+    const { members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments, pendingOffsets } = groupKeys
+    const ofMembers = [members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments, pendingOffsets]
+    for (const prefix of ofMembers.map(of => of(name)))
       for (const [key] of rows.range(prefix, endOf(prefix))) going.push(key)
     const isShared = row.offsets > 0 && this.keys.sparesSharedRows && this.isShared(row)
     const offsets = groupKeys.offsets(row.incarnation)
@@ -130,6 +133,12 @@ export class GroupStore {
     const highest = readCount(rows, systemRows.groupGeneration)
     if (row.generation > highest) writeCount(rows, systemRows.groupGeneration, row.generation)
     return going.length
+  }
+
+  /** The number of Kafka transactions that have offsets for the group. */
+  openTransactions(name: string): number {
+    const prefix = groupKeys.pendingOffsets(name)
+    return [...this.keys.rows.range(prefix, endOf(prefix))].length
   }
 
   setEmpty(name: string, row: GroupRow): void {
@@ -211,21 +220,30 @@ export class GroupStore {
     generation = row.generation,
   ): void {
     if (this.offsetOf(row, partition) === undefined) {
-      const { groupOffsetsMax } = this.isLarge ? largeGroupLimits : limits
-      if (this.isLarge && row.offsets >= groupOffsetsMax) this.removeOffsetsOfDeleted(row)
-      if (++row.offsets > groupOffsetsMax) throwFull('offsets of this group', groupOffsetsMax)
+      this.requireSpace(row, 1)
+      row.offsets++
     }
     const hasEpoch = this.keys.level >= featureLevels.kafkaFields && isEpoch(leaderEpoch)
-    this.keys.rows.put(
-      groupKeys.offsets(row.incarnation) + partitionKey(partition),
-      encodeOffset({
-        offset,
-        metadata,
-        leaderEpoch: hasEpoch ? leaderEpoch : undefined,
-        generation,
-        committedMs: this.nowMs,
-      }),
-    )
+    this.writeOffset(row, partition, {
+      offset,
+      metadata,
+      leaderEpoch: hasEpoch ? leaderEpoch : undefined,
+      generation,
+      committedMs: this.nowMs,
+    })
+  }
+
+  /** The caller counts a new offset. */
+  writeOffset(row: GroupRow, partition: Partition, offset: OffsetRow): void {
+    this.keys.rows.put(groupKeys.offsets(row.incarnation) + partitionKey(partition), encodeOffset(offset))
+  }
+
+  /** Throws GROUP_FULL unless the group can take `count` more offsets. */
+  requireSpace(row: GroupRow, count: number): void {
+    const { groupOffsetsMax } = this.isLarge ? largeGroupLimits : limits
+    const isFull = () => count > 0 && row.offsets + count > groupOffsetsMax
+    if (this.isLarge && isFull()) this.removeOffsetsOfDeleted(row)
+    if (isFull()) throwFull('offsets of this group', groupOffsetsMax)
   }
 
   /** The limit exceeds the partitions of a cluster, so the offsets of deleted streams always make up the difference. */

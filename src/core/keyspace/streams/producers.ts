@@ -36,6 +36,7 @@ export const producerLimits = {
   batchesMax: 5,
   /** The rows of form 1 per shard. Each stands for one producer on one partition. */
   rowsMax: 250_000,
+  listedMax: 10_000,
   /** The time of a row of form 1 lags behind its last append by less than this, so that most appends write one row. */
   precisionMs: 60_000,
   /** A row of form 0 expires when its producer has not appended to the partition for this long. */
@@ -64,6 +65,21 @@ export interface BatchSequence {
   readonly resumes?: true
 }
 
+export interface ProducerState extends Pick<BatchSequence, 'producer' | 'epoch'> {
+  readonly lastSequence: number
+  /** The time of its last append, or up to `precisionMs` earlier. */
+  readonly usedMs: number
+}
+
+/**
+ * The batches of transactions have rows of their own, under this partition. Nothing checks the producer ID of any other batch, so
+ * one with a higher epoch could otherwise fence the transactional producer of another user.
+ */
+export const transactionalSide = ({ stream, partition }: PartitionId): PartitionId => ({
+  stream,
+  partition: partition + 2 ** 32,
+})
+
 const headerBytes = 12
 const batchBytes = 16
 
@@ -83,6 +99,24 @@ export class Producers {
   constructor(keys: Keys, rowsMax: number = producerLimits.rowsMax) {
     this.keys = keys
     this.rowsMax = rowsMax
+  }
+
+  /** Returns up to `listedMax` producers, the transactional ones first. */
+  list(id: PartitionId): ProducerState[] {
+    const found: ProducerState[] = []
+    for (const { stream, partition } of [transactionalSide(id), id]) {
+      const prefix = prefixes.producer + numberKey(stream) + numberKey(partition)
+      for (const [key, row] of this.keys.rows.range(prefix, endOf(prefix))) {
+        if (found.length >= producerLimits.listedMax) return found
+        found.push({
+          producer: readNumberKey(key, prefix.length),
+          epoch: readUint32(row, 8),
+          lastSequence: (nextSequence(row.subarray(headerBytes)) || sequenceCount) - 1,
+          usedMs: timeOf(row),
+        })
+      }
+    }
+    return found
   }
 
   has(id: PartitionId, producer: number): boolean {

@@ -12,7 +12,7 @@ import {
 import { type OpenTransaction, transactionGenerationOf } from './partition-transactions.ts'
 import { logStart, type PartitionId, Partitions } from './partitions.ts'
 import { producerLock } from './producer-lock.ts'
-import { type BatchSequence, Producers } from './producers.ts'
+import { type BatchSequence, Producers, transactionalSide } from './producers.ts'
 
 /**
  * The latest transaction of each producer in a partition.
@@ -67,9 +67,9 @@ export class TransactionalProducers {
     const hasEnded = latest !== null && number <= latest.number && first === null
     if (hasEnded || keys.logNowMs > deadlineMs) throw new RoundhouseError('TRANSACTION_ENDED', { producer })
     // Without the producer's sequences, a duplicate of the first batch would be appended again.
-    if (first !== null && !producers.has(id, producer))
+    if (first !== null && !producers.has(transactionalSide(id), producer))
       throw new RoundhouseError('PRODUCER_FORGOTTEN', { producer, sequence })
-    return producers.appendOnce(id, batch, count, () => {
+    return producers.appendOnce(transactionalSide(id), batch, count, () => {
       const from = append()
       if (first === null) {
         this.replace(id, producer, latest, { number, deadlineMs, first: from }, false)

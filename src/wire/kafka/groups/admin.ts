@@ -122,9 +122,7 @@ export const listGroups = defineApi(listGroupsSchema, {
 /** Returns the state and protocol type by group. A caller who may not consume all streams sees the groups of its own. */
 async function listCoordinated(context: RequestContext): Promise<Map<string, string>> {
   const { service, options } = context
-  const brokers = context.brokers()
-  const all = Array.from({ length: brokers.status.shardCount }, (_, shard) => shard)
-  const shards = new Set(all.filter(shard => brokers.leaderOf(shard).nodeId === brokers.self.nodeId))
+  const shards = context.brokers().ownShards()
   const groups = new Map<string, string>()
   const add = async (...args: readonly number[]): Promise<boolean> => {
     const call = plainCall(

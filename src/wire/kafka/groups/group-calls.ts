@@ -48,12 +48,7 @@ export class GroupCalls {
   constructor(context: RequestContext, groupId: string) {
     this.context = context
     this.groupId = groupId
-    this.group = fromUtf8(groupId)
-    try {
-      checkGroup({ name: 'a group request' }, this.group)
-    } catch (error) {
-      throw hasCode(error) ? new KafkaError('INVALID_GROUP_ID', error.message) : error
-    }
+    this.group = groupOf(groupId)
     const { options } = context
     this.node = nodeStates.get(options) ?? {
       sessions: new Sessions(),
@@ -154,6 +149,17 @@ export class GroupCalls {
     return (await service.execute(session === null ? call : changedCall(call, { order: connection.order })))
       .reply
   }
+}
+
+/** Throws KafkaError unless a group can have this name. */
+export function groupOf(groupId: string): Bytes {
+  const group = fromUtf8(groupId)
+  try {
+    checkGroup({ name: 'a group request' }, group)
+  } catch (error) {
+    throw hasCode(error) ? new KafkaError('INVALID_GROUP_ID', error.message) : error
+  }
+  return group
 }
 
 function jsonOf<Result>(reply: Reply): Result {

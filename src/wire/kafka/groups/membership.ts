@@ -12,26 +12,22 @@ import { limits } from '../../../core/keyspace/limits.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf } from '../codec/message.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
+import { requireTransactions } from '../producers/producer.ts'
 import { decodeAssignment } from './consumer-protocol.ts'
 import { accepted, GroupCalls, identityOf, isValidIdentity, memberClass } from './group-calls.ts'
 import { findCoordinatorSchema, heartbeatSchema, leaveGroupSchema, syncGroupSchema } from './schemas.ts'
 
 const keyTypes = { group: 0, transaction: 1 } as const
 
-/** It names the leader of the group's shard to save a hop. Any node serves the group, so a client need never move. */
+/** It names the leader of the key's shard to save a hop. Any node serves any key, so a client need never move. */
 export const findCoordinator = defineApi(findCoordinatorSchema, {
   resource: 'group',
   handle({ key, keyType, coordinatorKeys }, context) {
-    // Clients retry most other codes until they time out.
-    if (keyType === keyTypes.transaction)
-      throw new KafkaError(
-        'TRANSACTIONAL_ID_AUTHORIZATION_FAILED',
-        'Roundhouse does not support Kafka transactions: remove the transactional ID from the producer',
-      )
-    if (keyType !== keyTypes.group)
+    if (keyType === keyTypes.transaction) requireTransactions(context)
+    else if (keyType !== keyTypes.group)
       throw new KafkaError(
         'INVALID_REQUEST',
-        `key type ${keyType} is not supported: expected a consumer group`,
+        `key type ${keyType} is not supported: expected a consumer group or a transactional ID`,
       )
     const brokers = context.brokers()
     const coordinatorOf = (key: string) => ({ key, ...brokers.leaderOf(brokers.shardOf(fromUtf8(key))) })

@@ -1,13 +1,14 @@
-/** Resolves the topics in the requests about offsets. */
+/** Resolves the topics in the requests about offsets and transactions. */
 import { hasCode } from '../../../base/errors.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
 import { findTopicsById } from '../topics/lookup.ts'
 import { topicIdVersion } from './schemas.ts'
 
-export type Found = { readonly id: number } | { readonly errorCode: number }
+export type Found = PartitionLocation | { readonly errorCode: number }
 
-/** Returns the stream's ID if it has the partition, and otherwise the error code for it. */
+/** Returns the partition's location, or the error code for it. */
 export type FindPartition = (partition: number) => Promise<Found>
 
 /**

@@ -2,12 +2,13 @@
 
 import { hasCode } from '../../../base/errors.ts'
 import { deferred } from '../../../base/lib/deferred.ts'
-import type { KafkaOffset, Outcome } from '../../../core/keyspace/groups/kafka/messages.ts'
+import type { FetchedOffset, KafkaOffset, Outcome } from '../../../core/keyspace/groups/kafka/messages.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
 import { objectOf } from '../../auth/rules/rights.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf, ResponseOf } from '../codec/message.ts'
 import { errorCodes } from '../errors.ts'
+import type { txnOffsetCommitSchema } from '../producers/schemas.ts'
 import { topicIdOf } from '../topics/lookup.ts'
 import { accepted, GroupCalls, identityOf, memberClass } from './group-calls.ts'
 import { type FindPartition, type Found, resolveTopics } from './offset-topics.ts'
@@ -15,7 +16,7 @@ import { ResponseBudget } from './response-budget.ts'
 import { offsetCommitSchema, offsetFetchSchema } from './schemas.ts'
 
 /** A partition of a request, and the error code that it has so far. */
-interface Committed {
+export interface Committed {
   readonly partitionIndex: number
   errorCode: number
   readonly offset?: KafkaOffset
@@ -52,7 +53,7 @@ async function commitAll(
   const finders = await resolveTopics(request.topics, context)
   const topics: { name: string; topicId: Buffer; partitions: Committed[] }[] = []
   for (const [i, topic] of request.topics.entries())
-    topics.push({ ...topic, partitions: await check(topic, finders[i]!) })
+    topics.push({ ...topic, partitions: await checkOffsets(topic.partitions, finders[i]!) })
   const commit = async (partitions: readonly Committed[]): Promise<void> => {
     const offsets = partitions.flatMap(({ offset }) => offset ?? [])
     if (offsets.length === 0) return
@@ -82,16 +83,17 @@ async function commitAll(
   return { topics }
 }
 
-function commitErrorOf(error: unknown, context: RequestContext): number {
+export function commitErrorOf(error: unknown, context: RequestContext): number {
   if (hasCode(error, 'DENIED')) return errorCodes.TOPIC_AUTHORIZATION_FAILED
-  if (hasCode(error, 'GROUP_FULL', 'GROUPS_FULL')) context.connection.report('OffsetCommit', error.message)
-  if (hasCode(error, 'GROUP_FULL', 'TOO_LARGE', 'INVALID_ARGUMENT'))
+  if (hasCode(error, 'GROUP_FULL', 'GROUPS_FULL', 'TRANSACTIONS_FULL'))
+    context.connection.report('OffsetCommit', error.message)
+  if (hasCode(error, 'GROUP_FULL', 'TRANSACTIONS_FULL', 'TOO_LARGE', 'INVALID_ARGUMENT'))
     return errorCodes.INVALID_COMMIT_OFFSET_SIZE
   return context.failureOf(error).errorCode
 }
 
-async function check(
-  { partitions }: RequestOf<typeof offsetCommitSchema>['topics'][number],
+export async function checkOffsets(
+  partitions: RequestOf<typeof txnOffsetCommitSchema>['topics'][number]['partitions'],
   find: FindPartition,
 ): Promise<Committed[]> {
   const checked: Committed[] = []
@@ -129,13 +131,14 @@ const groupErrorVersion = 2
 export const offsetFetch = defineApi(offsetFetchSchema, {
   resource: 'group',
   async handle(request, context) {
-    if (context.version < batchVersion) return { topics: await fetchTopics(request, context), groups: [] }
+    if (context.version < batchVersion)
+      return { topics: await fetchTopics(request, request.requireStable, context), groups: [] }
     const groups: Fetched[] = []
     const budget = new ResponseBudget()
     for (const [groupId, group] of new Map(request.groups.map(each => [each.groupId, each]))) {
       try {
         budget.check()
-        const topics = await fetchTopics(group, context)
+        const topics = await fetchTopics(group, request.requireStable, context)
         for (const { name, partitions } of topics) {
           budget.spend(name)
           for (const { metadata } of partitions) budget.spend(metadata)
@@ -165,11 +168,13 @@ function failed(
 
 async function fetchTopics(
   { groupId, topics }: Pick<FetchRequest, 'groupId' | 'topics'>,
+  showsPending: boolean,
   context: RequestContext,
 ): Promise<Fetched['topics']> {
   const calls = new GroupCalls(context, groupId)
+  const read: Read = streams => calls.call('GROUP.KAFKA.OFFSETS', { streams, showsPending })
   if (topics === null) {
-    const offsets = await readAllOffsets(calls, context)
+    const offsets = await readAllOffsets(read, context)
     return [...offsets.keys()]
       .flatMap(id => context.service.streams.known(id) ?? [])
       .filter(({ id }) => offsets.get(id)!.size > 0)
@@ -182,7 +187,7 @@ async function fetchTopics(
   }
   const found: Found[] = []
   for (const find of await resolveTopics(topics, context)) found.push(await find(0))
-  const offsets = await readOffsets(calls, [...new Set(found.flatMap(each => ('id' in each ? each.id : [])))])
+  const offsets = await readOffsets(read, [...new Set(found.flatMap(each => ('id' in each ? each.id : [])))])
   // An offset has up to 4 KiB of metadata, so repeating a partition must not multiply it.
   const returned = new Set<string>()
   return topics.map((topic, i) => {
@@ -207,49 +212,51 @@ async function fetchTopics(
 
 type FetchedPartition = Fetched['topics'][number]['partitions'][number]
 
+type Read = (streams: readonly number[] | null) => Promise<FetchedOffset[]>
 type ByStream = Map<number, Map<number, FetchedPartition>>
 
 /** Returns the offsets by stream and partition. A stream that the caller may not consume is absent. */
-async function readOffsets(calls: GroupCalls, streams: readonly number[]): Promise<ByStream> {
+async function readOffsets(read: Read, streams: readonly number[]): Promise<ByStream> {
   if (streams.length === 0) return new Map()
   try {
-    return byStream(await calls.call('GROUP.KAFKA.OFFSETS', { streams }), streams)
+    return byStream(await read(streams), streams)
   } catch (error) {
     if (!hasCode(error, 'DENIED', 'REPLY_TOO_LARGE')) throw error
     if (streams.length === 1 && error.code === 'DENIED') return new Map()
     if (streams.length === 1) throw error
     const half = streams.length >> 1
     return new Map([
-      ...(await readOffsets(calls, streams.slice(0, half))),
-      ...(await readOffsets(calls, streams.slice(half))),
+      ...(await readOffsets(read, streams.slice(0, half))),
+      ...(await readOffsets(read, streams.slice(half))),
     ])
   }
 }
 
-async function readAllOffsets(calls: GroupCalls, context: RequestContext): Promise<ByStream> {
+async function readAllOffsets(read: Read, context: RequestContext): Promise<ByStream> {
   const { principal, service } = context
   if (principal.allows('consume', 'stream:*'))
     try {
-      return byStream(await calls.call('GROUP.KAFKA.OFFSETS', { streams: null }), [])
+      return byStream(await read(null), [])
     } catch (error) {
       if (!hasCode(error, 'DENIED', 'REPLY_TOO_LARGE')) throw error
     }
   return readOffsets(
-    calls,
+    read,
     service.streams.list().map(({ id }) => id),
   )
 }
 
 /** The result has an entry for each of `streams`, even if it has no offsets. */
-function byStream(offsets: readonly KafkaOffset[], streams: readonly number[]): ByStream {
+function byStream(offsets: readonly FetchedOffset[], streams: readonly number[]): ByStream {
   const found: ByStream = new Map(streams.map(stream => [stream, new Map()]))
-  for (const { stream, partition, offset, metadata, leaderEpoch } of offsets) {
+  for (const { stream, partition, offset, metadata, leaderEpoch, isPending } of offsets) {
     if (!found.has(stream)) found.set(stream, new Map())
     found.get(stream)!.set(partition, {
       partitionIndex: partition,
       committedOffset: offset,
       committedLeaderEpoch: leaderEpoch,
       metadata,
+      errorCode: isPending ? errorCodes.UNSTABLE_OFFSET_COMMIT : errorCodes.NONE,
     })
   }
   return found

@@ -2,6 +2,7 @@
 import { setImmediate } from 'node:timers/promises'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
+import type { Admission } from '../../../cluster/node/producers/ports.ts'
 import type { EncodedBatch, StreamService } from '../../../cluster/node/streams/ports.ts'
 import { usesAppendTime } from '../../../core/metadata/topic-configs.ts'
 import type { ClientConnection } from '../api.ts'
@@ -38,10 +39,12 @@ export class AppendLine {
     resolveTopic: () => ResolvedTopic | Promise<ResolvedTopic>,
     target: Target,
     batch: Buffer,
+    admitting: Promise<Admission> | null = null,
   ): Promise<Appended> {
     return new Promise((resolve, reject) => {
       let resolved: string | null = null
       const start = async () => {
+        const admission = admitting && (await admitting)
         await this.ready(batch)
         const { stream, id } = await resolveTopic()
         resolved = stream
@@ -59,7 +62,7 @@ export class AppendLine {
         })
         const trace = this.connection.newTrace()
         const { order } = this.connection
-        this.run(streams, { stream, streamId: id, order, trace, ...target, ...decoded }).then(
+        this.run(streams, { stream, streamId: id, order, trace, ...target, ...decoded }, admission).then(
           appended =>
             resolve(usesAppendTime(topic) ? appended : { offset: appended.offset, start: appended.start }),
           reject,
@@ -84,12 +87,17 @@ export class AppendLine {
     await setImmediate()
   }
 
-  private async run(streams: StreamService, batch: EncodedBatch): Promise<Appended> {
+  private async run(
+    streams: StreamService,
+    batch: EncodedBatch,
+    admission: Admission | null,
+  ): Promise<Appended> {
     const { length } = batch.records.bytes
+    const target = admission === null ? streams : inTransaction(streams, admission)
     this.charge(length)
     try {
       const appended = await this.undecided.run(batch, isBehind =>
-        streams.produceEncoded(batch).catch(error => this.starts.recover(streams, batch, error, isBehind)),
+        target.produceEncoded(batch).catch(error => this.starts.recover(target, batch, error, isBehind)),
       )
       this.starts.noteSuccess(batch)
       return appended
@@ -102,5 +110,20 @@ export class AppendLine {
   private charge(bytes: number): void {
     this.bytes += bytes
     this.connection.charge(bytes)
+  }
+}
+
+/** Appends to the very stream that was added to the transaction, because the end would not reach another of the same name. */
+function inTransaction(
+  streams: StreamService,
+  admission: Admission,
+): Pick<StreamService, 'produceEncoded' | 'known'> {
+  return {
+    known: stream => streams.known(stream),
+    async produceEncoded(batch) {
+      const { stream, partition } = batch
+      const streamId = batch.streamId || (streams.known(stream) ?? (await streams.find(stream, partition))).id
+      return streams.produceEncoded({ ...batch, streamId, transaction: admission(streamId, partition) })
+    },
   }
 }

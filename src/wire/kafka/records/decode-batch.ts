@@ -64,13 +64,18 @@ export function compressionOf(batch: Buffer): number {
   return (batch[batchAt.attributes + 1] ?? 0) & batchAttributes.compression
 }
 
+export function isTransactional(batch: Buffer): boolean {
+  return (
+    batch.length >= batchAt.records && (batch[batchAt.attributes + 1]! & batchAttributes.transactional) !== 0
+  )
+}
+
 /** Throws KafkaError. */
 export function decodeBatch(batch: Buffer, options: DecodeOptions = {}): DecodedBatch {
   const { rules = defaultRules, keepsCompression = false } = options
   checkFrame(batch)
   const attributes = batch.readInt16BE(batchAt.attributes)
-  if ((attributes & (batchAttributes.transactional | batchAttributes.control)) !== 0)
-    throw invalid('the batch is part of a transaction, and Kafka transactions are not supported')
+  if ((attributes & batchAttributes.control) !== 0) throw invalid('a producer may not send a control batch')
   const count = batch.readInt32BE(batchAt.count)
   if (count < 1 || batch.readInt32BE(batchAt.lastOffsetDelta) !== count - 1)
     throw invalid(

@@ -1,7 +1,9 @@
+import { transactionalLimits } from '../../../core/keyspace/producers/rows.ts'
 import { defineApi } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import { int16, int32, int64, nullableString, struct } from '../codec/schema.ts'
-import { KafkaError } from '../errors.ts'
+import { errorCodes, KafkaError } from '../errors.ts'
+import { codeOf, producerOf } from '../producers/producer.ts'
 
 export const initProducerIdSchema = defineSchema({
   name: 'InitProducerId',
@@ -22,19 +24,35 @@ export const initProducerIdSchema = defineSchema({
   }),
 })
 
-/** Clients give up at once on this code, whereas they retry most others without end. */
-export const noTransactions = () =>
-  new KafkaError(
-    'TRANSACTIONAL_ID_AUTHORIZATION_FAILED',
-    'Kafka transactions are not supported: remove transactional.id',
-  )
+/** The first version that has PRODUCER_FENCED. */
+const fencedVersion = 4
 
-/** As in Kafka, a producer without transactions gets a new ID even if it names its current one. */
 export const initProducerId = defineApi(initProducerIdSchema, {
   resource: 'cluster',
-  async handle({ transactionalId }, { service }) {
-    if (transactionalId !== null && transactionalId !== '') throw noTransactions()
-    return { producerId: await service.streams.newProducerId(), producerEpoch: 0 }
+  async handle({ transactionalId, transactionTimeoutMs: timeoutMs, ...current }, context) {
+    const { streams, producers } = context.service
+    // As in Kafka, a producer without transactions gets a new ID even if it names its current one.
+    if (!transactionalId) return { producerId: await streams.newProducerId(), producerEpoch: 0 }
+    const { id, ...previous } = producerOf({ transactionalId, ...current }, context)
+    const { timeoutMsMax } = transactionalLimits
+    if (timeoutMs < 1 || timeoutMs > timeoutMsMax)
+      throw new KafkaError(
+        'INVALID_TRANSACTION_TIMEOUT',
+        `timeout of ${timeoutMs} ms: expected 1 to ${timeoutMsMax}`,
+      )
+    const { producerId, epoch } = await producers.init({
+      id,
+      timeoutMs,
+      previous: previous.producerId < 0 ? undefined : previous,
+    })
+    return { producerId, producerEpoch: epoch }
   },
-  reject: (_, { errorCode }) => ({ errorCode }),
+  reject({ transactionalId }, failure, context) {
+    const isDenied = transactionalId && failure.errorCode === errorCodes.CLUSTER_AUTHORIZATION_FAILED
+    return {
+      errorCode: isDenied
+        ? errorCodes.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        : codeOf(failure, context, fencedVersion),
+    }
+  },
 })

@@ -25,22 +25,24 @@ export function mapPartitions<Partition, Response>(
 /** A request can name 250,000 partitions, and each may need a call of its own. */
 export const partitionsAtOnceMax = 1_024
 
-/** Runs `work` for each partition, in order and at most `partitionsAtOnceMax` at a time. It must not reject. */
+/** Runs `work` for each partition, in order and at most `atOnceMax` at a time. It must not reject. */
 export async function forEachPartition<Partition>(
   partitions: readonly Partition[],
   work: (partition: Partition) => Promise<void>,
+  atOnceMax = partitionsAtOnceMax,
 ): Promise<void> {
   let next = 0
   const run = async () => {
     while (next < partitions.length) await work(partitions[next++]!)
   }
-  await Promise.all(Array.from({ length: Math.min(partitions.length, partitionsAtOnceMax) }, run))
+  await Promise.all(Array.from({ length: Math.min(partitions.length, atOnceMax) }, run))
 }
 
 /** Like `mapPartitions` for a `respond` that takes time and does not reject. */
 export async function respondToPartitions<Partition, Response>(
   topics: readonly Topic<Partition>[],
   respond: (topic: string, partition: Partition) => Promise<Response>,
+  atOnceMax?: number,
 ): Promise<Topic<Response>[]> {
   const slots = mapPartitions(topics, (topic, partition) => ({
     topic,
@@ -52,6 +54,7 @@ export async function respondToPartitions<Partition, Response>(
     async slot => {
       slot.response = await respond(slot.topic, slot.partition)
     },
+    atOnceMax,
   )
   return mapPartitions(slots, (_, { response }) => response)
 }

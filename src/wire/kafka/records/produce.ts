@@ -4,9 +4,9 @@ import { type ClientConnection, defineApi, type RequestContext } from '../api.ts
 import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
 import { int16, int32, int64, nullableBytes, nullableString, struct, structs } from '../codec/schema.ts'
 import { errorCodes, type Failure, InvalidRecords, KafkaError } from '../errors.ts'
+import { admissionsOf } from '../producers/admissions.ts'
 import { AppendLine } from './append-line.ts'
 import { recordErrorsMax } from './decode-batch.ts'
-import { noTransactions } from './init-producer-id.ts'
 import {
   type NamedTopic,
   partitionFailure,
@@ -85,6 +85,7 @@ export const produce = defineApi(produceSchema, {
     const deadlineMs = options.clock.now() + timeoutMs
     const usesTopicIds = context.version >= topicIdsVersion
     const resolve = topicResolver(usesTopicIds, context)
+    const admit = admissionsOf(request.transactionalId ?? '', context)
     const append = async (
       topic: NamedTopic,
       { partition, records }: Request['topics'][number]['partitions'][number],
@@ -95,6 +96,7 @@ export const produce = defineApi(produceSchema, {
           () => resolve(topic),
           { partition, ...limits },
           records ?? noBatch,
+          admit(records ?? noBatch),
         )
         const { offset, start, timestampMs } = appended
         return { partition, baseOffset: offset, logStartOffset: start, logAppendTimeMs: timestampMs }
@@ -153,13 +155,12 @@ function failed(partition: number, { errorCode, errorMessage }: Failure) {
   return { partition, errorCode, errorMessage: errorMessage.slice(0, messageLengthMax) }
 }
 
-function check({ transactionalId, acks }: Request, { version }: RequestContext): void {
+function check({ acks }: Request, { version }: RequestContext): void {
   if (version < versionMin)
     throw new KafkaError(
       'UNSUPPORTED_VERSION',
       `Produce version ${version} has an old message format: expected ${versionMin} or later`,
     )
-  if (transactionalId !== null && transactionalId !== '') throw noTransactions()
   if (acks < -1 || acks > 1)
     throw new KafkaError('INVALID_REQUIRED_ACKS', `acks ${acks}: expected -1, 0 or 1`)
 }

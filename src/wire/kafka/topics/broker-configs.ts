@@ -1,5 +1,6 @@
 /** A node's settings and limits under the names of Kafka's broker configs. They are all read-only. */
 import { limits } from '../../../core/keyspace/limits.ts'
+import { transactionalLimits } from '../../../core/keyspace/producers/rows.ts'
 import type { KafkaSettings } from '../../shared/options.ts'
 import type { BrokerView } from '../brokers.ts'
 import { configTypes } from './config-table.ts'
@@ -21,6 +22,8 @@ export function brokerConfigs({ self, voters }: BrokerView, settings: KafkaSetti
     ['num.partitions', settings.defaultPartitions, 'Set by --kafka-default-partitions.'],
     ['offset.metadata.max.bytes', limits.offsetMetadataBytesMax, 'The limit of the metadata of an offset.'],
     ['offsets.retention.minutes', limits.groupEmptyMs / 60_000, 'How long an empty group keeps its offsets.'],
+    ['transaction.max.timeout.ms', transactionalLimits.timeoutMsMax, 'The longest timeout of a transaction.'],
+    ['transactional.id.expiration.ms', transactionalLimits.idleMs, 'How long an unused ID is retained.'],
   ]
   const ofNode = own.flatMap(([name, value, documentation]) => {
     if (value === null) return []

@@ -11,26 +11,32 @@ import {
   describeGroupsSchema,
   listGroupsSchema,
 } from '../../../../src/wire/kafka/groups/schemas.ts'
+import { listTransactionsSchema } from '../../../../src/wire/kafka/producers/schemas.ts'
 import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
 import { deleteTopicsSchema } from '../../../../src/wire/kafka/topics/delete-topics.ts'
 import { until } from '../../grpc/harness.ts'
+import { RawProducer } from '../producers/raw-producer.ts'
 import { RawKafkaClient } from '../raw-client.ts'
+import { batchOf } from '../records/batches.ts'
+import { produce } from '../records/calls.ts'
 import { errorName, RawMember } from './raw-member.ts'
 
 const rules = `
 p, anonymous, cluster, read
+p, ops, cluster, admin
 p, ops, stream:*, admin
 p, ops, stream:*, consume
 p, alice, stream:orders, consume
 p, alice, stream:renewed, consume
 p, alice, stream:events, produce
 p, bob, stream:orders, produce
+p, bob, stream:events, produce
 `
 const password = 'correct horse'
 const users = ['ops', 'alice', 'bob'] as const
 const [groupDenied, topicDenied] = ['GROUP_AUTHORIZATION_FAILED', 'TOPIC_AUTHORIZATION_FAILED']
 
-describe('access rules for Kafka groups', () => {
+describe('access rules for Kafka groups and transactions', () => {
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-kafka-groups-'))
   const clients = new Map<string, RawKafkaClient>()
   let cluster: Cluster
@@ -123,5 +129,41 @@ describe('access rules for Kafka groups', () => {
     assert.equal(await old.heartbeat(), 'REBALANCE_IN_PROGRESS')
     await old.join()
     assert.equal(errorName(await alice.joinOnce()), 'MEMBER_ID_REQUIRED')
+  })
+
+  it('let only its first user or an administrator use a transactional ID', async () => {
+    const [ops, alice, bob] = users.map(user => new RawProducer(clients.get(user)!, 'events')) as [
+      RawProducer,
+      RawProducer,
+      RawProducer,
+    ]
+    const denied = 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'
+    assert.deepEqual([await alice.init(), await alice.add(0), await alice.send('a')], Array(3).fill('NONE'))
+    assert.equal(await bob.init(), denied)
+    bob.fields = alice.fields
+    const tries = [bob.add(0), bob.addGroup(), bob.send('b'), bob.end('abort'), bob.state()]
+    assert.deepEqual(await Promise.all(tries), Array(5).fill(denied))
+    const counts = [ops, alice, bob].map(
+      async ({ client }) => (await client.call(listTransactionsSchema, {})).states.length,
+    )
+    assert.deepEqual(await Promise.all(counts), [1, 1, 0])
+    // A batch outside of a transaction may name any producer ID and epoch.
+    await produce(
+      bob.client,
+      'events',
+      batchOf(['b'], { producer: alice.fields.producerId, epoch: 9, sequence: 0 }),
+    )
+    assert.equal(await alice.send('a'), 'NONE')
+    assert.deepEqual([await ops.init(), await alice.end('commit')], ['NONE', 'PRODUCER_FENCED'])
+    assert.equal(await new RawProducer(alice.client, 'events').init(), 'NONE')
+  })
+
+  it('let a transaction add only topics that its user may produce, and offsets that it may consume', async () => {
+    const alice = new RawProducer(clients.get('alice')!, 'orders', 'of alice')
+    const bob = new RawProducer(clients.get('bob')!, 'orders', 'of bob')
+    for (const each of [alice, bob])
+      assert.deepEqual([await each.init(), await each.addGroup()], ['NONE', 'NONE'])
+    assert.deepEqual([await alice.add(0), await alice.stage(1)], [topicDenied, 'NONE'])
+    assert.deepEqual([await bob.add(0), await bob.stage(1)], ['NONE', topicDenied])
   })
 })

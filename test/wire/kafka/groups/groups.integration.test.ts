@@ -62,14 +62,14 @@ describe('the group APIs of the Kafka protocol', () => {
     return member
   }
 
-  it('name a coordinator for each group, and explain that there is none for transactions', async () => {
+  it('name a coordinator for each group and transactional ID', async () => {
     for (const version of [0, 1, 2, 3, 4, 5, 6]) {
       const response = await admin.call(findCoordinatorSchema, { key: 'g', coordinatorKeys: ['g'] }, version)
       const { host, port } = response.coordinators[0] ?? response
       assert.ok(cluster.addresses.includes(`${host}:${port}`))
     }
     const { coordinators } = await admin.call(findCoordinatorSchema, { keyType: 1, coordinatorKeys: ['t'] })
-    assert.match(coordinators[0]!.errorMessage!, /does not support Kafka transactions/)
+    assert.ok(cluster.addresses.includes(`${coordinators[0]!.host}:${coordinators[0]!.port}`))
   })
 
   it('run pipelined commits together and in order, so that a heartbeat behind them is not late', async () => {

@@ -72,11 +72,42 @@ for expected in ([3], [1, 2]):
 for each in members:
     each.close()
 
+
+def transactional():
+    producer = ck.Producer({**base, 'transactional.id': NAME, 'log_level': 0})
+    producer.init_transactions(60)
+    producer.list_topics(NAME)
+    return producer
+
+
+def begin(producer, value, offset):
+    producer.begin_transaction()
+    producer.produce(NAME, value, partition=0)
+    assert producer.flush(90) == 0
+    producer.send_offsets_to_transaction([ck.TopicPartition(NAME, 0, offset)], reader.consumer_group_metadata(), 60)
+
+
+# A reader gets only the committed record, and reaches the end although aborted records follow it.
+reader = ck.Consumer({**base, 'group.id': NAME + '-txn', 'enable.auto.commit': False, 'enable.partition.eof': True})
+start = reader.get_watermark_offsets(ck.TopicPartition(NAME, 0), 60)[1]
+zombie = transactional()
+begin(zombie, 'fenced', 1)
+successor = transactional()
 try:
-    ck.Producer({**base, 'transactional.id': NAME, 'log_level': 0}).init_transactions(60)
-    assert False, 'transactions are not supported'
+    zombie.commit_transaction(60)
+    assert False, 'a fenced producer has committed'
 except ck.KafkaException as error:
-    assert error.args[0].code() == ck.KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, error
+    assert error.args[0].code() == ck.KafkaError._FENCED, error
+begin(successor, 'committed', 2)
+successor.commit_transaction(60)
+begin(successor, 'aborted', 3)
+successor.abort_transaction(60)
+reader.assign([ck.TopicPartition(NAME, 0, start)])
+assert reader.poll(60).value() == b'committed'
+end = reader.poll(60)
+assert (end.error().code(), end.offset()) == (ck.KafkaError._PARTITION_EOF, start + 3)
+assert reader.committed([ck.TopicPartition(NAME, 0)], 60)[0].offset == 2
+reader.close()
 
 if is_current:
     modern = consumer(NAME, {'group.protocol': 'consumer', 'log_level': 0})

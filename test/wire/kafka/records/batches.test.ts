@@ -136,7 +136,7 @@ describe('a record batch', () => {
       ['INVALID_RECORD', batchOf([])],
       ['INVALID_RECORD', Buffer.concat([batchOf(['a']), batchOf(['b'])])],
       ['INVALID_RECORD', sealed(changed(61, 12))],
-      ['INVALID_RECORD', batchOf(['a'], { attributes: 16 })],
+      ['INVALID_RECORD', batchOf(['a'], { attributes: 32 })],
       ['INVALID_RECORD', batchOf(['a'], { producer: 1 })],
       ['INVALID_RECORD', batchOf([{ headers: [['\xff', '']] }])],
       ['INVALID_RECORD', batchOf(['a'], { attributes: 1 })],

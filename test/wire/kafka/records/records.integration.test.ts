@@ -8,7 +8,6 @@ import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 import { deleteRecordsSchema } from '../../../../src/wire/kafka/records/delete-records.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
-import { initProducerIdSchema } from '../../../../src/wire/kafka/records/init-producer-id.ts'
 import { listOffsetsSchema } from '../../../../src/wire/kafka/records/list-offsets.ts'
 import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
 import { until } from '../../grpc/harness.ts'
@@ -184,11 +183,9 @@ describe('ListOffsets and DeleteRecords', () => {
 })
 
 describe('an idempotent Kafka producer', () => {
-  it('has an ID of its own, and none if it wants transactions', async () => {
+  it('has an ID of its own', async () => {
     const ids = await Promise.all(range(12).map(i => newProducer(clients[i % 3]!)))
     assert.equal(new Set(ids.filter(id => id > 0)).size, 12)
-    const { errorCode } = await client.call(initProducerIdSchema, { transactionalId: 't' })
-    assert.equal(errorCode, errorCodes.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
   })
 
   it('appends once and in order through any node, and starts over in a re-created topic', async () => {

@@ -162,7 +162,8 @@ const offsets = define({
   access: 'read',
   shape: offsetsShape,
   rights: ({ streams }) => (streams === null ? allGroupStreams : consumes(streams)),
-  run: (groups, group, { streams }) => groups.reads.offsets(group, streams),
+  run: (groups, group, { streams, showsPending }) =>
+    showsPending === true ? groups.reads.stableOffsets(group, streams) : groups.reads.offsets(group, streams),
 })
 
 const describe = read({

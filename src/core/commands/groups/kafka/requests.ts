@@ -19,11 +19,11 @@ import { largeGroupLimits, limits } from '../../../keyspace/limits.ts'
 
 type Check = (value: unknown) => boolean
 
-const integer =
+export const integer =
   (min: number, max = Number.MAX_SAFE_INTEGER): Check =>
   value =>
     Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max
-const list =
+export const list =
   (check: Check, max: number): Check =>
   value =>
     Array.isArray(value) && value.length <= max && value.every(check)
@@ -36,7 +36,7 @@ const base64: Check = value =>
 /** For a field that earlier releases ignore. Their entries may have any value in it, so it is checked where it is used. */
 const later: Check = () => true
 const id = integer(0)
-const name = text(limits.groupNameBytesMax)
+export const name = text(limits.groupNameBytesMax)
 const int32 = integer(-(2 ** 31), 2 ** 31 - 1)
 
 /** Member IDs are part of row keys. The coordinator creates them, so they can be restricted to printable ASCII. */
@@ -109,6 +109,7 @@ export const deleteOffsetsShape: Shape<DeleteOffsetsRequest> = {
 
 export const offsetsShape: Shape<OffsetsRequest> = {
   streams: value => value === null || list(id, largeGroupLimits.kafkaStreamsMax)(value),
+  showsPending: later,
 }
 
 /** Returns the feature level that a request needs because of its long lists, which an earlier release would reject. */

@@ -9,7 +9,7 @@
  *
  * Invariants:
  * - A generation has one leader, one protocol that all members support, and one set of assignments.
- * - While the group has members, only a member of the current generation can commit.
+ * - While the group has members, only a member of the current generation can commit, except as `StageRequest` describes.
  * - A group with members has a deadline in the due index, so no request waits forever.
  * - The time for which requests wait for a stalled shard does not count toward any timeout (`noteRequest`).
  */
@@ -18,7 +18,9 @@ import { featureLevels } from '../../../../base/feature-levels.ts'
 import { type Bytes, quote, toLatin1 } from '../../../../base/lib/bytes.ts'
 import type { Keys } from '../../keys.ts'
 import { limits } from '../../limits.ts'
+import { rejectEnded } from '../../producers/ended.ts'
 import { Partitions } from '../../streams/partitions.ts'
+import { producerLock } from '../../streams/producer-lock.ts'
 import type { GroupRow } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
 import { KafkaGroup, kafkaExpiryMs, noteTerm } from './group.ts'
@@ -28,6 +30,7 @@ import {
   type DeleteOffsetsRequest,
   type DeleteOffsetsResult,
   done,
+  type EndOffsetsRequest,
   type Identity,
   type InGeneration,
   type JoinRequest,
@@ -36,10 +39,12 @@ import {
   type Outcome,
   type Rejected,
   rejected,
+  type StageRequest,
   type SyncRequest,
   type Waiting,
   waiting,
 } from './messages.ts'
+import { endOffsets, stageOffsets } from './pending-offsets.ts'
 import { KafkaGroupReads } from './reads.ts'
 import { type KafkaGroupRow, type KafkaMember, kafkaRows, newKafkaGroup, noAssignment } from './rows.ts'
 
@@ -189,12 +194,7 @@ export class KafkaGroups {
     const name = toLatin1(groupName)
     let shared = this.store.load(name)
     if (request.generation < 0 && (shared === undefined || shared.members === 0)) {
-      if (shared === undefined) kafkaRows(this.keys.rows, name).group.put(newKafkaGroup())
-      shared ??= this.store.create(name, 'sticky')
-      // The offsets of a consumer that never joins must not expire while it commits.
-      shared.emptySinceMs = this.keys.logNowMs
-      // No commit may have the generation that marks a start.
-      shared.generation ||= 1
+      shared = this.openWithoutMembers(name, shared)
     } else {
       if (shared === undefined) return rejected('ILLEGAL_GENERATION')
       const found = this.current(name, request)
@@ -206,6 +206,44 @@ export class KafkaGroups {
     for (const offset of request.offsets) this.store.putOffset(shared, offset)
     this.store.save(name, shared)
     return done
+  }
+
+  /**
+   * Like `commit`, but the offsets take effect when their transaction commits, even if the member has left by then. Throws
+   * TRANSACTION_ENDED, GROUP_FULL, TRANSACTIONS_FULL.
+   */
+  stage(groupName: Bytes, request: StageRequest): Outcome {
+    const name = toLatin1(groupName)
+    this.keys.onAccess?.(producerLock(request.transaction.producer))
+    rejectEnded(this.keys, request.transaction)
+    let shared = this.store.load(name)
+    if (request.generation < 0 && (shared === undefined || shared.members === 0))
+      shared = this.openWithoutMembers(name, shared)
+    else if (shared === undefined) return rejected('ILLEGAL_GENERATION')
+    else if (request.generation >= 0 || request.member !== '' || this.reads.row(name) === undefined) {
+      const found = this.current(name, request)
+      if ('error' in found) return found
+    }
+    shared.generation ||= 1
+    stageOffsets(this.keys, this.store, name, shared, request)
+    this.store.save(name, shared)
+    return done
+  }
+
+  /** Commits or drops the offsets of a transaction. */
+  endTransaction(groupName: Bytes, request: EndOffsetsRequest): void {
+    endOffsets(this.keys, this.store, toLatin1(groupName), request)
+  }
+
+  /** Prepares a missing or empty group for offsets. Throws GROUP_FULL. */
+  private openWithoutMembers(name: string, existing: GroupRow | undefined): GroupRow {
+    if (existing === undefined) kafkaRows(this.keys.rows, name).group.put(newKafkaGroup())
+    const shared = existing ?? this.store.create(name, 'sticky')
+    // The offsets of a consumer that never joins must not expire while it commits.
+    shared.emptySinceMs = this.keys.logNowMs
+    // No commit may have the generation that marks a start.
+    shared.generation ||= 1
+    return shared
   }
 
   /** Deletes offsets of a stream that no member reads. */
@@ -256,7 +294,10 @@ export class KafkaGroups {
    */
   sweep(name: string, shared: GroupRow, row: KafkaGroupRow, mayOvertake = true): number {
     const { logNowMs: nowMs } = this.keys
-    if ((kafkaExpiryMs(shared, row) ?? Infinity) <= nowMs) return this.store.drop(name, shared)
+    if ((kafkaExpiryMs(shared, row) ?? Infinity) <= nowMs) {
+      if (this.store.openTransactions(name) === 0) return this.store.drop(name, shared)
+      shared.emptySinceMs = nowMs
+    }
     const group = this.open(name, shared, row)
     const count = group.members.size
     // A sweep records no feature level. The field exists only once the group has seen a request of `featureLevels.groupStalls`.

@@ -1,4 +1,5 @@
 /** The requests and results of Kafka groups. Opaque bytes are in base64, and streams are named by their IDs. */
+import type { TransactionRef } from '../../producers/rows.ts'
 import type { Partition, Subscription } from '../rows.ts'
 import type { Assignment, KafkaState } from './rows.ts'
 
@@ -111,6 +112,23 @@ export interface CommitRequest extends InGeneration {
   readonly offsets: readonly KafkaOffset[]
 }
 
+/** Without a generation and a member, it is accepted whoever the members are. Clients before KIP-447 send neither. */
+export interface StageRequest extends CommitRequest {
+  readonly transaction: TransactionRef
+  /** A revision of the transactional ID's shard. A late request does not replace an offset that has a higher one. */
+  readonly order: number
+}
+
+export interface EndOffsetsRequest {
+  readonly transaction: TransactionRef
+  readonly isCommit: boolean
+}
+
+export interface FetchedOffset extends KafkaOffset {
+  /** An open transaction has an offset for the partition, so the committed one is withheld. */
+  readonly isPending?: true
+}
+
 export interface DeleteOffsetsRequest {
   readonly stream: number
   readonly partitions: readonly number[]
@@ -122,6 +140,7 @@ export type DeleteOffsetsResult = Outcome | { readonly kind: 'subscribed' }
 export interface OffsetsRequest {
   /** Null means all. */
   readonly streams: readonly number[] | null
+  readonly showsPending?: boolean
 }
 
 export interface KafkaDescription {

@@ -1,10 +1,12 @@
 /** The reads of Kafka groups: the results that waiting members poll for, and descriptions. */
 import { type Bytes, toLatin1 } from '../../../../base/lib/bytes.ts'
 import type { Keys } from '../../keys.ts'
+import { partitionKey } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
 import { kafkaExpiryMs } from './group.ts'
 import { findMember, joinedOf } from './join.ts'
 import {
+  type FetchedOffset,
   type Identity,
   type InGeneration,
   type JoinResult,
@@ -21,6 +23,7 @@ import {
   type KafkaRows,
   kafkaRows,
   noAssignment,
+  pendingRows,
 } from './rows.ts'
 
 export class KafkaGroupReads {
@@ -92,6 +95,24 @@ export class KafkaGroupReads {
         metadata,
         ...(leaderEpoch === undefined ? {} : { leaderEpoch }),
       }))
+  }
+
+  /** Like `offsets`, for a consumer that must not start at an offset that a transaction is about to replace (KIP-447). */
+  stableOffsets(group: Bytes, streams: readonly number[] | null): FetchedOffset[] {
+    const found = new Map<string, FetchedOffset>(
+      this.offsets(group, streams).map(each => [partitionKey(each), each]),
+    )
+    const wanted = streams && new Set(streams)
+    for (const { stream, partition } of pendingRows(this.keys.rows, toLatin1(group)).all().flat())
+      if (wanted?.has(stream) !== false)
+        found.set(partitionKey({ stream, partition }), {
+          stream,
+          partition,
+          offset: -1,
+          metadata: '',
+          isPending: true,
+        })
+    return [...found.values()]
   }
 
   /** Like Kafka, it shows the protocol, metadata and assignments only of a stable group. */

@@ -1,7 +1,7 @@
 import { equalBytes, fromUtf8, toLatin1, toUtf8 } from '../../../../base/lib/bytes.ts'
 import type { RowStore } from '../../rows/row-store.ts'
 import { endOf } from '../../rows/rows.ts'
-import { groupKeys, type Subscription } from '../rows.ts'
+import { groupKeys, type OffsetRow, type Partition, type Subscription } from '../rows.ts'
 
 /**
  * The rows that a group has in addition to those of ../rows.ts while Kafka clients use it. They require feature level 5.
@@ -11,6 +11,7 @@ import { groupKeys, type Subscription } from '../rows.ts'
  *  'o' 'n' name 0 member     KafkaMember
  *  'o' 'p' name 0 member     the metadata of each of its protocols
  *  'o' 'a' name 0 member     its Assignment
+ *  'o' 't' name 0 producer   its PendingOffsets, from feature level 11
  * ```
  * The values are JSON, with the clients' opaque bytes in base64. Metadata and assignments can be large, so they have rows
  * of their own, which heartbeats and commits do not read.
@@ -127,6 +128,16 @@ class JsonRows<Value> {
   private keyOf(id: string): string {
     return this.prefix + toLatin1(fromUtf8(id))
   }
+}
+
+export interface PendingOffset extends Partition, Pick<OffsetRow, 'offset' | 'metadata' | 'leaderEpoch'> {
+  /** See `StageRequest`. */
+  readonly order: number
+  readonly stagedMs: number
+}
+
+export function pendingRows(rows: RowStore, name: string): JsonRows<readonly PendingOffset[]> {
+  return new JsonRows(rows, groupKeys.pendingOffsets(name))
 }
 
 export type KafkaRows = ReturnType<typeof kafkaRows>

@@ -1,0 +1,49 @@
+import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
+import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import type { ProducerCommand } from '../../../core/commands/producers/producers.ts'
+import { type CallResult, plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
+
+export interface CallOptions extends Pick<NodeContext, 'shardCount' | 'timeoutMsMax'> {
+  readonly router: Pick<Router, 'execute'>
+}
+
+export const keyOfSlot = (slot: number): Bytes => fromUtf8(`{${tagOfSlot(slot)}}`)
+
+/** Sends the commands of Kafka's transactions to their shards. */
+export class ProducerCalls {
+  private readonly options: CallOptions
+
+  constructor(options: CallOptions) {
+    this.options = options
+  }
+
+  get shardCount(): number {
+    return requireJoined(this.options.shardCount())
+  }
+
+  keyOfShard(shard: number): Bytes {
+    return keyOfSlot(slotsOfShard(shard, this.shardCount).from)
+  }
+
+  async run<Request, Result>(
+    command: ProducerCommand<Request, Result>,
+    key: Bytes,
+    request: Request,
+  ): Promise<Result> {
+    return resultOf(command, await this.execute(command.operation(key, request)))
+  }
+
+  execute({ command, args }: Operation): Promise<CallResult> {
+    return this.options.router.execute(plainCall(command, args, this.options.timeoutMsMax))
+  }
+}
+
+export function resultOf<Result>(command: ProducerCommand<never, Result>, { reply }: CallResult): Result {
+  assert(reply.kind === 'value', 'a command of Kafka transactions returned no JSON')
+  return command.decode(reply.value)
+}

@@ -1,0 +1,233 @@
+/**
+ * The coordinator of Kafka's transactions. It keeps nothing between calls, so any node serves any transactional ID. The states
+ * are in keyspace/producers/transactional-ids.ts.
+ *
+ * Batches and offsets go straight to their shards, with the number of the transaction that was open when the ID was read. The end
+ * records that number at every participant, which then rejects whatever arrives late (KIP-890).
+ */
+import { slotOf } from '../../../base/api/slot.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, fromUtf8, quote } from '../../../base/lib/bytes.ts'
+import {
+  addToTransaction,
+  getId,
+  initId,
+  listIds,
+  listProducers,
+  stageOffsets,
+} from '../../../core/commands/producers/producers.ts'
+import { checkGroup } from '../../../core/commands/shared/groups.ts'
+import type { CommitRequest, Outcome } from '../../../core/keyspace/groups/kafka/messages.ts'
+import {
+  checkOwner,
+  checkProducer,
+  epochOf,
+  fenced,
+  isSameEpoch,
+  type ListPage,
+  mayUse,
+  type TransactionListing,
+  type User,
+} from '../../../core/keyspace/producers/requests.ts'
+import {
+  isUnfinished,
+  type ProducerEpoch,
+  type Transaction,
+  type TransactionalId,
+  type TransactionRef,
+  transactionalLimits,
+} from '../../../core/keyspace/producers/rows.ts'
+import type { ProducerState } from '../../../core/keyspace/streams/producers.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { StreamService } from '../streams/ports.ts'
+import { type CallOptions, ProducerCalls, resultOf } from './calls.ts'
+import { attemptsMax, awaitEnded, contended, fenceAndAbort, refOf, settle, tryEnd } from './ending.ts'
+import type { Admission, InitOptions, ListOptions, Participants, Producer, ProducerService } from './ports.ts'
+
+export interface ProducerCoordinatorOptions extends CallOptions, Pick<NodeContext, 'metadata'> {
+  readonly streams: Pick<StreamService, 'newProducerId' | 'known' | 'list'>
+}
+
+export class ProducerCoordinator implements ProducerService {
+  readonly calls: ProducerCalls
+  private readonly options: ProducerCoordinatorOptions
+
+  constructor(options: ProducerCoordinatorOptions) {
+    this.options = options
+    this.calls = new ProducerCalls(options)
+  }
+
+  requireLevel(): void {
+    requireLevel(this.options.metadata(), 'a Kafka transaction', featureLevels.kafkaTransactions)
+  }
+
+  async init({ id, timeoutMs, previous, user }: InitOptions): Promise<Producer> {
+    const key = this.keyOf(id)
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const seen = await this.describe(id, user)
+      // A repeated request gets a further epoch. Sharing one would be unsafe if it came from another producer after all.
+      if (seen && previous && !isSameEpoch(previous, seen) && !isSameEpoch(previous, seen.previous))
+        throw fenced(key)
+      const next = await this.nextEpoch(seen)
+      const request = {
+        seen: seen && epochOf(seen),
+        next,
+        previous: previous ? epochOf(previous) : null,
+        timeoutMs,
+        user,
+      }
+      const row = await this.calls.run(initId, key, request)
+      if (row === null) continue
+      await settle(this.calls, key, row)
+      return { id, ...next }
+    }
+    throw contended()
+  }
+
+  async add(
+    { id, producerId, epoch, user }: Producer,
+    { partitions = [], groups = [] }: Participants,
+  ): Promise<void> {
+    // The command that ends the transaction would be rejected.
+    for (const group of groups) checkGroup(addToTransaction.command, fromUtf8(group))
+    const added = partitions.map(each => [each.id, each.partition, slotOf(each.key)] as const)
+    await this.calls.run(addToTransaction, this.keyOf(id), {
+      producerId,
+      epoch,
+      user,
+      partitions: added,
+      groups,
+    })
+  }
+
+  async admit(producer: Producer): Promise<Admission> {
+    const { partitions, number, deadlineMs } = (await this.openOf(producer)).transaction
+    const added = new Set(partitions.map(([stream, partition]) => `${stream}/${partition}`))
+    return (stream, partition) => {
+      if (added.has(`${stream}/${partition}`)) return { id: producer.id, number, deadlineMs }
+      throw invalidState(producer, 'the partition was not added to the transaction')
+    }
+  }
+
+  async stageOffsets(producer: Producer, group: string, request: CommitRequest): Promise<Outcome> {
+    const { transaction, revision } = await this.openOf(producer)
+    if (!transaction.groups.includes(group))
+      throw invalidState(producer, 'the group was not added to the transaction')
+    return this.calls.run(stageOffsets, fromUtf8(group), {
+      ...request,
+      transaction: refOf(transaction),
+      order: revision,
+    })
+  }
+
+  async end(producer: Producer, outcome: 'commit' | 'abort'): Promise<void> {
+    const key = this.keyOf(producer.id)
+    const ended = await this.decide(key, producer, outcome === 'commit')
+    try {
+      await awaitEnded(this.calls, key, ended)
+    } catch (error) {
+      if (!hasCode(error)) throw error
+      throw new RoundhouseError('OUTCOME_UNKNOWN', {
+        why: `a shard has not confirmed the ${outcome}: ${error.message}`,
+      })
+    }
+  }
+
+  async abort(id: string, only?: Pick<TransactionRef, 'producer' | 'number'>): Promise<boolean> {
+    const row = await this.describe(id)
+    if (row === null || !isUnfinished(row)) return false
+    return fenceAndAbort(this.calls, this.keyOf(id), { ...(only ?? row.transaction!), isTimeout: false })
+  }
+
+  async describe(id: string, user?: User): Promise<TransactionalId | null> {
+    if (!this.hasLevel) return null
+    const key = fromUtf8(id)
+    const row = await this.calls.run(getId, key, {})
+    checkOwner(key, row, user)
+    return row
+  }
+
+  async list({ shards, isUnfinishedOnly = false, user }: ListOptions = {}): Promise<TransactionListing[]> {
+    if (!this.hasLevel) return []
+    const { calls } = this
+    // An ID that starts another transaction between two pages can be on both.
+    const found = new Map<string, TransactionListing>()
+    for (const shard of shards ?? new Array(calls.shardCount).keys())
+      for (let from: string | null = ''; from !== null; ) {
+        const page: ListPage = await calls.run(listIds, calls.keyOfShard(shard), { from, isUnfinishedOnly })
+        for (const each of page.listings) if (mayUse(each, user)) found.set(each.id, each)
+        from = page.next
+      }
+    return [...found.values()]
+  }
+
+  async ofPartition({ key, id, partition }: PartitionLocation): Promise<readonly ProducerState[]> {
+    this.requireLevel()
+    return this.calls.run(listProducers, key, { stream: id, partition })
+  }
+
+  private get hasLevel(): boolean {
+    return (this.options.metadata()?.level ?? 1) >= featureLevels.kafkaTransactions
+  }
+
+  /** Also checks the level, because a leader of an earlier release would not know the commands. */
+  private keyOf(id: string): Bytes {
+    this.requireLevel()
+    return fromUtf8(id)
+  }
+
+  private async nextEpoch(row: ProducerEpoch | null): Promise<ProducerEpoch> {
+    if (row !== null && row.epoch + 1 < transactionalLimits.epochMax)
+      return { producerId: row.producerId, epoch: row.epoch + 1 }
+    return { producerId: await this.options.streams.newProducerId(), epoch: 0 }
+  }
+
+  private async openOf(producer: Producer): Promise<{ transaction: Transaction; revision: number }> {
+    const key = this.keyOf(producer.id)
+    const result = await this.calls.execute(getId.operation(key, {}))
+    const { state, transaction } = checkProducer(key, resultOf(getId, result), producer)
+    if (state !== 'Ongoing') throw invalidState(producer, 'no transaction is open')
+    return { transaction: transaction!, revision: result.revision }
+  }
+
+  /** Returns the producer's transaction once it has this outcome. */
+  private async decide(key: Bytes, producer: Producer, isCommit: boolean): Promise<Transaction> {
+    let number: number | undefined
+    let unknown: Error | null = null
+    for (let attempt = 0; attempt < attemptsMax; attempt++)
+      try {
+        const row = checkProducer(key, await this.calls.run(getId, key, {}), producer)
+        const { state, transaction } = row
+        number ??= transaction?.number
+        // The producer may have repeated this request elsewhere and moved on. A retry here must not end its next transaction.
+        if (transaction === null || transaction.number !== number)
+          throw invalidState(producer, 'no transaction is open')
+        if (state === (isCommit ? 'CompleteCommit' : 'CompleteAbort')) return transaction
+        if (state !== 'Ongoing') throw invalidState(producer, `its state is ${state}`)
+        if (isCommit && this.isRestoredOver(transaction) && (await this.abort(producer.id, transaction)))
+          throw fenced(key, 'a restore has replaced a topic of its transaction')
+        if (await tryEnd(this.calls, key, row, isCommit)) return transaction
+      } catch (error) {
+        // One more attempt hides an election. Its errors must not suggest that the first had no effect.
+        if (unknown !== null || !hasCode(error) || error.kind !== 'outcome_unknown') throw unknown ?? error
+        unknown = error
+      }
+    throw unknown ?? contended()
+  }
+
+  /** A deleted topic is skipped, as in Kafka. After a restore, the commit would advance offsets past records that are lost. */
+  private isRestoredOver({ partitions }: Transaction): boolean {
+    const { streams } = this.options
+    const gone = new Set(
+      partitions.map(([stream]) => stream).filter(stream => streams.known(stream) === undefined),
+    )
+    return gone.size > 0 && streams.list().some(({ replacedId = 0 }) => gone.has(replacedId))
+  }
+}
+
+function invalidState({ id }: Producer, why: string): RoundhouseError {
+  return new RoundhouseError('TRANSACTION_STATE', { id: quote(fromUtf8(id)), why })
+}

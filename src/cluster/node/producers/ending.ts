@@ -1,0 +1,97 @@
+/** Ends a Kafka transaction with one of our own across shards, so that it needs no recovery, barrier or archiving of its own. */
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
+import {
+  awaitEnd,
+  endOffsets,
+  endTransaction,
+  fenceProducer,
+  getId,
+} from '../../../core/commands/producers/producers.ts'
+import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
+import { endOperation } from '../../../core/commands/streams/stream-transactions.ts'
+import type { FenceRequest } from '../../../core/keyspace/producers/requests.ts'
+import type { Transaction, TransactionalId, TransactionRef } from '../../../core/keyspace/producers/rows.ts'
+import { keyOfSlot, type ProducerCalls } from './calls.ts'
+
+/** A request fails with `contended` if its ID changes this often between its read and its write. */
+export const attemptsMax = 5
+
+export const contended = (): RoundhouseError =>
+  new RoundhouseError('NOT_READY', { why: 'other requests keep changing the transactional ID' })
+
+export const refOf = ({ producer, number, deadlineMs }: TransactionRef): TransactionRef => ({
+  producer,
+  number,
+  deadlineMs,
+})
+
+/** Ends the row's unfinished transaction. Returns false, and changes nothing, if the row has changed. */
+export async function tryEnd(
+  calls: ProducerCalls,
+  id: Bytes,
+  row: TransactionalId,
+  isCommit: boolean,
+): Promise<boolean> {
+  const { producerId, version } = row
+  const { partitions, groups } = row.transaction!
+  const transaction = refOf(row.transaction!)
+  const operations = [
+    endTransaction.operation(id, { producerId, version, isCommit }),
+    ...partitions.map(([stream, partition, slot]) =>
+      endOperation({ key: keyOfSlot(slot), id: stream, partition }, transaction, isCommit),
+    ),
+    ...groups.map(group => endOffsets.operation(fromUtf8(group), { transaction, isCommit })),
+  ]
+  try {
+    await calls.execute({ command: atomic.name, args: atomicArgs(id, operations) })
+    return true
+  } catch (error) {
+    if (hasCode(error, 'CONDITION_NOT_MET')) return false
+    throw error
+  }
+}
+
+/**
+ * Waits until every shard has applied the end of a transaction, which must be past its commit point. Each shard has locked the
+ * producer before that point, and releases it with the end. Readers therefore never have to wait for these locks.
+ */
+export async function awaitEnded(calls: ProducerCalls, id: Bytes, ended: Transaction): Promise<void> {
+  const { shardCount } = calls
+  const slots = [
+    ...ended.partitions.map(([, , slot]) => slot),
+    ...ended.groups.map(group => slotOf(fromUtf8(group))),
+  ]
+  const byShard = new Map(slots.map(slot => [shardOfSlot(slot, shardCount), slot]))
+  const own = shardOfSlot(slotOf(id), shardCount)
+  // The commit point is the entry of the highest shard.
+  const primary = Math.max(own, ...byShard.keys())
+  byShard.delete(primary)
+  const transaction = refOf(ended)
+  await Promise.all([
+    ...Array.from(byShard.values(), slot => calls.run(awaitEnd, keyOfSlot(slot), { transaction })),
+    own !== primary && !byShard.has(own) && calls.run(getId, id, {}),
+  ])
+}
+
+/** Aborts the row's transaction if its producer is fenced, and waits until its end is visible. The row must not be Ongoing. */
+export async function settle(calls: ProducerCalls, id: Bytes, first: TransactionalId): Promise<void> {
+  let row: TransactionalId | null = first
+  for (let attempt = 1; row?.state === 'PrepareAbort' && !(await tryEnd(calls, id, row, false)); attempt++) {
+    if (attempt === attemptsMax) throw contended()
+    row = await calls.run(getId, id, {})
+  }
+  if (first.transaction !== null) await awaitEnded(calls, id, first.transaction)
+}
+
+/** Returns false if the transaction has already ended. The fence comes first, so that a busy producer cannot delay the abort. */
+export async function fenceAndAbort(
+  calls: ProducerCalls,
+  id: Bytes,
+  { producer, number, isTimeout }: FenceRequest,
+): Promise<boolean> {
+  const row = await calls.run(fenceProducer, id, { producer, number, isTimeout })
+  if (row !== null) await settle(calls, id, row)
+  return row !== null
+}

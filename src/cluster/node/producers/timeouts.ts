@@ -1,0 +1,70 @@
+/** Aborts overdue Kafka transactions and removes expired IDs, in the shards that this node leads. */
+import { isTransient } from '../../../base/errors.ts'
+import { type Bytes, fromLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { expireIds, getId } from '../../../core/commands/producers/producers.ts'
+import { dueIn, producerKeys, transactionalLimits } from '../../../core/keyspace/producers/rows.ts'
+import { metaGroup } from '../../../core/metadata/metadata.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { ProducerCalls } from './calls.ts'
+import { fenceAndAbort, settle } from './ending.ts'
+
+type Context = Pick<NodeContext, 'host' | 'timeMs' | 'log'>
+
+/** The aborts in flight per shard. */
+const abortsMax = 16
+
+export class ProducerTimeouts {
+  static readonly checkMs = 1_000
+  private readonly context: Context
+  private readonly calls: ProducerCalls
+  /** The shards whose round is in progress. */
+  private readonly busy = new Set<number>()
+
+  constructor(context: Context, calls: ProducerCalls) {
+    this.context = context
+    this.calls = calls
+  }
+
+  /** Must be called every `checkMs`. Whatever fails stays due, so the next round or the next leader repeats it. */
+  check(): void {
+    for (const replica of this.context.host.all()) {
+      const { group, isLeader, isInstalling, halted } = replica
+      if (!isLeader || isInstalling || halted !== null || group === metaGroup || this.busy.has(group))
+        continue
+      this.busy.add(group)
+      void this.runRound(replica)
+        .catch(error => this.report(error))
+        .finally(() => this.busy.delete(group))
+    }
+  }
+
+  private async runRound({ group, state, logClockMs }: Replica): Promise<void> {
+    const { calls } = this
+    const nowMs = Math.floor(Math.max(this.context.timeMs(), logClockMs))
+    const { unfinished, idle, endedByDeadline } = producerKeys
+    // A round takes all of them, so that those that need an unavailable shard cannot keep the others waiting forever.
+    const overdue = dueIn(state, unfinished, nowMs, transactionalLimits.idsMax)
+    const hasExpired = [idle, endedByDeadline].some(index => dueIn(state, index, nowMs, 1).length > 0)
+    await inParallel(overdue, abortsMax, name =>
+      this.abort(fromLatin1(name), nowMs).catch(error => this.report(error)),
+    )
+    if (hasExpired) await calls.run(expireIds, calls.keyOfShard(group), {})
+  }
+
+  private async abort(id: Bytes, nowMs: number): Promise<void> {
+    const row = await this.calls.run(getId, id, {})
+    if (row?.state === 'PrepareAbort') return settle(this.calls, id, row)
+    if (row?.state !== 'Ongoing' || row.transaction!.deadlineMs > nowMs) return
+    if (await fenceAndAbort(this.calls, id, { ...row.transaction!, isTimeout: true }))
+      this.context.log.info('aborted a Kafka transaction at its timeout', {
+        transactionalId: toUtf8(id),
+        timeoutMs: row.timeoutMs,
+      })
+  }
+
+  private report(error: unknown): void {
+    if (!isTransient(error)) this.context.log.warn('could not end an overdue Kafka transaction', { error })
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * The access rules of Kafka's transactions. A transactional ID belongs to its first user until it expires. Another user needs
+ * `read` on the cluster to see it, and `admin` to fence it.
+ */
+import { hasCode } from '../../base/errors.ts'
+import { fromUtf8 } from '../../base/lib/bytes.ts'
+import type { ProducerService } from '../../cluster/node/producers/ports.ts'
+import { notOwner, type User } from '../../core/keyspace/producers/requests.ts'
+import type { Checks } from './checks.ts'
+import { audited } from './operation.ts'
+import { objectOf } from './rules/rights.ts'
+
+/** `name` is null for an anonymous caller. */
+export function guardedProducers(
+  producers: ProducerService,
+  { guard, authorize, authorizeAppend, streamObject }: Checks,
+  name: string | null,
+): ProducerService {
+  const userWho = (action: 'read' | 'admin'): User => {
+    const rights = guard.rights()
+    return { name: name ?? '', isPrivileged: rights.may(action, 'cluster') || rights.may('admin', 'cluster') }
+  }
+  /** Runs a call as this user, and reports it if the ID has another owner. */
+  const asUser = async <Request extends { readonly id: string }, Result>(
+    request: Request,
+    run: (request: Request & { readonly user: User }) => Promise<Result>,
+    action: 'read' | 'admin' = 'admin',
+  ): Promise<Result> => {
+    const user = userWho(action)
+    try {
+      return await run({ ...request, user })
+    } catch (error) {
+      if (hasCode(error, 'DENIED')) guard.onDenied(notOwner(fromUtf8(request.id), user))
+      throw error
+    }
+  }
+  return {
+    requireLevel: () => producers.requireLevel(),
+    init: options => asUser(options, own => producers.init(own)),
+    async add(producer, participants) {
+      for (const { stream } of participants.partitions ?? [])
+        authorizeAppend('produce', objectOf('stream', stream))
+      return asUser(producer, own => producers.add(own, participants))
+    },
+    admit: producer => asUser(producer, own => producers.admit(own)),
+    async stageOffsets(producer, group, request) {
+      for (const { stream } of request.offsets) authorize('consume', streamObject(stream))
+      return asUser(producer, own => producers.stageOffsets(own, group, request))
+    },
+    end: (producer, outcome) => asUser(producer, own => producers.end(own, outcome)),
+    async abort(id, only) {
+      authorize('admin', 'cluster')
+      return audited(guard, `abort the transaction of ${id}`, producers.abort(id, only))
+    },
+    describe: id => asUser({ id }, ({ user }) => producers.describe(id, user), 'read'),
+    list: async options => producers.list({ ...options, user: userWho('read') }),
+    async ofPartition(location) {
+      authorize('consume', objectOf('stream', location.stream))
+      return producers.ofPartition(location)
+    },
+  }
+}

@@ -1,0 +1,201 @@
+/** Kafka's transactions on four real nodes, so that each shard is missing from one. */
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { deleteGroupsSchema, findCoordinatorSchema } from '../../../../src/wire/kafka/groups/schemas.ts'
+import {
+  describeProducersSchema,
+  listTransactionsSchema,
+  writeTxnMarkersSchema,
+} from '../../../../src/wire/kafka/producers/schemas.ts'
+import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
+import { deleteTopicsSchema } from '../../../../src/wire/kafka/topics/delete-topics.ts'
+import { eventually } from '../../../support/cluster-harness.ts'
+import { errorName, RawMember } from '../groups/raw-member.ts'
+import { RawKafkaClient } from '../raw-client.ts'
+import { batchOf } from '../records/batches.ts'
+import { produce } from '../records/calls.ts'
+import { committedIn, offsetOf, RawProducer } from './raw-producer.ts'
+
+const all = [0, 1, 2, 3]
+
+describe('a Kafka transaction', () => {
+  let cluster: Cluster
+  let clients: RawKafkaClient[]
+  let client: RawKafkaClient
+  before(async () => {
+    const settings = { message_timeout: '30s', kafka_group_delay: '0' }
+    cluster = await startCluster({ nodes: 4, shardCount: 4, settings, timeout: 90_000 })
+    clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
+    client = clients[0]!
+  })
+  after(() => cluster.stop())
+
+  const start = async (name: string, id = name) => {
+    await client.call(createTopicsSchema, { topics: [{ name, numPartitions: all.length }] })
+    const producer = new RawProducer(client, name, id)
+    assert.equal(await producer.init(), 'NONE')
+    return producer
+  }
+
+  it('shows its records and offsets through every node as soon as it has committed', async () => {
+    const producer = await start('visible')
+    for (const [i, coordinator] of clients.entries()) {
+      producer.client = coordinator
+      assert.equal(await producer.fill(i, all), 'NONE')
+      assert.deepEqual(await committedIn(client, 'visible'), [`${all.slice(0, i)}…`])
+      assert.equal(await offsetOf(client, 'visible'), 'UNSTABLE_OFFSET_COMMIT')
+      assert.equal(await offsetOf(client, 'visible', false), i - 1)
+      assert.equal(await producer.end('commit'), 'NONE')
+      const views = clients.map(each =>
+        Promise.all([committedIn(each, 'visible', all), offsetOf(each, 'visible')]),
+      )
+      for (const view of await Promise.all(views))
+        assert.deepEqual(view, [all.map(() => all.slice(0, i + 1).join()), i])
+    }
+  })
+
+  it('keeps pipelined batches in order, and ends while another is open in the same partition', async () => {
+    const [one, other] = [await start('shared'), await start('shared', 'other')]
+    await one.add(0)
+    await Promise.all([...'abcde'].map(value => one.send(value)))
+    assert.deepEqual(
+      [await other.fill(1), await other.end('abort'), await one.end('commit')],
+      Array(3).fill('NONE'),
+    )
+    assert.deepEqual(
+      [await committedIn(client, 'shared'), await offsetOf(client, 'shared')],
+      [['a,b,c,d,e'], -1],
+    )
+  })
+
+  it('can be ended again through any node, but only in the same way', async () => {
+    const producer = await start('repeated')
+    assert.equal(await producer.end('commit'), 'INVALID_TXN_STATE')
+    await producer.fill(1, all)
+    const ends = clients.map(each => Object.assign(producer, { client: each }).end('commit'))
+    assert.deepEqual(await Promise.all(ends), Array(4).fill('NONE'))
+    assert.equal(await producer.end('abort'), 'INVALID_TXN_STATE')
+  })
+
+  it('accepts only what was added to it, and only while it is open', async () => {
+    const producer = await start('added')
+    assert.equal(await producer.add(1, 9), 'OPERATION_NOT_ATTEMPTED UNKNOWN_TOPIC_OR_PARTITION')
+    assert.equal(await producer.addGroup(''), 'INVALID_GROUP_ID')
+    assert.equal(await producer.state(), 'Empty')
+    await producer.add(0)
+    assert.deepEqual(
+      [await producer.send('x', 1), await producer.stage(1)],
+      Array(2).fill('INVALID_TXN_STATE'),
+    )
+    await producer.end('commit')
+    assert.equal(await producer.send('late'), 'INVALID_TXN_STATE')
+    const batch = batchOf(['x'], { producer: producer.fields.producerId, sequence: 0, attributes: 16 })
+    assert.equal(errorName(await produce(client, 'added', batch)), 'INVALID_RECORD')
+    assert.deepEqual(await committedIn(client, 'added', [0, 1]), ['', ''])
+  })
+
+  it('is aborted by the next producer of its ID, which fences the earlier one', async () => {
+    const zombie = await start('fenced')
+    await zombie.fill(1, all)
+    await start('fenced')
+    assert.deepEqual(
+      [await committedIn(client, 'fenced', all), await offsetOf(client, 'fenced')],
+      [['', '', '', ''], -1],
+    )
+    assert.deepEqual(
+      [await zombie.add(0), await zombie.end('commit'), await zombie.init()],
+      Array(3).fill('PRODUCER_FENCED'),
+    )
+    assert.deepEqual(
+      [await zombie.send('x'), await zombie.stage(2), await zombie.end('commit', 1)],
+      Array(3).fill('INVALID_PRODUCER_EPOCH'),
+    )
+    zombie.fields.producerId++
+    assert.equal(await zombie.end('commit'), 'INVALID_PRODUCER_ID_MAPPING')
+  })
+
+  it('is aborted at its timeout, after which its producer can continue with a new epoch', async () => {
+    const producer = await start('slow')
+    assert.deepEqual(
+      [await producer.init(0), await producer.init(2 ** 31 - 1)],
+      Array(2).fill('INVALID_TRANSACTION_TIMEOUT'),
+    )
+    await producer.init(500)
+    await producer.fill(1, all)
+    await eventually('the abort', 60_000, async () => (await producer.state()) === 'CompleteAbort')
+    assert.equal(await producer.end('commit'), 'PRODUCER_FENCED')
+    assert.deepEqual(
+      [await producer.init(), await producer.fill(2), await producer.end('commit')],
+      Array(3).fill('NONE'),
+    )
+    assert.deepEqual(await committedIn(client, 'slow', [0, 1]), ['2', ''])
+  })
+
+  it('checks the generation of its offsets if they have one, and keeps their group from deletion', async () => {
+    const producer = await start('member')
+    const member = new RawMember(client, 'member', ['member'])
+    const { generationId, memberId } = await member.join()
+    await producer.addGroup()
+    assert.equal(await producer.stage(1, { generationId: generationId + 1, memberId }), 'ILLEGAL_GENERATION')
+    assert.equal(await producer.stage(1, { generationId, memberId: 'other' }), 'UNKNOWN_MEMBER_ID')
+    assert.deepEqual(
+      [await producer.stage(2), await producer.stage(3, { generationId, memberId })],
+      ['NONE', 'NONE'],
+    )
+    await member.leave()
+    const { results } = await client.call(deleteGroupsSchema, { groupsNames: ['member'] })
+    assert.equal(errorName(results[0]!), 'NON_EMPTY_GROUP')
+    await producer.end('commit')
+    assert.equal(await offsetOf(client, 'member'), 3)
+  })
+
+  it('commits although its topic is deleted', async () => {
+    const producer = await start('deleted')
+    await producer.fill(1, all)
+    await client.call(deleteTopicsSchema, { topics: [{ name: 'deleted' }] })
+    assert.equal(await producer.end('commit'), 'NONE')
+  })
+
+  it('is listed by one node, shown at its partition, and aborted by an operator', async () => {
+    const producer = await start('listed')
+    await producer.fill(1, all)
+    const { producerId, producerEpoch } = producer.fields
+    const listed = async (filters: object) => {
+      const request = { producerIdFilters: [producerId], ...filters }
+      const responses = await Promise.all(clients.map(each => each.call(listTransactionsSchema, request)))
+      return responses
+        .flatMap(({ states }) => states.map(each => `${each.transactionalId} ${each.state}`))
+        .join()
+    }
+    // The nodes disagree for a moment after an election.
+    for (const filters of [{}, { stateFilters: ['Ongoing'] }, { durationFilterMs: 1 }])
+      await eventually('one listing', 60_000, async () => (await listed(filters)) === 'listed Ongoing')
+    for (const filters of [{ stateFilters: ['Empty'] }, { durationFilterMs: 500_000 }])
+      assert.equal(await listed(filters), '')
+    const topics = [{ name: 'listed', partitions: [2] }]
+    const described = async () =>
+      (await client.call(describeProducersSchema, { topics })).topics[0]!.partitions[0]!.producers.map(
+        each => [each.producerId, each.lastSequence, each.transactionStartOffset],
+      )
+    assert.deepEqual(await described(), [[producerId, 0, 0]])
+    await client.call(writeTxnMarkersSchema, {
+      markers: [{ producerId: BigInt(producerId), producerEpoch, committed: false, topics }],
+    })
+    assert.deepEqual(await described(), [[producerId, 0, -1]])
+    assert.deepEqual([await committedIn(client, 'listed'), await producer.init()], [[''], 'PRODUCER_FENCED'])
+  })
+
+  it('is rejected below its feature level, with the cause', async t => {
+    const old = await startCluster({ nodes: 1, shardCount: 1, settings: { feature_level_max: '10' } })
+    t.after(() => old.stop())
+    const client = await RawKafkaClient.connect(old.addresses[0]!)
+    const { coordinators } = await client.call(findCoordinatorSchema, { keyType: 1, coordinatorKeys: ['t'] })
+    assert.match(
+      coordinators[0]!.errorMessage!,
+      /a Kafka transaction needs feature level 11, but this cluster is at 10/,
+    )
+    assert.equal(await new RawProducer(client, 't').init(), 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED')
+    assert.equal(errorName(await client.call(listTransactionsSchema, {})), 'NONE')
+  })
+})
