@@ -5,6 +5,7 @@
  * A message contains nothing that changes every second, so that `status --watch` and screen readers report only real changes.
  */
 import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import { groupBy } from '../../lib/lists.ts'
 import { amount, listText } from '../../lib/plural.ts'
 import { missingVoters } from '../cluster-readiness.ts'
 import { shardCountMax } from '../slot.ts'
@@ -54,6 +55,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   failedReloads,
   accessRules,
   certificates,
+  hotShards,
   rebalancing,
   clocks,
   featureLevel,
@@ -65,6 +67,8 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
 ]
 
 const clockOffsetSecondsMax = 5
+/** In percent of a core. A node's main thread has one core for all of its shards. */
+const hotShardPercentMin = 70
 /** With fewer, one more leader means over a quarter more load for a node. */
 const shardsPerNodeMin = 4
 /** The node's log and the shipped alert rule start to warn at the same time. */
@@ -551,6 +555,26 @@ function archives(status: StatusResponse): Finding[] {
       )
   }
   return findings
+}
+
+/** No move helps, because the shard would overload the next node too. */
+function hotShards(status: StatusResponse): Finding[] {
+  const overloaded = liveNodes(status).filter(
+    // A fast machine handles more than the estimate of one core, so the shard must also be most of its node's load.
+    ({ loadPercent = 0, busiestShard }) =>
+      (busiestShard?.loadPercent ?? 0) >= Math.max(hotShardPercentMin, loadPercent / 2),
+  )
+  return [...groupBy(overloaded, ({ busiestShard }) => busiestShard!.shardId)].map(([shard, nodes]) => ({
+    code: 'hot_shard',
+    severity: 'warning',
+    message: `shard ${shard} alone overloads ${listText(nodes.map(({ nodeId }) => nodeId))}`,
+    actions: [
+      {
+        text: 'Balancing cannot split a shard. Find its hot keys, or its hot partitions with --by partition:',
+        command: ['top', '--shard', String(shard)],
+      },
+    ],
+  }))
 }
 
 function shardsPerNode({ nodes, shards }: StatusResponse): Finding[] {

@@ -41,6 +41,16 @@ describe('the verdict', () => {
     assert.equal(verdict().summary, '3 of 3 nodes up, 2 of 2 shards available, 3 voters per shard')
   })
 
+  it('names a shard that alone overloads its node, and points to top', () => {
+    const loaded = (loadPercent: number, shardPercent: number) => ({
+      loadPercent,
+      busiestShard: { shardId: 1, loadPercent: shardPercent },
+    })
+    const { brief, findings } = verdict([loaded(95, 40), loaded(95, 90), loaded(300, 80)])
+    assert.deepEqual(brief, ['healthy', 'shard 1 alone overloads n2'])
+    assert.deepEqual(findings[0]!.actions[0]!.command, ['top', '--shard', '1'])
+  })
+
   it('warns of fewer than four shards per node, and names a shard count that is enough', () => {
     const status = statusOf({ n1: '' }, { replicationFactor: 1 })
     const findings = (shardCount: number, states: readonly string[]) =>
