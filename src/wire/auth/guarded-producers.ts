@@ -3,17 +3,18 @@
  * `read` on the cluster to see it, and `admin` to fence it.
  */
 import { hasCode } from '../../base/errors.ts'
-import { fromUtf8 } from '../../base/lib/bytes.ts'
-import type { ProducerService } from '../../cluster/node/producers/ports.ts'
-import { notOwner, type User } from '../../core/keyspace/producers/requests.ts'
+import { fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
+import type { Producer, ProducerService } from '../../cluster/node/producers/ports.ts'
 import type { Checks } from './checks.ts'
 import { audited } from './operation.ts'
 import { objectOf } from './rules/rights.ts'
 
+type User = NonNullable<Producer['user']>
+
 /** `name` is null for an anonymous caller. */
 export function guardedProducers(
   producers: ProducerService,
-  { guard, authorize, authorizeAppend, streamObject }: Checks,
+  { guard, deny, authorize, authorizeAppend, streamObject }: Checks,
   name: string | null,
 ): ProducerService {
   const userWho = (action: 'read' | 'admin'): User => {
@@ -30,7 +31,8 @@ export function guardedProducers(
     try {
       return await run({ ...request, user })
     } catch (error) {
-      if (hasCode(error, 'DENIED')) guard.onDenied(notOwner(fromUtf8(request.id), user))
+      if (hasCode(error, 'DENIED'))
+        deny('use', `another user's transactional ID ${toLatin1(fromUtf8(request.id))}`)
       throw error
     }
   }

@@ -65,12 +65,9 @@ export function mayUse({ owner }: Pick<TransactionalId, 'owner'>, user: User | u
 
 /** Throws DENIED. */
 export function checkOwner(id: Bytes, row: TransactionalId | null, user: User | undefined): void {
-  if (row !== null && !mayUse(row, user)) throw notOwner(id, user!)
-}
-
-export function notOwner(id: Bytes, { name }: User): RoundhouseError {
-  return new RoundhouseError('DENIED', {
-    who: name || 'a caller without a name',
+  if (row === null || mayUse(row, user)) return
+  throw new RoundhouseError('DENIED', {
+    who: user!.name || 'a caller without a name',
     what: `use transactional ID ${quote(id)}`,
     needed: 'it belongs to another user',
   })
