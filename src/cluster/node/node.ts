@@ -25,6 +25,7 @@ import type { NodeService } from './node-service.ts'
 import { type PeerCommands, peerCommands } from './peer-commands.ts'
 import { PeerRequests } from './peer-requests.ts'
 import type { Call, CallReceiver, CallResult, Heartbeat, Identity, PeerService, Transfer } from './ports.ts'
+import { ProducerTimeouts } from './producers/timeouts.ts'
 import { executeOnNode } from './pubsub/commands.ts'
 import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
 import { SessionPressure } from './session-pressure.ts'
@@ -85,6 +86,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     intervals.every(SessionPressure.checkMs, () => this.sessionPressure.check())
     intervals.every(Streams.retainMs, () => this.streams.maintenance.startRound())
     intervals.every(Streams.sweepMs, () => this.streams.maintenance.sweep())
+    intervals.every(ProducerTimeouts.checkMs, () => this.producerTimeouts.check())
     intervals.every(SubscriberDirectory.tickMs, () => this.subscribers.tick())
     intervals.every(Fences.sweepMs, () => void this.fences.sweep())
     intervals.every(Watches.fitMs, () => {

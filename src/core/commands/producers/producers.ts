@@ -194,7 +194,7 @@ export const listProducers = define<PartitionId, ProducerState[]>({
   name: 'PRODUCER.STATES',
   summary: 'Returns the producers that a partition remembers',
   access: 'read',
-  shape: { stream: isCount, partition: isCount },
+  shape: { stream: isCount, partition: integer(0, 2 ** 31) },
   lock: (_, partition) => lockOf(partition),
   run: ({ producers }, _, partition) => producers.list(partition),
 })
