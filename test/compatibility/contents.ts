@@ -69,12 +69,13 @@ export async function contentsOf(client: Client): Promise<unknown> {
   return JSON.parse(JSON.stringify(contents))
 }
 
-/** Runs `use` on a Redis connection to database 1, which exists from feature level 4. */
-export async function inDatabaseOne<Result>(
+/** Runs `use` on a Redis connection to a database. Those other than 0 exist from feature level 4. */
+export async function inDatabase<Result>(
+  db: number,
   port: number,
   use: (redis: Redis) => Promise<Result>,
 ): Promise<Result> {
-  const redis = new Redis({ host: '127.0.0.1', port, db: 1 })
+  const redis = new Redis({ host: '127.0.0.1', port, db })
   try {
     return await use(redis)
   } finally {
@@ -89,4 +90,4 @@ export const addJobScript = `local id = redis.call('INCR', 'ids')
   return id`
 
 export const jobsOf = (port: number): Promise<string[]> =>
-  inDatabaseOne(port, redis => redis.lrange('jobs', 0, -1))
+  inDatabase(1, port, redis => redis.lrange('jobs', 0, -1))

@@ -14,7 +14,8 @@ import { extractArchive } from '../support/archive.ts'
 import { Cluster, eventually, fastFlags } from '../support/cluster-harness.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
-import { addJobScript, contentsOf, inDatabaseOne, jobsOf } from './contents.ts'
+import { cachedKeysOf, overfillCache } from './cache.ts'
+import { addJobScript, contentsOf, inDatabase, jobsOf } from './contents.ts'
 import { assertClientsContinue, type KafkaSample, kafkaContentsOf } from './kafka.ts'
 
 const samples = join(import.meta.dirname, 'samples')
@@ -55,6 +56,8 @@ for (const file of readdirSync(samples))
     let expected: unknown
     /** Empty for a release without databases. */
     let jobs: string[] = []
+    /** Empty for a release without eviction. */
+    let cached: string[] = []
     /** Null for a release without the Kafka protocol. */
     let kafka: KafkaSample | null = null
     let writtenMs: number
@@ -65,6 +68,7 @@ for (const file of readdirSync(samples))
         existsSync(join(directory, name)) ? JSON.parse(readFileSync(join(directory, name), 'utf8')) : null
       expected = read('contents.json')
       jobs = read('jobs.json') ?? []
+      cached = read('cache.json') ?? []
       kafka = read('kafka.json')
       writtenMs = Date.parse(read('backup/manifest.json').backup.started)
     })
@@ -95,10 +99,14 @@ for (const file of readdirSync(samples))
               assert.deepEqual([ranges.length, damaged], [1, []])
               return Date.parse(ranges[0]!.through) > writtenMs + 60_000
             })
+          if (cached.length > 0) {
+            assert.deepEqual(await cachedKeysOf(node.port), cached)
+            await overfillCache(client, node.port, 3)
+          }
           if (jobs.length === 0) return
           assert.deepEqual(await jobsOf(node.port), jobs)
           const sha = sha1Hex(fromUtf8(addJobScript))
-          assert.equal(await inDatabaseOne(node.port, redis => redis.evalsha(sha, 1, 'jobs', '1')), 5)
+          assert.equal(await inDatabase(1, node.port, redis => redis.evalsha(sha, 1, 'jobs', '1')), 5)
         })
       } catch (error) {
         throw new Error(`the output of the node:\n${node.output}`, { cause: error })
@@ -120,6 +128,7 @@ for (const file of readdirSync(samples))
           assert.deepEqual(await contentsOf(client), expected)
           await assertWritable(client)
           assert.deepEqual(await jobsOf(node.port), jobs)
+          assert.deepEqual(await cachedKeysOf(node.port), cached)
           if (kafka !== null) assert.deepEqual(await kafkaContentsOf(node.address), kafka.contents)
         })
       })

@@ -8,6 +8,7 @@
  *   continuous/     the continuous backup of that node, up to the kill
  *   contents.json   what the release itself returned for that data (contents.ts)
  *   jobs.json       the same for database 1, which scripts have written
+ *   cache.json      the keys of database 2, a cache at its limit (cache.ts)
  *   kafka.json      the IDs of a Kafka producer and of a group's member, and what the release returned to them (kafka.ts)
  *
  * The journal ends with two prepared transactions, of which only the first has committed.
@@ -21,7 +22,8 @@ import { pathToFileURL } from 'node:url'
 import type * as Entry from '../../src/client/entry.ts'
 import { eventually } from '../support/cluster-harness.ts'
 import { freePort, temporaryDirectory } from '../support/cluster-node.ts'
-import { addJobScript, contentsOf, inDatabaseOne, jobsOf } from './contents.ts'
+import { cachedKeysOf, cacheSetting, overfillCache } from './cache.ts'
+import { addJobScript, contentsOf, inDatabase, jobsOf } from './contents.ts'
 import { type KafkaClients, kafkaContentsOf, startClients, topic, writeRound } from './kafka.ts'
 
 const [checkout, name] = process.argv.slice(2)
@@ -108,8 +110,9 @@ async function writeEveryType(client: Entry.Client, round: number): Promise<void
   await client.run('XREADGROUP', 'GROUP', 'workers', 'ada', 'COUNT', '1', 'STREAMS', `events:${round}`, '>')
   await client.run('EVAL', "return redis.call('SET', KEYS[1], math.random())", '1', `scripted:${round}`)
   await client.run('EVAL', longScript, '3', ...['a', 'b', 'c'].map(name => `{chunked}:${round}:${name}`))
+  await overfillCache(client, port, round)
   await writeRound(address, kafkaClients, round)
-  await inDatabaseOne(port, async redis => {
+  await inDatabase(1, port, async redis => {
     const sha = (await redis.script('LOAD', addJobScript)) as string
     await redis.evalsha(sha, 1, 'jobs', '{"to":["ada",{"cc":[]}]}')
     await redis.multi().eval(addJobScript, 1, 'jobs', '[1,[2]]').lpop('jobs').exec()
@@ -137,6 +140,7 @@ await withNode({ directory: 'data', isKilled: false }, async client => {
   const area = { circle: { latitude: 33.46, longitude: -112.26, meters: 6_000 } }
   await client.geo.createFence('fleet', 'depot', { area, stream: 'depot-events' })
   await client.streams.create(topic, { partitions: 1 })
+  await client.admin.changeDatabase(cacheSetting)
   kafkaClients = await startClients(address)
   await writeEveryType(client, 1)
   await client.set('deleted', 'soon')
@@ -162,6 +166,7 @@ cpSync(join(baseDir, 'data'), join(baseDir, 'copy'), {
 await withNode({ directory: 'copy', isKilled: false }, async client => {
   writeFileSync(join(baseDir, 'contents.json'), JSON.stringify(await contentsOf(client), null, 2))
   writeFileSync(join(baseDir, 'jobs.json'), JSON.stringify(await jobsOf(port)))
+  writeFileSync(join(baseDir, 'cache.json'), JSON.stringify(await cachedKeysOf(port)))
   const kafka = { ...kafkaClients, contents: await kafkaContentsOf(address) }
   writeFileSync(join(baseDir, 'kafka.json'), JSON.stringify(kafka, null, 2))
   writeFileSync(join(baseDir, 'backup.key'), randomBytes(32).toString('hex'), { mode: 0o600 })
@@ -183,6 +188,7 @@ execFileSync(
     'continuous',
     'contents.json',
     'jobs.json',
+    'cache.json',
     'kafka.json',
   ],
   {
