@@ -144,3 +144,15 @@ export function scripts({ client }: Traffic): Workload {
     check: async from => assert.equal(await from.get('scripted:count'), String(count)),
   }
 }
+
+/** Skewed load: scripts on four hash tags, the first of which gets about half of the calls. */
+export function hotTags({ client }: Traffic): Workload {
+  const script =
+    "for n = 1, 20 do redis.call('hincrby', KEYS[1], n, 1) end return redis.call('hget', KEYS[1], 1)"
+  const task = (rank: number): Task => ({
+    name: 'script on a hot hash tag',
+    perSecond: 40 / rank,
+    step: async n => assert.equal(await client.run('EVAL', script, 1, `{hot${rank}}:stock`), String(n + 1)),
+  })
+  return { tasks: range(1, 5).map(task) }
+}

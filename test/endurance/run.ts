@@ -18,8 +18,10 @@ import { cache } from './cache.ts'
 import { type Contents, contentsOf, differences } from './contents.ts'
 import { Faults } from './faults.ts'
 import { jobs } from './jobs.ts'
-import { expiringKeys, largeCollections, registers, scripts } from './keys.ts'
+import { expiringKeys, hotTags, largeCollections, registers, scripts } from './keys.ts'
+import { ledger } from './ledger.ts'
 import { backupReading, diskReadings, latencyReadings, probeUrl, processReadings } from './measures.ts'
+import { UnforcedMoves } from './moves.ts'
 import type { Findings } from './report.ts'
 import { topics } from './topics.ts'
 import { callMsMax, Traffic, type Workload } from './traffic.ts'
@@ -121,7 +123,18 @@ async function endure(cluster: Cluster, backups: string, options: SoakOptions, f
   const traffic = new Traffic(client, first.address)
   findings.traffic = traffic
   const workloads: Workload[] = []
-  for (const start of [registers, expiringKeys, largeCollections, scripts, jobs, cache, topics, visitors])
+  for (const start of [
+    registers,
+    expiringKeys,
+    largeCollections,
+    scripts,
+    hotTags,
+    jobs,
+    cache,
+    topics,
+    ledger,
+    visitors,
+  ])
     workloads.push(await start(traffic))
   const faults = new Faults(cluster, Math.min(downMsMax, faultIntervalMs / 10))
   const startMs = performance.now()
@@ -144,6 +157,8 @@ async function endure(cluster: Cluster, backups: string, options: SoakOptions, f
 
   const schedule = async () => {
     let faultDueMs = faultIntervalMs
+    const moves = new UnforcedMoves()
+    let placement = await cluster.status(first)
     while (elapsedMs() < durationMs && !traffic.isStopped) {
       // The latencies of a sample exclude the pause of the previous sample and of any fault.
       traffic.takeLatencies()
@@ -151,14 +166,19 @@ async function endure(cluster: Cluster, backups: string, options: SoakOptions, f
       faults.assertAlive()
       // With a further node, each holds fewer replicas, so its figures are not comparable.
       if (cluster.awake.length === options.nodes) await sample()
+      const previous = placement
+      placement = await cluster.status(first)
+      moves.add(previous, placement)
       if (elapsedMs() < faultDueMs || elapsedMs() >= durationMs) continue
       const faultStartMs = elapsedMs()
       const description = await faults.next()
       findings.faults.push(description)
+      placement = await cluster.status(first)
       print(`${description}; settled after ${Math.round((elapsedMs() - faultStartMs) / 1_000)} s`)
       faultDueMs += faultIntervalMs
     }
     traffic.stop()
+    findings.passed.push(`Between the faults, ${moves.leaders} leaders and ${moves.replicas} replicas moved.`)
   }
 
   const tasks = workloads.flatMap(({ tasks }) => tasks)

@@ -16,13 +16,16 @@ const retainedValueBytes = 16 * 1_024
 const configEntries = (configs: Readonly<Record<string, string>>) =>
   Object.entries(configs).map(([name, value]) => ({ name, value }))
 
-export async function topics(traffic: Traffic): Promise<Workload> {
-  const kafka = new kafkajs.Kafka({
+export const kafkaOf = (traffic: Traffic): kafkajs.Kafka =>
+  new kafkajs.Kafka({
     brokers: [traffic.address],
     logLevel: kafkajs.logLevel.NOTHING,
     connectionTimeout: 10_000,
     retry: { maxRetryTime: 1_000 },
   })
+
+export async function topics(traffic: Traffic): Promise<Workload> {
+  const kafka = kafkaOf(traffic)
   const admin = kafka.admin()
   const compaction = { 'cleanup.policy': 'compact', 'min.compaction.lag.ms': keptMs }
   await admin.createTopics({
