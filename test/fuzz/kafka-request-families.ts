@@ -1,13 +1,18 @@
 /** Fuzzes the frames, headers and bodies of Kafka requests, in every version of every API. */
+
+import { supportedLevel } from '../../src/base/feature-levels.ts'
 import { Malformed } from '../../src/base/lib/byte-reader.ts'
+import { producerCommands } from '../../src/core/commands/producers/producers.ts'
 import { apis } from '../../src/wire/kafka/apis.ts'
 import { FrameSplitter } from '../../src/wire/kafka/codec/frames.ts'
 import { formatOf, readHeader, readRequest } from '../../src/wire/kafka/codec/message.ts'
 import { KafkaReader } from '../../src/wire/kafka/codec/reader.ts'
 import { requestBytesMax } from '../../src/wire/kafka/connection.ts'
+import { producerRequest } from '../core/commands/producer-request.ts'
+import { Shard } from '../core/commands/shard.ts'
 import { randomMessage } from '../wire/kafka/random-messages.ts'
 import { encodeRequest, framed } from '../wire/kafka/raw-client.ts'
-import type { Family } from './family.ts'
+import { decodes, type Family } from './family.ts'
 import { Mutator } from './mutate.ts'
 
 const kafkaRequests: Family = {
@@ -45,4 +50,53 @@ const kafkaRequests: Family = {
   },
 }
 
-export const kafkaRequestFamilies = [kafkaRequests]
+const oddValues = [
+  null,
+  true,
+  -1,
+  0,
+  1,
+  2,
+  3,
+  0.5,
+  2 ** 15 - 1,
+  2 ** 53 - 1,
+  2 ** 64,
+  '',
+  '\uffff',
+  'x'.repeat(3_000),
+  [],
+  {},
+]
+
+/** The JSON requests that a coordinator sends to the shards. One that passes its check must not stop a replica. */
+const producerRequests: Family = {
+  name: 'producer-requests',
+  rejects: 'INVALID_ARGUMENT, or an error of Kafka transactions',
+  share: 0.05,
+  async open() {
+    const codes = [
+      'INVALID_ARGUMENT',
+      'DENIED',
+      'CONDITION_NOT_MET',
+      'TRANSACTION_ENDED',
+      'TRANSACTION_FENCED',
+      'TRANSACTIONAL_ID_UNKNOWN',
+    ] as const
+    return {
+      run(random) {
+        const shard = new Shard()
+        shard.level = supportedLevel
+        const outcomes = producerCommands.map(({ name }) => {
+          const text = JSON.stringify(producerRequest, (_, value) =>
+            random.below(25) === 0 ? oddValues[random.below(oddValues.length)] : value,
+          )
+          return decodes(codes, () => shard.call(name, 'g', text))
+        })
+        return outcomes[random.below(outcomes.length)]!
+      },
+    }
+  },
+}
+
+export const kafkaRequestFamilies = [kafkaRequests, producerRequests]

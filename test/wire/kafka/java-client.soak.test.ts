@@ -1,9 +1,5 @@
-/**
- * The official Java client. KAFKA_JAVA_CLASSPATH must name its jar and those of its dependencies, which are too large a
- * download for CI. docs/internals/testing.md says where to get them.
- */
+/** The official Java client. */
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
@@ -11,20 +7,15 @@ import { apis } from '../../../src/wire/kafka/apis.ts'
 import { formatOf, hasFlexibleResponseHeader } from '../../../src/wire/kafka/codec/message.ts'
 import { KafkaWriter } from '../../../src/wire/kafka/codec/writer.ts'
 import { createTopicsSchema } from '../../../src/wire/kafka/topics/create-topics.ts'
-import { missing, run } from './programs.ts'
+import { javaArguments, noJava } from './java.ts'
+import { run } from './programs.ts'
 import { randomMessage } from './random-messages.ts'
 import { encodeRequest, RawKafkaClient } from './raw-client.ts'
 
-const classpath = process.env.KAFKA_JAVA_CLASSPATH
-const skip = classpath === undefined ? 'KAFKA_JAVA_CLASSPATH is not set' : await missing('javac', '-version')
 const java = (file: string, args: readonly string[], input?: string) =>
-  run(
-    'java',
-    ['-XX:TieredStopAtLevel=1', '-cp', classpath!, join(import.meta.dirname, 'java', file), ...args],
-    input,
-  )
+  run('java', javaArguments(file, args), input)
 
-describe('the Java client', { skip }, () => {
+describe('the Java client', { skip: noJava }, () => {
   let cluster: Cluster
   before(async () => {
     cluster = await startCluster()
@@ -47,6 +38,20 @@ describe('the Java client', { skip }, () => {
       'reassignments {}',
       'transactions []',
       'deleted UnknownTopicIdException',
+    ])
+  })
+
+  it('commits, aborts, fences and inspects transactions', async () => {
+    assert.deepEqual((await java('Transactional.java', [cluster.addresses[0]!, 'txn'])).trim().split('\n'), [
+      'replaced ProducerFencedException',
+      'current committed',
+      'described Ongoing 1 [txn-0]',
+      'listed txn',
+      'fenced ProducerFencedException',
+      'first 4',
+      'stuck ProducerFencedException',
+      'offset kept',
+      'read kept',
     ])
   })
 

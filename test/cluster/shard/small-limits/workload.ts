@@ -21,6 +21,7 @@ import {
 import { encodeRecord } from '../../../../src/core/keyspace/streams/record.ts'
 import { noLocks } from '../../../../src/core/keyspace/transactions/rows.ts'
 import { encodeWhole } from '../../../../src/core/keyspace/types/whole-value.ts'
+import { producerRequest } from '../../../core/commands/producer-request.ts'
 import { randomCall } from '../../../core/commands/redis/random-calls.ts'
 import { sessionId } from '../../../core/commands/shard.ts'
 import { compressed } from '../../../sim/compression.ts'
@@ -62,7 +63,8 @@ const words: Readonly<Record<string, string>> = {
   FENCES: JSON.stringify([
     { id: 1, namespace: 'n', name: 'f', shape, detect: ['enter', 'exit'], isInitial: false, events },
   ]),
-  // It has the fields of all requests.
+  // Each has the fields of all its requests.
+  PRODUCER: JSON.stringify(producerRequest),
   JSON: JSON.stringify({
     ...member,
     admission: 'new',
@@ -107,6 +109,8 @@ const forms = `
   STREAM.COMPRESSED s/0 1|2 0 BATCHES ; STREAM.PRODUCE.RESUME s/0 2 0 RECORDS 1# 0 # ; STREAM.COPY s/0 4 0 0|1|2 5 RECORD
   STREAM.COPY.COMPRESSED s/0 4 0 0|1|2 5 BATCHES ; STREAM.PLACE s/0 5 0 0 # 5 RECORD ; STREAM.REVISE s/0 2 0 #
   STREAM.TRIM.CHECKED s/0 2 0 # # ; STREAM.COMPACTABLE s/0 2 0 0 0 ; STREAM.COMPACT s/0 2 0 0 # 0 ; STREAM.COMPACT.CHECKED s/0 2 0 # 0 0 # 0
+  PRODUCER.INIT|PRODUCER.ADD|PRODUCER.ADD p|q PRODUCER ; PRODUCER.FENCE|PRODUCER.END|PRODUCER.GET p|q PRODUCER
+  PRODUCER.AWAIT|PRODUCER.LIST|PRODUCER.EXPIRE|PRODUCER.STATES p PRODUCER ; GROUP.KAFKA.STAGE|GROUP.KAFKA.END k|t PRODUCER
 `
   .trim()
   .split(/\s*[\n;]\s*/)

@@ -93,7 +93,7 @@ export const exempt: readonly (readonly [names: RegExp, reason: string])[] = [
     /^(EVAL|SCRIPT|ATOMIC$|KEY\.(EXEC|PACKED|GUARD|MATCH|HASGROUP)$|TXN\.)/,
     'It carries or guards other commands.',
   ],
-  [/^(GEO|FENCE|STREAM|GROUP)\./, 'Redis has nothing like it, and it does not use keys.'],
+  [/^(GEO|FENCE|STREAM|GROUP|PRODUCER)\./, 'Redis has nothing like it, and it does not use keys.'],
   [
     /^(IMAGE\.|DATABASE\.|SHARD\.CHECK$|KEY\.(LOAD|RAISE|EXPIRING)$)/,
     'Only tools call it, with batches or a limit.',

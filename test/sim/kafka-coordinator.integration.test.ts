@@ -1,0 +1,133 @@
+/** The coordinator of Kafka's transactions, at the moments that random faults rarely hit. */
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { deferred } from '../../src/base/lib/deferred.ts'
+import type { Producer } from '../../src/cluster/node/producers/ports.ts'
+import { packBatch } from '../../src/cluster/node/streams/batch.ts'
+import { transactionalLimits } from '../../src/core/keyspace/producers/rows.ts'
+import { setLimits } from '../support/limits/shrink.ts'
+import { finish, wait } from './by-hand.ts'
+import { SimCluster } from './sim-cluster.ts'
+import { SimVolume } from './volume.ts'
+
+const reserveBytes = 2 ** 20
+const timeoutMs = 20_000
+const limited = (name: string, value: number) =>
+  setLimits(new Map([[`core/keyspace/producers/rows:transactionalLimits.${name}`, value]]))
+
+/** Starts three nodes. The first has opened a transaction with an offset, and with a record in every shard. */
+async function opened(shardCount: number) {
+  const cluster = new SimCluster(1, { shardCount })
+  assert.ok(await cluster.boot(3, machine => SimVolume.mount(machine, 2 ** 25, reserveBytes)))
+  await wait(cluster, 3_000)
+  const [node, other] = [cluster.machines[0]!.node!, cluster.machines[1]!.node!]
+  const run = <Result>(work: Promise<Result>) => finish(cluster, work)
+  const settings = { retentionMs: null, retentionBytes: null, ifMissing: false }
+  await run(node.streams.create({ name: 't', partitions: shardCount, ...settings }))
+  const partitions = await run(
+    Promise.all(Array.from({ length: shardCount }, (_, i) => node.streams.find('t', i))),
+  )
+  const fill = async (producer: Producer, sequence = 0) => {
+    await node.producers.add(producer, { partitions, groups: ['g'] })
+    const offsets = [{ stream: partitions[0]!.id, partition: 0, offset: 1, metadata: '' }]
+    await node.producers.stageOffsets(producer, 'g', { member: '', instance: null, generation: -1, offsets })
+    const admission = await node.producers.admit(producer)
+    for (const { stream, id, partition } of partitions)
+      await node.streams.produceEncoded({
+        stream,
+        streamId: id,
+        partition,
+        records: packBatch([{ key: null, value: fromUtf8('v'), headers: [], type: 0 }]),
+        hasKeys: false,
+        sequence: { producer: producer.producerId, epoch: producer.epoch, sequence },
+        transaction: admission(id, partition),
+        timeoutMs,
+      })
+  }
+  const producer = await run(node.producers.init({ id: 'p', timeoutMs }))
+  await run(fill(producer))
+  /** Returns what became of the last record, if that is the same in all partitions. */
+  const outcome = async () => {
+    const ranges = await run(Promise.all(partitions.map(each => other.streams.rangeOf(each))))
+    const outcomes = ranges.map(({ visibleEnd, stable, end }) =>
+      stable < end ? 'open' : visibleEnd < end ? 'aborted' : 'committed',
+    )
+    return [...new Set(outcomes)].join()
+  }
+  return { cluster, node, other, producer, run, fill, outcome }
+}
+
+describe('a Kafka transaction', () => {
+  for (const shardCount of [1, 2])
+    it(`ends at its timeout although the disks are almost full, in ${shardCount} shards`, async () => {
+      const { cluster, outcome } = await opened(shardCount)
+      for (const { volume } of cluster.machines) volume!.leave(0.4 * reserveBytes)
+      await wait(cluster, timeoutMs - 2_000)
+      assert.equal(await outcome(), 'open')
+      await wait(cluster, 4_000)
+      assert.equal(await outcome(), 'aborted')
+    })
+
+  for (const stage of ['prepared', 'committed'])
+    it(`is visible everywhere once another node confirms it, after its coordinator died at "${stage}"`, async () => {
+      const { cluster, node, other, producer, run, outcome } = await opened(4)
+      const reached = deferred<void>()
+      node.router.transactions.coordinator.onStage = each =>
+        each === stage ? new Promise(() => reached.resolve()) : undefined
+      void node.producers.end(producer, 'commit')
+      await run(reached.promise)
+      await run(other.producers.end(producer, 'commit'))
+      assert.equal(await outcome(), 'committed')
+      assert.deepEqual(cluster.violations, [])
+    })
+
+  it('is not ended by a slow request for the previous one', async () => {
+    const { node, other, producer, run, fill, outcome } = await opened(2)
+    const [reached, released] = [deferred<void>(), deferred<void>()]
+    other.router.transactions.coordinator.onStage = () => {
+      reached.resolve()
+      return released.promise
+    }
+    const slow = other.producers.end(producer, 'commit')
+    await run(reached.promise)
+    await run(node.producers.end(producer, 'commit'))
+    await run(fill(producer, 1))
+    released.resolve()
+    await assert.rejects(run(slow), { code: 'TRANSACTION_STATE' })
+    assert.equal(await outcome(), 'open')
+  })
+
+  it('is aborted when its ID runs out of epochs and gets another producer ID', async t => {
+    t.after(limited('epochMax', 1))
+    const { other, producer, run, fill, outcome } = await opened(2)
+    const next = await run(other.producers.init({ id: 'p', timeoutMs, previous: producer }))
+    assert.deepEqual(
+      [next.epoch, next.producerId > producer.producerId, await outcome()],
+      [0, true, 'aborted'],
+    )
+    await run(fill(next).then(() => other.producers.end(next, 'commit')))
+    assert.equal(await outcome(), 'committed')
+  })
+
+  it('can have the most partitions in one shard or in several', async () => {
+    for (const shardCount of [1, 2]) {
+      const { node, producer, run, outcome } = await opened(shardCount)
+      const location = await run(node.streams.find('t', 0))
+      const partitions = Array.from({ length: transactionalLimits.partitionsMax }, (_, partition) => ({
+        ...location,
+        partition,
+      }))
+      await run(node.producers.add(producer, { partitions: partitions.slice(shardCount) }))
+      await run(node.producers.end(producer, 'commit'))
+      assert.equal(await outcome(), 'committed')
+    }
+  })
+
+  it('leaves no ID behind', async t => {
+    t.after(limited('idleMs', 5_000))
+    const { cluster, other, run } = await opened(1)
+    await wait(cluster, timeoutMs + 8_000)
+    assert.deepEqual(await run(other.producers.list()), [])
+  })
+})
