@@ -73,7 +73,7 @@ const oddValues = [
 const producerRequests: Family = {
   name: 'producer-requests',
   rejects: 'INVALID_ARGUMENT, or an error of Kafka transactions',
-  share: 0.05,
+  share: 0.02,
   async open() {
     const codes = [
       'INVALID_ARGUMENT',
