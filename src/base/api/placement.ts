@@ -46,6 +46,9 @@ export interface RebalancePlan {
     readonly replicasAfter: number
     readonly bytesBefore: number
     readonly bytesAfter: number
+    /** The estimated load in percent of a core. Absent below feature level 11. */
+    readonly loadPercentBefore?: number | undefined
+    readonly loadPercentAfter?: number | undefined
   }[]
   /** The total size of the replicas to copy. */
   readonly bytes: number

@@ -256,7 +256,11 @@ export abstract class ClusterParts {
       isLost: node => nodes.isLost(node),
       spareBytes: () => options.spareBytes?.() ?? null,
       fullestBytes: () => Math.max(...this.detector.view.records().map(({ load }) => load.storedBytes)),
-      record: request => this.controller.execute('META.SIZES', request),
+      loadMin: Number.POSITIVE_INFINITY,
+      bytesPerSecondMax: options.rebalanceBytesPerSecond,
+      loadMeter: this.loadMeter,
+      busiestPercent: () => Math.max(...this.detector.view.records().map(({ work }) => work?.percent ?? 0)),
+      record: (command, request) => this.controller.execute(command, request),
     })
     this.controller = new Controller({
       ...context,
@@ -268,7 +272,8 @@ export abstract class ClusterParts {
       quarantine: options.quarantine,
       members: () => nodes.known,
       delaysRemoval: (leader, operation) => this.archives.delaysRemoval(leader, operation),
-      measureForJoin: () => (this.sizes.isNeeded ? this.sizes.update(true) : null),
+      measureForJoin: () => this.sizes.measureFor('join'),
+      measureForLeave: () => this.sizes.measureFor('leave'),
       onMetadata: metadata => this.onMetadata(metadata),
       onEvent: event => this.eventLog.note(event),
     })

@@ -16,7 +16,7 @@ import type { NodeRecord } from '../../core/metadata/metadata.ts'
 import type { Lag } from '../shard/catch-up/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import type { InstallOutcome, ShardBarrier, ShardCopy } from './backup/ports.ts'
-import type { NodeMetrics, Once, PasswordUse, VerifyResult } from './control/ports.ts'
+import type { LoadReport, NodeMetrics, Once, PasswordUse, VerifyResult } from './control/ports.ts'
 import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
 import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
@@ -139,6 +139,8 @@ export interface SizeReport {
   readonly shards: readonly (readonly [shard: number, bytes: number, withUnflushedBytes?: number])[]
   /** The size of its replicas plus the space into which they can grow. Null if unknown. */
   readonly capacityBytes: number | null
+  /** Absent before release 0.11. */
+  readonly load?: LoadReport
 }
 
 type Check = (value: unknown) => boolean

@@ -5,6 +5,7 @@ import type { Command, CommandTable } from '../commands/command.ts'
 import { Withdrawal } from '../commands/machine/inner-calls.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { Member } from '../raft/member.ts'
+import type { PlacementLoads } from '../ring/ports.ts'
 import { archiveCommands } from './archives.ts'
 import { backupCommands } from './backups.ts'
 import { changeDatabase } from './databases.ts'
@@ -42,6 +43,7 @@ import {
   load,
   loadCluster,
   loadNodes,
+  loadsKey,
   nodesKey,
   optional,
   pinsKey,
@@ -569,6 +571,7 @@ export class MetadataReader {
     const fenceRow = get(fencesKey)
     const pinRow = get(pinsKey)
     const sizesRow = get(sizesKey)
+    const loadsRow = get(loadsKey)
     const targetRow = get(targetKey)
     const level = cluster.level ?? 1
     this.last = {
@@ -581,6 +584,7 @@ export class MetadataReader {
       ...(cluster.restore?.id === undefined ? {} : { stagedStreams: this.staged.read(get) }),
       ...(pinRow && { pins: this.cached<PinRecord[]>('pins', pinRow) }),
       ...(sizesRow && { sizes: this.cached<SizesRecord>('sizes', sizesRow) }),
+      ...(loadsRow && { loads: this.cached<PlacementLoads>('loads', loadsRow) }),
       ...(targetRow && { target: this.cached<TargetRecord>('target', targetRow) }),
       ...(fenceRow && { fences: this.cached<FenceCatalog>('fences', fenceRow) }),
     }

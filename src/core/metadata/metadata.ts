@@ -3,6 +3,7 @@ import type { PinRole } from '../../base/api/placement.ts'
 import type { Partitioner } from '../../base/api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import type { Member } from '../raft/member.ts'
+import type { PlacementLoads } from '../ring/ports.ts'
 import type { TopicConfigs } from './topic-configs.ts'
 
 /**
@@ -124,6 +125,8 @@ export interface ClusterMetadata {
   readonly pins?: readonly PinRecord[]
   /** Absent while replicas are balanced by count alone. */
   readonly sizes?: SizesRecord
+  /** The last uneven load that called for moves (node/control/next-loads.ts). */
+  readonly loads?: PlacementLoads
   readonly target?: TargetRecord
   /** Increases with every change. */
   readonly epoch: number
@@ -174,19 +177,21 @@ export interface SizesRecord {
   readonly capacities: readonly { readonly nodeId: string; readonly bytes: number }[]
 }
 
-/** The latest result of balancing by size (node/control/sized-target.ts). It stays after its moves are complete. */
+/** The latest result of balancing by size and load (node/control/sized-target.ts). It stays after its moves are complete. */
 export interface TargetRecord {
-  /** A hash of the members, replication factor, pins and sizes for which it holds. */
+  /** A hash of the members, replication factor, pins, sizes and loads for which it holds. */
   readonly basis: string
   readonly moves: readonly TargetMove[]
+  /** The leaders of `loads.shards`, in their order. */
+  readonly leaders?: readonly string[]
 }
 
 export interface TargetMove {
   readonly shard: number
   /** All nodes that will hold the shard. */
   readonly nodes: readonly string[]
-  /** The node whose bytes caused the move, and what it held relative to its share. */
-  readonly relieves?: { readonly nodeId: string; readonly percent: number }
+  /** The node whose bytes or load caused the move, and what it held relative to its share. */
+  readonly relieves?: { readonly nodeId: string; readonly percent: number; readonly isLoad?: true }
 }
 
 /** An entry in the stream catalog (streams.ts). */

@@ -16,7 +16,7 @@ import type {
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
- * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `sizes`, `target`, `producer`,
+ * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `sizes`, `loads`, `target`, `producer`,
  * `shard:<group>`, and those of stream-catalog.ts and late-requests.ts.
  */
 
@@ -50,6 +50,7 @@ export const nodesKey = fromUtf8('nodes')
 export const fencesKey = fromUtf8('fences')
 export const pinsKey = fromUtf8('pins')
 export const sizesKey = fromUtf8('sizes')
+export const loadsKey = fromUtf8('loads')
 export const targetKey = fromUtf8('target')
 export const shardKey = (group: number) => fromUtf8(`shard:${group}`)
 

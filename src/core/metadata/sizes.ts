@@ -1,20 +1,24 @@
 /**
- * What balancing by size records: the measured sizes, and the target that the meta leader derived from them. Neither has a
+ * What balancing records: the measured sizes and loads, and the target that the meta leader derived from them. None has a
  * safety argument. A late request from a former leader leaves an older record, which the current leader replaces.
  */
+
 import { replicationFactorMax } from '../../base/api/placement.ts'
 import { shardCountMax } from '../../base/api/slot.ts'
 import { invalid } from '../../base/errors.ts'
 import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
+import type { BusyShard, PlacementLoads } from '../ring/ports.ts'
 import type { SizesRecord, TargetMove, TargetRecord } from './metadata.ts'
 import {
   define,
   fits,
+  flag,
   id,
   json,
   list,
   loadCluster,
+  loadsKey,
   optional,
   sizesKey,
   store,
@@ -43,6 +47,33 @@ const recordSizes = define<SizesRequest>(
       throw invalid('request META.SIZES', `${shardCount} sizes`)
     if (sizes === null) keyspace.deleteKey(sizesKey)
     else store(keyspace, sizesKey, sizes)
+    // With loads, the next search starts from the leaders of the outdated target.
+    if (keyspace.getString(loadsKey) === undefined) keyspace.deleteKey(targetKey)
+    storeCluster(keyspace, cluster)
+    return json({})
+  },
+)
+
+export interface LoadsRequest {
+  readonly loads: PlacementLoads | null
+}
+
+const isLoads = fits<PlacementLoads>({
+  shards: list(fits<BusyShard>({ shard: id, leader: text, leaderLoad: id, followerLoad: id }), shardCountMax),
+  fixed: list(fits<PlacementLoads['fixed'][number]>({ nodeId: text, load: id })),
+  mayCopy: flag,
+})
+
+const recordLoads = define<LoadsRequest>(
+  'META.LOADS',
+  { loads: value => value === null || isLoads(value) },
+  (keyspace, { loads }) => {
+    const cluster = loadCluster(keyspace)
+    const { shardCount } = cluster.settings
+    if (loads?.shards.some(({ shard }) => shard >= shardCount))
+      throw invalid('request META.LOADS', `shards below ${shardCount}`)
+    if (loads === null) keyspace.deleteKey(loadsKey)
+    else store(keyspace, loadsKey, loads)
     keyspace.deleteKey(targetKey)
     storeCluster(keyspace, cluster)
     return json({})
@@ -52,12 +83,14 @@ const recordSizes = define<SizesRequest>(
 const isMove = fits<TargetMove>({
   shard: id,
   nodes: list(text, replicationFactorMax),
-  relieves: optional(fits<NonNullable<TargetMove['relieves']>>({ nodeId: text, percent: id })),
+  relieves: optional(
+    fits<NonNullable<TargetMove['relieves']>>({ nodeId: text, percent: id, isLoad: optional(flag) }),
+  ),
 })
 
 const recordTarget = define<TargetRecord>(
   'META.TARGET',
-  { basis: text, moves: list(isMove, shardCountMax) },
+  { basis: text, moves: list(isMove, shardCountMax), leaders: optional(list(text, shardCountMax)) },
   (keyspace, target) => {
     store(keyspace, targetKey, target)
     storeCluster(keyspace, loadCluster(keyspace))
@@ -65,7 +98,8 @@ const recordTarget = define<TargetRecord>(
   },
 )
 
-export const sizeCommands: readonly Command[] = [recordSizes, recordTarget].map(command => ({
-  ...command,
-  since: featureLevels.placement,
-}))
+export const sizeCommands: readonly Command[] = [
+  { ...recordSizes, since: featureLevels.placement },
+  { ...recordTarget, since: featureLevels.placement },
+  { ...recordLoads, since: featureLevels.loads },
+]

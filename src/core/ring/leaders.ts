@@ -4,7 +4,8 @@
  * be a voter, so a learner that is chosen swaps places with the last voter.
  *
  * The shards of databases 1 to 15 can each be far busier than any other, so their leaders are also spread among
- * themselves, as far as the bounds allow.
+ * themselves, as far as the bounds allow. Balancing by load comes too late for them: a Sentinel client stays with the node
+ * that led its database when it connected.
  */
 import { shardOfDatabase, singleShardDatabases } from '../../base/api/databases.ts'
 import { type Bounds, boundsFor } from './bounds.ts'

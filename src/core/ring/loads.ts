@@ -1,4 +1,80 @@
-/** Converts a load, in microseconds per second, to percent of a core with one decimal. */
+/**
+ * A node's *load* is the time of its main thread that calls take, in microseconds per second. It is the sum of what its
+ * leaders and followers cost, plus a part that no move changes.
+ */
+import { sum } from '../../base/lib/lists.ts'
+import type { BusyShard, PlacementLoads } from './ports.ts'
+
+/** Converts a load to percent of a core, with one decimal. */
 export function loadPercent(load: number): number {
   return Math.round(load / 1_000) / 10
+}
+
+/** The load above which a node is worth relieving. A node with less than half the load of another never is. */
+export function ceilingOf(loads: readonly number[], timesMean: number): number {
+  return Math.max((timesMean * sum(loads)) / loads.length, Math.max(...loads) / 2)
+}
+
+/**
+ * Whether a load above `ceiling` falls by the factor `gain`, while the highest does not rise noticeably. It compares ranks and not
+ * nodes, so passing an overload on to the next node is no relief.
+ */
+export function isRelief(
+  before: readonly number[],
+  after: readonly number[],
+  ceiling: number,
+  gain: number,
+): boolean {
+  const was = before.toSorted((a, b) => b - a)
+  const is = after.toSorted((a, b) => b - a)
+  return is[0]! <= 1.02 * was[0]! && was.some((load, rank) => load > ceiling && load >= gain * is[rank]!)
+}
+
+/** The loads in a replica table. Nodes are indexes. */
+export class NodeLoads {
+  /** Whole numbers, so that undoing a move restores them exactly. */
+  readonly byNode: number[]
+  readonly busy: ReadonlyMap<number, BusyShard>
+  /** The leader of each busy shard, or -1. It may have lost its replica since. */
+  readonly leaders: Map<number, number>
+  readonly pinnedLeaders: ReadonlyMap<number, number>
+  readonly mayCopy: boolean
+  readonly mean: number
+
+  constructor(
+    { shards, fixed, mayCopy }: PlacementLoads,
+    indexOf: ReadonlyMap<string, number>,
+    replicas: number,
+    pinnedLeaders: ReadonlyMap<number, number>,
+  ) {
+    this.byNode = new Array<number>(indexOf.size).fill(0)
+    for (const { nodeId, load } of fixed) if (indexOf.has(nodeId)) this.byNode[indexOf.get(nodeId)!] = load
+    this.busy = new Map(shards.map(each => [each.shard, each]))
+    this.leaders = new Map(
+      shards.map(({ shard, leader }) => [shard, pinnedLeaders.get(shard) ?? indexOf.get(leader) ?? -1]),
+    )
+    this.pinnedLeaders = pinnedLeaders
+    this.mayCopy = mayCopy
+    const totals = shards.map(each => each.leaderLoad + (replicas - 1) * each.followerLoad)
+    this.mean = (sum(this.byNode) + sum(totals)) / indexOf.size
+  }
+
+  /** What a replica of the shard costs the node. */
+  of(shard: number, node: number): number {
+    const busy = this.busy.get(shard)
+    if (busy === undefined) return 0
+    return this.leaders.get(shard) === node ? busy.leaderLoad : busy.followerLoad
+  }
+
+  appoint(shard: number, leader: number, replicas: readonly number[]): void {
+    for (const node of replicas) this.byNode[node]! -= this.of(shard, node)
+    this.leaders.set(shard, leader)
+    for (const node of replicas) this.byNode[node]! += this.of(shard, node)
+  }
+
+  /** Whether a move for another reason keeps the balance: it displaces no busy leader, and takes no node above the mean. */
+  allows(shard: number, from: number, to: number): boolean {
+    if (!this.busy.has(shard)) return true
+    return this.leaders.get(shard) !== from && this.byNode[to]! + this.of(shard, to) <= this.mean
+  }
 }

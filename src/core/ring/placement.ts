@@ -6,7 +6,7 @@
  * Replicas are placed in five steps, and leaders after that:
  *   keep     retain the current replicas on eligible nodes, at most k per shard
  *   fill     add the missing replicas
- *   relieve  if sizes are given, move bytes off nodes that hold too many (sizes.ts, relief.ts)
+ *   relieve  if they are given, move load and bytes off nodes that have too much (load-relief.ts, relief.ts)
  *   balance  move replicas off nodes above their upper bound and onto nodes below their lower bound
  *   spread   distribute each shard over more zones where the bounds allow it
  *
@@ -14,14 +14,16 @@
  * bounds. The result depends only on the input, and passing it back as `today` changes nothing. The zone rule
  * (zones.ts) takes priority over equal load: each shard has enough replicas in different zones to choose its voters by
  * that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone, a join copies exactly the
- * new node's share; with zones, further moves may be needed. Pins (pins.ts) and sizes take priority over the bounds,
- * but not over the zone rule. The search by size is bounded, so repeating it may find further moves.
+ * new node's share; with zones, further moves may be needed. Pins (pins.ts), loads and sizes take priority over the bounds,
+ * but not over the zone rule. The searches are bounded, so repeating them may find further moves.
  */
 
 import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
 import { assert } from '../../base/lib/assert.ts'
 import { chooseLeaders } from './leaders.ts'
+import { NodeLoads } from './loads.ts'
 import { type Pin, pinsInEffect } from './pins.ts'
+import type { PlacementLoads } from './ports.ts'
 import type { Overload } from './relief.ts'
 import { ReplicaTable } from './replica-table.ts'
 import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'
@@ -43,7 +45,7 @@ export interface ShardPlacement {
   readonly replicas: readonly string[]
   /** One of the voters; null only in a shard without replicas. */
   readonly leader: string | null
-  /** Set if a pin chose the leader. Otherwise, any replica may vote in its place. */
+  /** Set if a pin or the load chose the leader. Otherwise, any replica may vote in its place. */
   readonly isLeaderPinned?: true
   /** Set if the shard moves to relieve a node, either of this replica or by making space for another. */
   readonly overload?: Overload<string>
@@ -67,6 +69,7 @@ export interface PlacementInput {
   readonly pins?: readonly Pin[]
   /** If absent, only the number of replicas is balanced. */
   readonly sizes?: PlacementSizes | undefined
+  readonly loads?: PlacementLoads | undefined
   /** Skips the last three steps, for a placement that is known to be their result. */
   readonly isSettled?: boolean
   readonly hash64: Hash64
@@ -117,10 +120,19 @@ export function computePlacement(input: PlacementInput): Placement {
   const loads = input.sizes === undefined ? null : loadsFor(nodes, replicationFactor, input.sizes)
   assert(loads === null || loads.shardBytes.length === shardCount, 'the sizes are not those of these shards')
 
+  // A second node stays a learner until a third joins. Making it the sole voter of some shards would add no safety,
+  // and would cost a configuration change per shard that the third node makes redundant.
+  const keepsVoters = voterCount === 1 && nodes.length < replicationFactor
+  const nodeLoads =
+    input.loads === undefined || keepsVoters
+      ? null
+      : new NodeLoads(input.loads, indexOf, replicas, pinned.leaders)
+
   const table = new ReplicaTable({
     zones,
     weights: loads?.weights ?? nodes.map(node => node.weight),
     loads,
+    nodeLoads,
     replicas,
     voterCount,
     ring,
@@ -131,25 +143,24 @@ export function computePlacement(input: PlacementInput): Placement {
   table.fill()
   if (input.isSettled !== true) table.settle()
 
+  const chosenLeaders = new Map([...(nodeLoads?.leaders ?? []), ...pinned.leaders])
   const shards = chooseLeaders({
     weights: nodes.map(node => node.weight),
     replicas: table.replicas,
     voterCount,
-    // A second node stays a learner until a third joins. Making it the sole voter of some shards would add no safety,
-    // and would cost a configuration change per shard that the third node makes redundant.
-    keepsVoters: voterCount === 1 && nodes.length < replicationFactor,
+    keepsVoters,
     today: shardsToday.map(shard => (shard.leader === null ? -1 : (indexOf.get(shard.leader) ?? -1))),
-    pinned: pinned.leaders,
+    pinned: chosenLeaders,
   })
   return {
     voterCount,
     shards: shards.map(({ replicas, leader }, shard) => {
-      const overload = table.relief?.overloads.get(shard)
+      const overload = table.relief?.overloads.get(shard) ?? table.loadRelief?.overloads.get(shard)
       return {
         replicas: replicas.map(index => nodes[index]!.nodeId),
         leader: nodes[leader]!.nodeId,
-        ...(pinned.leaders.has(shard) && { isLeaderPinned: true }),
-        ...(overload && { overload: { node: nodes[overload.node]!.nodeId, fill: overload.fill } }),
+        ...(chosenLeaders.has(shard) && { isLeaderPinned: true }),
+        ...(overload && { overload: { ...overload, node: nodes[overload.node]!.nodeId } }),
       }
     }),
   }

@@ -11,8 +11,8 @@ import { type ByteLoads, fills } from './sizes.ts'
 /** The part of the replica table that the search uses. */
 export interface Replicas {
   shardsOn(node: number): Iterable<number>
-  /** Whether the pins and the zone rule allow the move. */
-  mayMove(shard: number, from: number, to: number): boolean
+  /** Whether all that takes priority over equal bytes allows the move. */
+  mayRelieve(shard: number, from: number, to: number): boolean
   zoneGain(shard: number, from: number, to: number): number
   /** Whether the node has the shard's data today. */
   hasData(shard: number, node: number): boolean
@@ -21,10 +21,11 @@ export interface Replicas {
   move(shard: number, from: number, to: number): void
 }
 
-/** A node that held too many bytes, and its fill at that time. */
+/** A node that held too many bytes or too much load, as a multiple of its share. */
 export interface Overload<Node> {
   readonly node: Node
   readonly fill: number
+  readonly isLoad?: true
 }
 
 interface Attempt {
@@ -193,7 +194,8 @@ export class Relief {
 
   private mayMove(shard: number, from: number, to: number, { keepsZones }: Attempt): boolean {
     return (
-      this.replicas.mayMove(shard, from, to) && (!keepsZones || this.replicas.zoneGain(shard, from, to) >= 0)
+      this.replicas.mayRelieve(shard, from, to) &&
+      (!keepsZones || this.replicas.zoneGain(shard, from, to) >= 0)
     )
   }
 

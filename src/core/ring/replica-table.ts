@@ -7,9 +7,13 @@
  * The zone rule (zones.ts) adds a capacity between each shard and each zone. No move breaks it, and the bounds are derived
  * from it, so the fractional placement still exists. Pinned replicas never move, and can put the bounds out of reach.
  * So can sizes: bytes take priority (relief.ts), and a move for the count needs a node that accepts its bytes.
+ * Load (load-relief.ts) takes priority over the count, and over the bytes of a disk that is not filling up.
  */
+
 import { assert } from '../../base/lib/assert.ts'
 import { type Bounds, boundsFor } from './bounds.ts'
+import { type LoadedReplicas, LoadRelief } from './load-relief.ts'
+import type { NodeLoads } from './loads.ts'
 import { Relief, type Replicas } from './relief.ts'
 import type { Ring } from './ring.ts'
 import { type ByteLoads, fills } from './sizes.ts'
@@ -32,13 +36,17 @@ export interface ReplicaTableInput {
   readonly pinned: ReadonlyMap<number, readonly number[]>
   /** Without any bytes yet; the table maintains them. Null balances by count alone. */
   readonly loads: ByteLoads | null
+  /** The table maintains these too. Null if no load is recorded. */
+  readonly nodeLoads: NodeLoads | null
 }
 
-export class ReplicaTable implements Replicas {
+export class ReplicaTable implements Replicas, LoadedReplicas {
   /** The nodes of each shard: retained nodes in their current order, then new ones. */
   readonly replicas: number[][]
   /** Null without sizes. */
   readonly relief: Relief | null
+  readonly loadRelief: LoadRelief | null
+  private readonly nodeLoads: NodeLoads | null
   private readonly replicaCount: number
   private readonly nodeCount: number
   private readonly shardCount: number
@@ -79,7 +87,9 @@ export class ReplicaTable implements Replicas {
     const limits = zoneLimitsFor(input.zones, shardCount, input.replicas, input.voterCount)
     this.loads = input.loads
     this.relief = input.loads && new Relief(this, input.loads)
-    this.isExact = input.pinned.size === 0 && input.loads === null
+    this.nodeLoads = input.nodeLoads
+    this.loadRelief = input.nodeLoads && new LoadRelief(this, input.nodeLoads)
+    this.isExact = input.pinned.size === 0 && input.loads === null && input.nodeLoads === null
     this.shardsByNode = input.weights.map(() => new Set())
     this.pinned = input.pinned
     const pinCounts = new Int32Array(this.nodeCount)
@@ -126,6 +136,7 @@ export class ReplicaTable implements Replicas {
   fill(): void {
     if (this.loads === null) this.fillByCount()
     else this.fillBySize(this.loads)
+    this.loadRelief?.appointMissing()
   }
 
   /** Takes the first nodes of each shard's ring order that add a zone and are below their share. */
@@ -138,7 +149,7 @@ export class ReplicaTable implements Replicas {
           continue
         }
         const outside = this.nodesWhere(each => !this.has(shard, each) && this.fitsZones(shard, -1, each))
-        if (this.perZoneMax !== null || this.pinned.size > 0) {
+        if (this.perZoneMax !== null || !this.isExact) {
           // A path could move this shard as well and so break the zone rule, and pins may leave no path at all.
           // `balance` relieves the node afterwards.
           this.add(shard, this.byExcess(outside).at(-1)!)
@@ -188,7 +199,9 @@ export class ReplicaTable implements Replicas {
    * ends because no step undoes the progress of an earlier one.
    */
   settle(): void {
-    const { relief } = this
+    const { relief, loadRelief } = this
+    loadRelief?.moveLeaders()
+    loadRelief?.moveReplicas()
     const round = () => {
       const isRelieved = relief?.run(this.zoneCount > 1) === true
       const before = this.moveCount
@@ -197,7 +210,8 @@ export class ReplicaTable implements Replicas {
       return !this.isExact && (isRelieved || this.moveCount > before)
     }
     while (round());
-    if (relief === null) return
+    loadRelief?.moveLeaders()
+    if (relief === null && loadRelief === null) return
     // Moves that were undone have changed the order.
     this.replicas.forEach((nodes, shard) => {
       const retained = this.today[shard]!.filter(node => this.has(shard, node))
@@ -337,8 +351,8 @@ export class ReplicaTable implements Replicas {
         }
       }
     }
-    // With sizes, failures are common and a path is too costly to search for each time.
-    const path = this.loads === null ? this.pathTo(fullest, emptiest) : null
+    // With sizes or loads, failures are common and a path is too costly to search for each time.
+    const path = this.loads === null && this.nodeLoads === null ? this.pathTo(fullest, emptiest) : null
     if (path === null) return false
     this.follow(path)
     return true
@@ -384,7 +398,8 @@ export class ReplicaTable implements Replicas {
     let bestOrder = 0
     for (const shard of this.shardsOn(from)) {
       const gain = this.zoneGain(shard, from, to)
-      if (gain < gainMin || !this.accepts(to, shard) || !this.mayMove(shard, from, to)) continue
+      if (gain < gainMin || !this.acceptsForCount(to, shard) || !this.mayMove(shard, from, to)) continue
+      if (this.nodeLoads?.allows(shard, from, to) === false) continue
       const order = (gain < 0 ? 9 : 0) + (this.moveCost(shard, from, to) + 1) * 3 + (1 - Math.max(0, gain))
       const score = this.loads === null ? this.rankOf(shard, to) : this.misfitBytes(this.loads, shard, to)
       if (best !== -1 && (order - bestOrder || score - bestScore || shard - best) > 0) continue
@@ -410,11 +425,33 @@ export class ReplicaTable implements Replicas {
     return addedBytes <= 0 || loads.accepts(node, addedBytes)
   }
 
+  /** Equal bytes on nearly empty disks do not justify an idle node. `mayRelieve` has the opposite rule, so neither undoes the other. */
+  private acceptsForCount(node: number, shard: number): boolean {
+    const { loads } = this
+    if (loads === null || this.accepts(node, shard)) return true
+    return this.load[node]! < this.bounds.lower[node]! && loads.isMinor(shard, node, loads.shardBytes[shard]!)
+  }
+
+  mayRelieve(shard: number, from: number, to: number): boolean {
+    const loads = this.loads!
+    if (this.load[from]! <= this.bounds.lower[from]! && loads.isMinor(shard, from)) return false
+    if (this.nodeLoads?.allows(shard, from, to) === false && !loads.isFilling(from)) return false
+    return this.mayMove(shard, from, to)
+  }
+
+  mayMoveForLoad(shard: number, from: number, to: number): boolean {
+    if (!this.mayMove(shard, from, to) || this.zoneGain(shard, from, to) < 0) return false
+    const { loads } = this
+    if (loads === null) return true
+    const bytes = loads.shardBytes[shard]!
+    return !loads.isFilling(to, bytes) || loads.accepts(to, bytes, fills.tolerated)
+  }
+
   shardsOn(node: number): Iterable<number> {
     return this.shardsByNode[node]!
   }
 
-  mayMove(shard: number, from: number, to: number): boolean {
+  private mayMove(shard: number, from: number, to: number): boolean {
     return !this.has(shard, to) && this.fitsZones(shard, from, to) && !this.isPinned(shard, from)
   }
 
@@ -533,6 +570,7 @@ export class ReplicaTable implements Replicas {
     this.load[node]! += 1
     this.shardsByNode[node]!.add(shard)
     if (this.loads !== null) this.loads.bytes[node]! += this.loads.shardBytes[shard]!
+    if (this.nodeLoads !== null) this.nodeLoads.byNode[node]! += this.nodeLoads.of(shard, node)
     this.replicas[shard]!.push(node)
   }
 
@@ -544,6 +582,7 @@ export class ReplicaTable implements Replicas {
     this.load[node]! -= 1
     this.shardsByNode[node]!.delete(shard)
     if (this.loads !== null) this.loads.bytes[node]! -= this.loads.shardBytes[shard]!
+    if (this.nodeLoads !== null) this.nodeLoads.byNode[node]! -= this.nodeLoads.of(shard, node)
     const nodes = this.replicas[shard]!
     nodes.splice(nodes.indexOf(node), 1)
   }

@@ -26,6 +26,8 @@ export const fills = {
 
 /** Up to this use, the size of a disk does not matter. */
 const ampleUse = 0.1
+/** Beyond this use, a disk is filling up, and its bytes take priority over load. */
+const fillingUse = 0.5
 /** Balancing never takes a node beyond this part of its capacity. */
 export const useMax = 0.9
 
@@ -45,7 +47,8 @@ export class ByteLoads {
   /** Whole numbers, so that undoing a move restores them exactly. */
   readonly bytes: Float64Array
   readonly shareBytes: Float64Array
-  readonly usableBytes: Float64Array
+  private readonly capacities: readonly number[]
+  private readonly medianShardBytes: number
 
   constructor({ sizes, nodes, replicas, limits }: ByteLoadsInput) {
     const { shardBytes } = sizes
@@ -70,7 +73,8 @@ export class ByteLoads {
     })
     this.shardBytes = shardBytes
     this.bytes = new Float64Array(nodes.length)
-    this.usableBytes = Float64Array.from(capacities, capacity => capacity * useMax)
+    this.capacities = capacities
+    this.medianShardBytes = shardBytes.toSorted((a, b) => a - b)[(shardCount - 1) >> 1]!
   }
 
   fillOf(node: number, addedBytes = 0): number {
@@ -83,7 +87,19 @@ export class ByteLoads {
   }
 
   hasSpace(node: number, addedBytes: number): boolean {
-    return this.bytes[node]! + addedBytes <= this.usableBytes[node]!
+    return this.bytes[node]! + addedBytes <= useMax * this.capacities[node]!
+  }
+
+  isFilling(node: number, addedBytes = 0): boolean {
+    return this.bytes[node]! + addedBytes > fillingUse * this.capacities[node]!
+  }
+
+  /** Whether the node's number of replicas matters more than this one's bytes: the disk is nearly empty, and the shard not large. */
+  isMinor(shard: number, node: number, addedBytes = 0): boolean {
+    return (
+      this.shardBytes[shard]! <= 2 * this.medianShardBytes &&
+      this.bytes[node]! + addedBytes <= ampleUse * this.capacities[node]!
+    )
   }
 }
 

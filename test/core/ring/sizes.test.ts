@@ -190,10 +190,24 @@ describe('placement by size', () => {
 
   it('leaves a shard that is too large for any node where it is, and moves the others away from it', () => {
     const shardBytes = [1e9, ...new Array<number>(63).fill(1e7)]
-    const cluster = clusterOf({ ...base, members: members(6) }, shardBytes, [1, 1, 1, 1, 1, 1], 0.01)
+    const cluster = clusterOf({ ...base, members: members(6) }, shardBytes, [1, 1, 1, 1, 1, 1], 0.2)
     const shards = place(cluster)
     assert.deepEqual(shards[0]!.replicas, cluster.today[0]!.replicas)
     for (const node of shards[0]!.replicas) assert.ok(bytesOn(cluster, shards, node) <= 1.06e9, node)
+  })
+
+  it('leaves no node idle for equal bytes while the disks are nearly empty, and refills one that is', () => {
+    for (const largeBytes of [1e8, 1e9, 1e11]) {
+      const shardBytes = [largeBytes, ...new Array<number>(63).fill(1e7)]
+      const at = (use: number) =>
+        clusterOf({ ...base, members: members(6) }, shardBytes, [1, 1, 1, 1, 1, 1], use)
+      for (const today of [at(0.01).today, place(at(0.2))]) {
+        const shards = place({ ...at(0.01), today })
+        for (const { nodeId } of members(6))
+          assert.ok(replicasOn(shards, nodeId) >= 29 && leadersOn(shards, nodeId) >= 10, nodeId)
+        assert.deepEqual(nodesOf(place({ ...at(0.01), today: shards })), nodesOf(shards))
+      }
+    }
   })
 
   it('names the node that a move relieves', () => {

@@ -25,7 +25,7 @@ import {
 import { encodeChange } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
-import { causeOfMove } from '../event-log/move-cause.ts'
+import { causeOfMove, causeOfRelief } from '../event-log/move-cause.ts'
 import type { NewEvent } from '../event-log/ports.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -38,6 +38,7 @@ import {
   type RebalancePlan,
   targetPlacement,
 } from './rebalancer.ts'
+import { reliefOf, type Target } from './sized-target.ts'
 
 /**
  * Carries out the decisions of the meta shard. The controller has three roles. Each is evaluated from scratch in every
@@ -57,8 +58,10 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   readonly members: () => readonly string[]
   /** Whether a leader should not remove a member yet. */
   readonly delaysRemoval: (leader: Replica, operation: number) => boolean
-  /** Records current sizes, or returns null if sizes do not count. */
+  /** Records current sizes and loads, or returns null if neither counts. */
   readonly measureForJoin: () => Promise<void> | null
+  /** Records current loads, or returns null if they do not count. */
+  readonly measureForLeave: () => Promise<void> | null
   /** Called when the cluster metadata has changed. */
   readonly onMetadata: (metadata: ClusterMetadata) => void
   readonly onEvent: (event: NewEvent) => void
@@ -94,6 +97,8 @@ export class Controller {
     readonly facts: string
     readonly target: RebalancePlan['target']
   } | null = null
+  /** The nodes that were leaving in the last planning round. */
+  private leaving: readonly string[] = []
   private readonly inProgress = new Set<string>()
   /** When the planning round in progress started. */
   private planningSinceMs = Number.NEGATIVE_INFINITY
@@ -392,6 +397,8 @@ export class Controller {
     if (nowMs - this.planningSinceMs < planningMsMax) return
     this.planningSinceMs = nowMs
     try {
+      const measuring = this.hasNewLeave(metadata) ? this.options.measureForLeave() : null
+      if (measuring !== null) await measuring
       await this.admit(metadata)
       await this.raiseLevel(metadata)
       await this.openOperations(metadata)
@@ -403,6 +410,12 @@ export class Controller {
     }
     // The operations that this round opened may already be complete.
     if (this.known !== metadata) this.options.clock.after(1, () => this.runRound())
+  }
+
+  private hasNewLeave({ nodes }: ClusterMetadata): boolean {
+    const before = this.leaving
+    this.leaving = nodes.filter(({ state }) => state === 'leaving').map(({ nodeId }) => nodeId)
+    return this.leaving.some(node => !before.includes(node))
   }
 
   private async admit(metadata: ClusterMetadata): Promise<void> {
@@ -457,7 +470,7 @@ export class Controller {
     const plan = this.plan()
     if (plan === null || this.known !== metadata) return
     // The next round finds the record, and opens the operations.
-    if (plan.target.unrecorded !== undefined) return this.execute('META.TARGET', plan.target.unrecorded)
+    if (plan.target.unrecorded !== undefined) return this.recordTarget(plan.target)
     await Promise.all(
       plan.operations.map(request => {
         const cause = clipped(request.cause ?? causeOfMove(metadata, request, this.options))
@@ -466,26 +479,53 @@ export class Controller {
     )
   }
 
-  /** Moves leaders to the nodes that the placement prefers, a few at a time. It skips shards with an open operation. */
-  private spreadLeaders(metadata: ClusterMetadata): void {
-    const { hash64, clock, leaderOf, isDown, isLost, peers, addressOf, nodeId } = this.options
-    if (metadata.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
-    this.lastTransferMs = clock.now()
-    const { shardCount } = metadata.settings
-    const leaders = Array.from({ length: shardCount }, (_, shard) => leaderOf(shard))
+  /** A transfer is no operation, so its event is written when it is planned. */
+  private async recordTarget({ unrecorded, shards }: Target): Promise<void> {
+    const events = shards.flatMap(({ leader, overload }, shard): NewEvent[] => {
+      const from = this.options.leaderOf(shard)
+      if (overload?.isLoad !== true || from === null || leader === null || from === leader) return []
+      const message = `the leadership of shard ${shard} moves from ${from} to ${leader}`
+      return [
+        { kind: 'move', shard, nodes: [leader, from], message, cause: causeOfRelief(reliefOf(overload)) },
+      ]
+    })
+    await this.execute('META.TARGET', unrecorded)
+    for (const event of events) this.options.onEvent(event)
+  }
+
+  /** The transfers that the placement calls for and that can start now, by shard. A shard with an open operation has none. */
+  wantedTransfers(metadata: ClusterMetadata): Map<number, { readonly from: string; readonly to: string }> {
+    const { hash64, leaderOf, isDown, isLost } = this.options
+    const transfers = new Map<number, { readonly from: string; readonly to: string }>()
+    if (metadata.isPaused) return transfers
+    const leaders = Array.from({ length: metadata.settings.shardCount }, (_, shard) => leaderOf(shard))
     const facts = [...leaders, ...metadata.nodes.map(node => isLost(node.nodeId))].join()
     if (this.lastSpread?.metadata !== metadata || this.lastSpread.facts !== facts)
       this.lastSpread = { metadata, facts, target: targetPlacement(metadata, isLost, hash64, leaders) }
-    const { target } = this.lastSpread
+    for (let shard = 0; shard < leaders.length; shard++) {
+      const to = this.lastSpread.target.shards[shard]!.leader
+      const from = leaders[shard] ?? null
+      if (from === null || to === null || from === to || isDown(to) || !this.mayLead(to)) continue
+      const record = metadata.shards.get(shard)
+      if (record?.operation === null && record.voters.some(member => member.node === to))
+        transfers.set(shard, { from, to })
+    }
+    return transfers
+  }
+
+  /** Starts a few of those transfers. */
+  private spreadLeaders(metadata: ClusterMetadata): void {
+    const { clock, peers, addressOf, nodeId } = this.options
+    if (metadata.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
+    this.lastTransferMs = clock.now()
+    const { shardCount } = metadata.settings
+    const transfers = this.wantedTransfers(metadata)
     let requested = 0
     for (let i = 0; i < shardCount && requested < transfersMax; i++) {
       const shard = this.nextTransfer % shardCount
       this.nextTransfer = shard + 1
-      const record = metadata.shards.get(shard)
-      const [from, to] = [leaders[shard] ?? null, target.shards[shard]?.leader ?? null]
-      if (record === undefined || record.operation !== null || from === null || to === null || from === to)
-        continue
-      if (isDown(to) || !this.mayLead(to) || !record.voters.some(member => member.node === to)) continue
+      if (!transfers.has(shard)) continue
+      const { from, to } = transfers.get(shard)!
       requested++
       if (from === nodeId) this.balanceLeader(shard, to)
       else {

@@ -13,7 +13,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import { Work } from '../../shard/replica/work.ts'
 import type { LoadReport, ShardRates } from './ports.ts'
 
-/** In microseconds. The benchmark suite `hot-spots` compares the result with CPU time. */
+/** In microseconds. The benchmark suite `load-estimate` compares the result with CPU time. */
 const prices = {
   entry: 50,
   entryByte: 0.003,

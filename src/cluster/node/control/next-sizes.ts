@@ -16,7 +16,13 @@ export interface Survey {
   readonly reports: ReadonlyMap<string, SizeReport>
   /** Sizes count from when a node holds this much, until none holds half of it. Infinity turns them off. */
   readonly bytesMin: number
+  /** The load from which a node can be overloaded. Infinity turns loads off. */
+  readonly loadMin: number
+  /** By shard. */
+  readonly leaders: readonly (string | null)[]
 }
+
+export const surveyIntervalMs = 15_000
 
 /** Below this, a node's data is too small to be worth moving, and the granularity of pages and files distorts it. */
 export const sizedBytesMin = 32 * 1024 * 1024
@@ -35,24 +41,15 @@ export function nextSizes(
   { reports, bytesMin }: Survey,
   isJoin: boolean,
 ): SizesRecord | undefined {
-  const { metadata, isDown, isLost } = input
+  const { metadata, isLost } = input
   const recorded = metadata.sizes
   if (bytesMin === Number.POSITIVE_INFINITY) return undefined
-  const isMoving = [...metadata.shards].some(
-    ([group, { operation }]) => group !== metaGroup && operation !== null,
-  )
-  const isAbsent = (node: string) => isDown(node) && !isLost(node)
   // A move that waits for space must notice soon when an operator has freed some, even during an outage.
-  if (!isMoving && recorded !== undefined && waitsForSpace(metadata)) {
+  if (!isMoving(metadata) && recorded !== undefined && waitsForSpace(metadata)) {
     const measured = measuredSizes(metadata, reports)
     if (hasDrifted(recorded, measured, waitingDriftMax)) return measured
   }
-  // Moves distort the measurements, and a restart or a short outage must not start any.
-  if (
-    !isJoin &&
-    (isMoving || metadata.nodes.some(({ nodeId, state }) => state === 'member' && isAbsent(nodeId)))
-  )
-    return recorded
+  if (!isJoin && isUnsettled(input)) return recorded
 
   const measured = measuredSizes(metadata, reports)
   const shards = currentPlacement(metadata)
@@ -72,6 +69,22 @@ export function nextSizes(
     return fill > (before > fills.max ? before * worseningMin : fills.max)
   })
   return isNewlyOverloaded ? measured : recorded
+}
+
+function isMoving({ shards }: ClusterMetadata): boolean {
+  return [...shards].some(([group, { operation }]) => group !== metaGroup && operation !== null)
+}
+
+/** Moves distort the measurements, and a restart or a short outage must not start any. */
+export function isUnsettled({
+  metadata,
+  isDown,
+  isLost,
+}: Pick<RebalanceInput, 'metadata' | 'isDown' | 'isLost'>): boolean {
+  return (
+    isMoving(metadata) ||
+    metadata.nodes.some(({ nodeId, state }) => state === 'member' && isDown(nodeId) && !isLost(nodeId))
+  )
 }
 
 /** A shard has the size of its largest replica, since others may still be filling. Without a report, the record stands. */

@@ -5,15 +5,19 @@
  */
 import type { BrokenRule, RebalancePlan } from '../../../base/api/placement.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { sum } from '../../../base/lib/lists.ts'
-import { shareMin } from '../../../base/transfer/bulk-share.ts'
 import type { ClusterMetadata, NodeRecord } from '../../../core/metadata/metadata.ts'
 import { checkFactor } from '../../../core/metadata/placement.ts'
+import { loadPercent } from '../../../core/ring/loads.ts'
 import { membersMax } from '../../../core/ring/placement.ts'
+import { copySeconds, copySpeeds, shardSizes } from './copy-time.ts'
+import { nodeLoads, sampleOf } from './load-samples.ts'
+import { loadsForChange, withLoads } from './next-loads.ts'
 import { nextSizes, type Survey } from './next-sizes.ts'
 import { brokenRules } from './placement-rules.ts'
 import type { ClusterChange } from './ports.ts'
-import { currentPlacement, planRebalance, type RebalanceInput } from './rebalancer.ts'
+import { currentPlacement, planRebalance, type RebalanceInput, targetPlacement } from './rebalancer.ts'
 
 export interface PreviewInput extends RebalanceInput {
   readonly survey: Survey
@@ -21,17 +25,14 @@ export interface PreviewInput extends RebalanceInput {
   readonly bytesPerSecondMax: number
 }
 
-/** About what a node of two cores receives without clients (docs/reference/benchmarks.md). */
-const typicalBytesPerSecond = 32 * 1024 * 1024
-const pacedBytesPerSecond = shareMin * typicalBytesPerSecond
-/** The time that even empty replicas take for their configuration changes. */
-const overheadSeconds = 2
 const namePattern = /^[A-Za-z0-9._-]{0,64}$/
 
 export function previewChange(input: PreviewInput, change: ClusterChange): RebalancePlan {
   const { sizes: _, ...unsized } = input.metadata
   const sizes = nextSizes(input, input.survey, change.add.length > 0)
-  const metadata = withChange({ ...unsized, ...(sizes && { sizes }) }, change)
+  const isOfMembers = change.add.length + change.remove.length > 0
+  const loads = isOfMembers ? loadsForChange(input.metadata, input.survey) : input.metadata.loads
+  const metadata = withChange(withLoads({ ...unsized, ...(sizes && { sizes }) }, loads), change)
   // Liveness is about present nodes, and a new one may reuse the ID of one that has left.
   const isNew = (node: string) => change.add.some(({ nodeId }) => nodeId === node)
   const ofPresent = (test: (node: string) => boolean) => (node: string) => !isNew(node) && test(node)
@@ -39,9 +40,10 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
   const { target } = planRebalance({ ...input, metadata, isDown, isLost, isFull })
   const before = currentPlacement(input.metadata).map(({ replicas }) => replicas)
   const after = target.shards.map(({ replicas }) => replicas)
-  const shardBytes = shardSizes(input)
+  const shardBytes = shardSizes(input.survey)
   const bytesOf = (shard: number) => shardBytes.get(shard) ?? 0
   const moves = after.flatMap((nodes, shard) => movesOf(shard, before[shard]!, nodes, bytesOf(shard)))
+  const percents = loadPercents({ ...input, isLost }, metadata)
   const nodes = metadata.nodes
     .toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
     .filter(({ state }) => state !== 'left')
@@ -53,14 +55,10 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
         replicasAfter: kept.length,
         bytesBefore: sum(held.map(bytesOf)),
         bytesAfter: sum(kept.map(bytesOf)),
+        ...percents.get(nodeId),
       }
     })
-  // Nodes receive in parallel, each at its own pace, so the one that receives the most decides.
-  const received = nodes.map(({ nodeId }) => sum(moves.filter(({ to }) => to === nodeId).map(m => m.bytes)))
-  const secondsAt = (rate: number) =>
-    moves.length === 0 ? 0 : overheadSeconds + Math.ceil(Math.max(...received) / rate)
-  const bytesPerSecond = Math.min(input.bytesPerSecondMax, typicalBytesPerSecond)
-  const busyBytesPerSecond = Math.round(Math.min(input.bytesPerSecondMax, pacedBytesPerSecond))
+  const { bytesPerSecond, busyBytesPerSecond } = copySpeeds(input.bytesPerSecondMax)
   return {
     brokenRules: brokenRules({
       ...input,
@@ -73,21 +71,42 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
     }),
     moves,
     nodes,
-    bytes: sum(received),
+    bytes: sum(moves.map(({ to, bytes }) => (to === null ? 0 : bytes))),
     shardsUnmeasured: after.filter((_, shard) => !shardBytes.has(shard)).length,
     replicas: after[0]!.length,
-    seconds: secondsAt(bytesPerSecond),
+    seconds: copySeconds(moves, bytesPerSecond),
     bytesPerSecond,
-    busySeconds: secondsAt(busyBytesPerSecond),
+    busySeconds: copySeconds(moves, busyBytesPerSecond),
     busyBytesPerSecond,
   }
+}
+
+/** The current load of each node, and what the same calls would cost it after the change. */
+function loadPercents(
+  { metadata, survey, isLost, hash64 }: PreviewInput,
+  changed: ClusterMetadata,
+): Map<string, { readonly loadPercentBefore: number; readonly loadPercentAfter: number }> {
+  if (metadata.level < featureLevels.loads) return new Map()
+  const sample = sampleOf(metadata.settings.shardCount, survey.reports)
+  const nodes = changed.nodes.map(({ nodeId }) => nodeId)
+  const before = nodeLoads(sample, currentPlacement(metadata, survey.leaders), nodes)
+  const after = nodeLoads(sample, targetPlacement(changed, isLost, hash64, survey.leaders).shards, nodes)
+  return new Map(
+    changed.nodes.map(({ nodeId, state }, i) => [
+      nodeId,
+      {
+        loadPercentBefore: loadPercent(before[i]!),
+        loadPercentAfter: state === 'leaving' ? 0 : loadPercent(after[i]!),
+      },
+    ]),
+  )
 }
 
 /** Checks one move like any other change. Balancing may move other shards off the node later, but the move must not rely on that. */
 export function rulesBrokenByMove(input: PreviewInput, shard: number, node: string): BrokenRule[] {
   const { metadata } = input
   const placement = currentPlacement(metadata).map(({ replicas }) => replicas)
-  const shardBytes = shardSizes(input)
+  const shardBytes = shardSizes(input.survey)
   const bytes = shardBytes.get(shard) ?? 0
   const added = placement[shard]!.includes(node) ? [] : [node]
   const nodes = added.map(nodeId => {
@@ -103,15 +122,6 @@ export function rulesBrokenByMove(input: PreviewInput, shard: number, node: stri
   })
   const moves = added.map(to => ({ shard, from: null, to, bytes }))
   return brokenRules({ ...input, before: metadata, after: metadata, moves, nodes })
-}
-
-/** The size of each shard's largest replica. Those that are still being filled are smaller. */
-function shardSizes({ survey }: PreviewInput): Map<number, number> {
-  const sizes = new Map<number, number>()
-  for (const { shards } of survey.reports.values())
-    for (const [shard, flushedBytes, bytes = flushedBytes] of shards)
-      sizes.set(shard, Math.max(sizes.get(shard) ?? 0, bytes))
-  return sizes
 }
 
 /** The metadata once the change has been requested and all joining nodes are admitted. */

@@ -75,12 +75,15 @@ function holders(metadata: ClusterMetadata, isLost: (node: string) => boolean): 
   return new Set([...remaining, ...members.filter(isLost).slice(0, missing)])
 }
 
-export function currentPlacement(metadata: ClusterMetadata): ShardPlacement[] {
+export function currentPlacement(
+  metadata: ClusterMetadata,
+  leaders: readonly (string | null)[] = [],
+): ShardPlacement[] {
   return Array.from({ length: metadata.settings.shardCount }, (_, shard) => {
     const record = metadata.shards.get(shard)
     return {
       replicas: record === undefined ? [] : membersOf(record).map(member => member.node),
-      leader: null,
+      leader: leaders[shard] ?? null,
     }
   })
 }
@@ -103,10 +106,10 @@ export function targetPlacement(
 ): Target {
   const { shardCount, replicationFactor, vNodeCount } = metadata.settings
   const members = placementMembers(metadata, isLost)
-  const today = currentPlacement(metadata).map((shard, i) => ({ ...shard, leader: leaders[i] ?? null }))
-  const { pins = [], sizes } = metadata
+  const today = currentPlacement(metadata, leaders)
+  const { pins = [], sizes, loads } = metadata
   const input = { members, shardCount, replicationFactor, today, pins, hash64, vNodeCount }
-  return sizes === undefined ? computePlacement(input) : sizedTarget(metadata, sizes, input)
+  return (sizes ?? loads) === undefined ? computePlacement(input) : sizedTarget(metadata, input)
 }
 
 export function planRebalance(input: RebalanceInput): RebalancePlan {

@@ -1,8 +1,9 @@
 /**
- * The target placement while sizes are recorded. A search that started again after every move would find another target each
+ * The target placement while sizes or loads are recorded. A search that started again after every move would find another target each
  * time: it could undo half of an exchange, or stop as soon as a node is barely within its limit. The meta leader therefore
  * records the target before it opens an operation, and all nodes follow that record until an input of the search changes.
  */
+
 import {
   type ClusterMetadata,
   membersOf,
@@ -11,6 +12,7 @@ import {
   type TargetRecord,
 } from '../../../core/metadata/metadata.ts'
 import { computePlacement, type Placement, type PlacementInput } from '../../../core/ring/placement.ts'
+import type { Overload } from '../../../core/ring/relief.ts'
 import { type PlacementSizes, useMax } from '../../../core/ring/sizes.ts'
 
 export interface Target extends Placement {
@@ -22,10 +24,15 @@ export function placementSizes({ shardBytes, capacities }: SizesRecord): Placeme
   return { shardBytes, capacityBytes: new Map(capacities.map(({ nodeId, bytes }) => [nodeId, bytes])) }
 }
 
-export function sizedTarget(metadata: ClusterMetadata, sizes: SizesRecord, input: PlacementInput): Target {
+export function sizedTarget(metadata: ClusterMetadata, input: PlacementInput): Target {
+  const { sizes, loads, target } = metadata
+  const led = loads && {
+    ...loads,
+    shards: loads.shards.map((each, i) => ({ ...each, leader: target?.leaders?.[i] ?? each.leader })),
+  }
   const eligible = input.members.filter(({ isEligible }) => isEligible)
   const basis = input
-    .hash64(JSON.stringify([eligible, input.replicationFactor, input.pins, sizes]))
+    .hash64(JSON.stringify([eligible, input.replicationFactor, input.pins, sizes, ...(loads ? [loads] : [])]))
     .toString(36)
   const eligibleIds = new Set(eligible.map(({ nodeId }) => nodeId))
   /** Where the replicas will be when the open operations have closed. */
@@ -40,11 +47,11 @@ export function sizedTarget(metadata: ClusterMetadata, sizes: SizesRecord, input
       const retained = shard.replicas.filter(node => start[i]!.includes(node))
       return { ...shard, replicas: [...new Set([...retained, ...start[i]!])] }
     })
-    return computePlacement({ ...input, today, sizes: placementSizes(sizes), isSettled })
+    return computePlacement({ ...input, today, sizes: sizes && placementSizes(sizes), loads: led, isSettled })
   }
 
-  if (metadata.target?.basis === basis) {
-    const moves = new Map(metadata.target.moves.map(({ shard, nodes }) => [shard, nodes]))
+  if (target?.basis === basis) {
+    const moves = new Map(target.moves.map(({ shard, nodes }) => [shard, nodes]))
     const recorded = expected.map((nodes, shard) => moves.get(shard) ?? nodes)
     const placement = placeFrom(recorded, true)
     // They differ if a forced configuration has removed replicas.
@@ -54,11 +61,15 @@ export function sizedTarget(metadata: ClusterMetadata, sizes: SizesRecord, input
   const placement = placeFrom(expected, false)
   const moves = placement.shards.flatMap(({ replicas: nodes, overload }, shard): TargetMove[] => {
     if (isSameSet(nodes, expected[shard]!) && isSameSet(nodes, input.today[shard]!.replicas)) return []
-    if (overload === undefined) return [{ shard, nodes }]
-    const percent = Math.min(Math.round(100 * overload.fill), Number.MAX_SAFE_INTEGER)
-    return [{ shard, nodes, relieves: { nodeId: overload.node, percent } }]
+    return [{ shard, nodes, ...(overload && { relieves: reliefOf(overload) }) }]
   })
-  return { ...placement, unrecorded: { basis, moves } }
+  const leaders = loads?.shards.map(({ shard }) => placement.shards[shard]!.leader ?? '')
+  return { ...placement, unrecorded: { basis, moves, ...(leaders && { leaders }) } }
+}
+
+export function reliefOf({ node, fill, isLoad }: Overload<string>): NonNullable<TargetMove['relieves']> {
+  const percent = Math.min(Math.round(100 * fill), Number.MAX_SAFE_INTEGER)
+  return { nodeId: node, percent, ...(isLoad && { isLoad }) }
 }
 
 function isSameSet(a: readonly string[], b: readonly string[]): boolean {

@@ -1,9 +1,21 @@
 import type { OpenRequest } from '../../../core/metadata/commands.ts'
-import { type ClusterMetadata, membersOf, metaGroup, storeExpected } from '../../../core/metadata/metadata.ts'
+import {
+  type ClusterMetadata,
+  membersOf,
+  metaGroup,
+  storeExpected,
+  type TargetMove,
+} from '../../../core/metadata/metadata.ts'
 
 interface Liveness {
   readonly isDown: (node: string) => boolean
   readonly isLost: (node: string) => boolean
+}
+
+export function causeOfRelief({ nodeId, percent, isLoad }: NonNullable<TargetMove['relieves']>): string {
+  return isLoad
+    ? `balancing by load: ${nodeId} had ${percent} % of the mean load`
+    : `balancing by size: ${nodeId} held ${percent} % of its share of the bytes`
 }
 
 /** Explains an operation whose request has no `cause`, by the most urgent need that it meets. */
@@ -49,7 +61,6 @@ export function causeOfMove(
   if (wanted.length !== present.length)
     return `the replication factor is ${replicationFactor}, and the shard had ${present.length} replica${present.length === 1 ? '' : 's'}`
   const relieved = metadata.target?.moves.find(({ shard }) => shard === request.group)?.relieves
-  if (relieved !== undefined)
-    return `balancing by size: ${relieved.nodeId} held ${relieved.percent} % of its share of the bytes`
+  if (relieved !== undefined) return causeOfRelief(relieved)
   return `balancing: ${added.map(({ node }) => node).join(', ')} had less than an even share of the replicas`
 }

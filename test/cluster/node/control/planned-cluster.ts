@@ -83,6 +83,8 @@ export class PlannedCluster {
     return {
       reports: new Map(nodes.map(({ nodeId }) => [nodeId, reportOf(nodeId)])),
       bytesMin: this.bytesMin,
+      loadMin: Number.POSITIVE_INFINITY,
+      leaders: [],
     }
   }
 

@@ -29,7 +29,7 @@ export function usageOf(cluster: OwnCluster): Usage {
 }
 
 /** Returns 0 for a thread that has exited. */
-function threadUs(pid: number, thread: string): number {
+export function threadUs(pid: number, thread: string): number {
   try {
     return cpuIn(readFileSync(`/proc/${pid}/task/${thread}/stat`, 'utf8')) * 1e6
   } catch (error) {

@@ -1,0 +1,150 @@
+/**
+ * Decides which loads enter the cluster metadata. As with sizes, nothing moves until the record changes. It changes only if the
+ * resulting plan would have relieved an overloaded node in each quarter of a recent *window*, which rules out noise and bursts.
+ * Windows last 1, 2, 4, … minutes, and a longer one justifies larger copies.
+ *
+ * Each plan doubles the shortest window that counts. That bounds the moves whatever the measurements are: for a hot spot that
+ * keeps moving, and for a saturated node, whose shards show their demand only after they have moved.
+ */
+
+import { type ClusterMetadata, memberIdsOf } from '../../../core/metadata/metadata.ts'
+import { ceilingOf, isRelief } from '../../../core/ring/loads.ts'
+import type { ShardPlacement } from '../../../core/ring/placement.ts'
+import type { PlacementLoads } from '../../../core/ring/ports.ts'
+import { copySeconds, copySpeeds, shardSizes } from './copy-time.ts'
+import { isEven, type LoadSample, meanOf, nodeLoads, recordOf, sampleOf } from './load-samples.ts'
+import { isUnsettled, type Survey, surveyIntervalMs } from './next-sizes.ts'
+import { currentPlacement, type RebalanceInput, targetPlacement } from './rebalancer.ts'
+
+export interface LoadsInput extends Pick<RebalanceInput, 'metadata' | 'isDown' | 'isLost' | 'hash64'> {
+  readonly survey: Survey
+  /** The configured limit of what a node receives. */
+  readonly bytesPerSecondMax: number
+}
+
+/** A node with less load is never overloaded. */
+export const busyLoadMin = 15_000
+/** Above this multiple of the mean, a node is overloaded. */
+const tolerated = 1.15
+const gainMin = 1.07
+/** An imbalance must have lasted this many times as long as the copies for it take. */
+const copyPayback = 20
+const quarters = 4
+/** The longest window has 2^12 minutes, or nearly three days. */
+const windowCount = 13
+/** The shortest window grows to 2^5 minutes, and halves after each hour without a plan. */
+const backoff = { doublings: 5, calmSurveys: 3_600_000 / surveyIntervalMs }
+
+/** The metadata as it is after META.LOADS. */
+export function withLoads(metadata: ClusterMetadata, loads: PlacementLoads | undefined): ClusterMetadata {
+  if (loads === metadata.loads) return metadata
+  const { loads: _loads, target: _target, ...rest } = metadata
+  return loads === undefined ? rest : { ...rest, loads }
+}
+
+/** The record for a join or a leave. These move replicas anyway, so they use the current load without waiting. */
+export function loadsForChange(
+  metadata: ClusterMetadata,
+  { reports, leaders, loadMin }: Survey,
+): PlacementLoads | undefined {
+  if (loadMin === Number.POSITIVE_INFINITY) return undefined
+  const sample = sampleOf(metadata.settings.shardCount, reports)
+  const today = currentPlacement(metadata, leaders)
+  const isLight = Math.max(...nodeLoads(sample, today, [...reports.keys()])) < loadMin
+  // The load of the day is the best guess for a node that joins at night.
+  if (isLight && metadata.loads !== undefined) {
+    const shards = metadata.loads.shards.map(each => ({ ...each, leader: leaders[each.shard] ?? '' }))
+    return { ...metadata.loads, shards, mayCopy: true }
+  }
+  return isLight ? undefined : recordOf(sample, today, true)
+}
+
+/** The meta leader's memory of the surveys. Losing it only delays the next plan. */
+export class LoadHistory {
+  /** Window `i` has the last quarters, which are means of 2^i surveys. */
+  private windows: LoadSample[][] = []
+  private sampleCount = 0
+  private shortest = 0
+
+  /** Adds a survey, and returns the record that the metadata should have, which is usually the one that it has. */
+  next(input: LoadsInput): PlacementLoads | undefined {
+    const { metadata, survey } = input
+    if (survey.loadMin === Number.POSITIVE_INFINITY) return undefined
+    const nodes = memberIdsOf(metadata.nodes).filter(node => !input.isLost(node))
+    // A node that is down or has just restarted would look idle, and its shards are led elsewhere only for the moment.
+    const isComplete = nodes.every(node => survey.reports.get(node)?.load?.isComplete === true)
+    if (!isComplete || metadata.isPaused || isUnsettled(input)) return metadata.loads
+    const renewed = this.add(sampleOf(metadata.settings.shardCount, survey.reports))
+    for (let i = renewed - 1; i >= this.shortest; i--) {
+      const window = this.windows[i]!
+      if (window.length < quarters) continue
+      const loads = relievingLoads(input, nodes, window, (quarters * 2 ** i * surveyIntervalMs) / 1_000)
+      if (loads === metadata.loads) continue
+      this.windows = []
+      this.sampleCount = 0
+      this.shortest = Math.min(this.shortest + 1, backoff.doublings)
+      return loads
+    }
+    return metadata.loads
+  }
+
+  /** Stands in for a survey that was left out because no node is busy. */
+  addIdle(shardCount: number): void {
+    if (this.sampleCount > 0 || this.shortest > 0) this.add(sampleOf(shardCount, new Map()))
+  }
+
+  /** Returns the number of windows that have a new quarter. */
+  private add(sample: LoadSample): number {
+    if (++this.sampleCount % backoff.calmSurveys === 0) this.shortest = Math.max(0, this.shortest - 1)
+    let i = 0
+    for (; i < windowCount && this.sampleCount % 2 ** i === 0; i++) {
+      const quarter = i === 0 ? sample : meanOf(this.windows[i - 1]!.slice(-2))
+      this.windows[i] = [...(this.windows[i] ?? []), quarter].slice(-quarters)
+    }
+    return i
+  }
+}
+
+/** Returns the current record unless another one is a relief throughout the window. */
+function relievingLoads(
+  input: LoadsInput,
+  nodes: readonly string[],
+  window: readonly LoadSample[],
+  seconds: number,
+): PlacementLoads | undefined {
+  const { metadata, survey, isLost, hash64 } = input
+  const today = currentPlacement(metadata, survey.leaders)
+  const past = window.map(sample => {
+    const before = nodeLoads(sample, today, nodes)
+    return { sample, before, ceiling: Math.max(survey.loadMin, ceilingOf(before, tolerated)) }
+  })
+  if (past.some(({ before, ceiling }) => Math.max(...before) <= ceiling)) return metadata.loads
+  const mean = meanOf(window)
+  // A node can be overloaded throughout by its fixed load alone, and a burst must not decide the plan then.
+  if (!isEven(mean) && window.some(isEven)) return metadata.loads
+  for (const mayCopy of [true, false]) {
+    const loads = recordOf(mean, today, mayCopy)
+    if (loads === metadata.loads) break
+    const { shards } = targetPlacement(withLoads(metadata, loads), isLost, hash64, survey.leaders)
+    const helps = past.every(({ sample, before, ceiling }) =>
+      isRelief(before, nodeLoads(sample, shards, nodes), ceiling, gainMin),
+    )
+    if (helps && copyPayback * secondsToCopy(input, today, shards) <= seconds) return loads
+  }
+  return metadata.loads
+}
+
+/** How long the copies take under load. They include those that even out the counts afterward. */
+function secondsToCopy(
+  { survey, bytesPerSecondMax }: LoadsInput,
+  today: readonly ShardPlacement[],
+  target: readonly ShardPlacement[],
+): number {
+  const sizes = shardSizes(survey)
+  const copies = target.flatMap(({ replicas }, shard) =>
+    replicas
+      .filter(to => !today[shard]!.replicas.includes(to))
+      .map(to => ({ to, bytes: sizes.get(shard) ?? 0 })),
+  )
+  return copySeconds(copies, copySpeeds(bytesPerSecondMax).busyBytesPerSecond)
+}

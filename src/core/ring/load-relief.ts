@@ -1,0 +1,198 @@
+/**
+ * Moves load off the busiest nodes: by transferring leaders, and by moving replicas if that is not enough. It is a bounded greedy
+ * search. Where no single step helps, it tries pairs, in which the receiver passes other load on.
+ *
+ * All receivers end clearly below the load that the giver had, so the descending list of loads falls lexicographically, as in
+ * relief.ts. The search therefore ends, and a shard that would overload any node stays where it is.
+ */
+import { ceilingOf, isRelief, type NodeLoads } from './loads.ts'
+import type { Overload, Replicas } from './relief.ts'
+
+export interface LoadedReplicas extends Omit<Replicas, 'mayRelieve'> {
+  readonly replicas: readonly (readonly number[])[]
+  /** Whether the pins, zones and disks allow the move. */
+  mayMoveForLoad(shard: number, from: number, to: number): boolean
+}
+
+interface Step {
+  readonly shard: number
+  readonly leader: number
+  /** The move of a replica, if any. */
+  readonly move: { readonly from: number; readonly to: number } | null
+}
+
+/** Nodes shed load down to this multiple of the mean. */
+const goal = 1.03
+/** Replicas move only for a node that leaders leave above this multiple of the mean, and only for this gain. */
+const copying = { above: 1.08, gain: 1.04 }
+/** The higher load of giver and receiver must fall by this part of the load that moves. */
+const gainMin = 0.1
+/** A replica is offered to this many of the idlest nodes. */
+const takerCount = 4
+/** The search blocks the event loop. Each descent tries no pairs after the first number of steps, and ends after the second. */
+const stepBudget = { pairs: 20_000, all: 100_000 }
+
+export class LoadRelief {
+  /** For each shard that has changed, the overload that its first step relieved. */
+  readonly overloads = new Map<number, Overload<number>>()
+  private readonly table: LoadedReplicas
+  private readonly loads: NodeLoads
+  private idlest: readonly number[] = []
+  private undos: (() => void)[] = []
+  private tried = 0
+
+  constructor(table: LoadedReplicas, loads: NodeLoads) {
+    this.table = table
+    this.loads = loads
+  }
+
+  /** Afterward, every busy shard has a leader among its replicas. */
+  appointMissing(): void {
+    const { loads } = this
+    for (const [shard, leader] of loads.leaders) {
+      const nodes = this.table.replicas[shard]!
+      if (nodes.includes(leader)) continue
+      const idlest = nodes.reduce((best, node) => (loads.byNode[node]! < loads.byNode[best]! ? node : best))
+      loads.appoint(shard, idlest, nodes)
+    }
+  }
+
+  moveLeaders(): void {
+    this.appointMissing()
+    this.descend(false)
+  }
+
+  moveReplicas(): void {
+    const before = [...this.loads.byNode]
+    const ceiling = ceilingOf(before, copying.above)
+    if (!this.loads.mayCopy || Math.max(...before) <= ceiling) return
+    this.descend(true)
+    if (!isRelief(before, this.loads.byNode, ceiling, copying.gain))
+      for (const undo of this.undos.reverse()) undo()
+  }
+
+  private descend(mayCopy: boolean): void {
+    const { byNode } = this.loads
+    this.undos = []
+    this.tried = 0
+    const stuck = new Set<number>()
+    let hasMoved = false
+    while (this.tried < stepBudget.all) {
+      this.idlest = [...byNode.keys()].sort((a, b) => byNode[a]! - byNode[b]! || a - b)
+      const ceiling = ceilingOf(byNode, goal)
+      const node = this.idlest.findLast(each => byNode[each]! > ceiling && !stuck.has(each))
+      if (node === undefined) {
+        if (!hasMoved) return
+        stuck.clear()
+        hasMoved = false
+        continue
+      }
+      const steps = this.bestSteps(node, mayCopy, false) ?? this.bestSteps(node, mayCopy, true)
+      if (steps === null) stuck.add(node)
+      else hasMoved = true
+      const overload = { node, fill: byNode[node]! / this.loads.mean, isLoad: true } as const
+      for (const step of steps ?? []) this.take(step, overload)
+    }
+  }
+
+  private bestSteps(node: number, mayCopy: boolean, isPair: boolean): Step[] | null {
+    const { byNode } = this.loads
+    let best: Step[] | null = null
+    let bestScore = 0
+    const consider = (steps: Step[], movedLoad: number) => {
+      const score = this.scoreOf(steps, node, byNode[node]! - gainMin * movedLoad)
+      if (score <= bestScore) return
+      best = steps
+      bestScore = score
+    }
+    for (const first of this.stepsOff(node, mayCopy)) {
+      const changes = this.changesOf([first])
+      const movedLoad = -changes.get(node)!
+      if (movedLoad <= 0) continue
+      if (!isPair) consider([first], movedLoad)
+      else if (this.tried < stepBudget.pairs)
+        for (const [receiver, change] of changes)
+          for (const second of change > 0 ? this.stepsOff(receiver, mayCopy, node) : [])
+            if (second.shard !== first.shard) consider([first, second], movedLoad)
+    }
+    return best
+  }
+
+  /** The fall of the sum of the squared loads, discounted for copies. It is 0 unless giver and receivers end within `loadMax`. */
+  private scoreOf(steps: readonly Step[], giver: number, loadMax: number): number {
+    this.tried++
+    let fall = 0
+    for (const [node, change] of this.changesOf(steps)) {
+      const load = this.loads.byNode[node]!
+      if ((change > 0 || node === giver) && load + change > loadMax) return 0
+      fall -= change * (2 * load + change)
+    }
+    // Redirecting or canceling a planned replica copies nothing more.
+    const { table } = this
+    const copies = steps.filter(
+      ({ shard, move }) => move && table.hasData(shard, move.from) && !table.hasData(shard, move.to),
+    )
+    return fall / (1 + 2 * copies.length)
+  }
+
+  /** What the steps, which are of different shards, add to each node. */
+  private changesOf(steps: readonly Step[]): Map<number, number> {
+    const changes = new Map<number, number>()
+    const shift = (from: number, to: number, load: number) => {
+      changes.set(from, (changes.get(from) ?? 0) - load)
+      changes.set(to, (changes.get(to) ?? 0) + load)
+    }
+    for (const { shard, leader, move } of steps) {
+      const { leaderLoad, followerLoad } = this.loads.busy.get(shard)!
+      shift(this.loads.leaders.get(shard)!, leader, leaderLoad - followerLoad)
+      if (move !== null) shift(move.from, move.to, followerLoad)
+    }
+    return changes
+  }
+
+  /** The steps that take a leadership or a replica from the node. `partner` is offered replicas however busy it is. */
+  private stepsOff(node: number, mayCopy: boolean, partner = -1): Step[] {
+    const { table, loads } = this
+    const steps: Step[] = []
+    for (const shard of table.shardsOn(node)) {
+      const current = loads.leaders.get(shard)
+      if (current === undefined || loads.pinnedLeaders.get(shard) === node) continue
+      const nodes = table.replicas[shard]!
+      const successors = current === node ? nodes.filter(each => each !== node) : []
+      for (const leader of successors) steps.push({ shard, leader, move: null })
+      if (!mayCopy) continue
+      for (const from of [node, ...successors])
+        for (const to of this.takersOf(shard, from, partner)) {
+          const leaders = current !== node ? [current] : from === node ? [to, ...successors] : [to]
+          for (const leader of leaders) steps.push({ shard, leader, move: { from, to } })
+        }
+    }
+    return steps
+  }
+
+  private takersOf(shard: number, from: number, partner: number): number[] {
+    const takers = partner !== -1 && this.table.mayMoveForLoad(shard, from, partner) ? [partner] : []
+    for (const to of this.idlest)
+      if (to !== partner && this.table.mayMoveForLoad(shard, from, to) && takers.push(to) >= takerCount) break
+    return takers
+  }
+
+  private take(step: Step, overload: Overload<number>): void {
+    const { shard, move } = step
+    const reverse = {
+      shard,
+      leader: this.loads.leaders.get(shard)!,
+      move: move && { from: move.to, to: move.from },
+    }
+    this.undos.push(() => this.apply(reverse))
+    this.apply(step)
+    if (this.overloads.has(shard)) return
+    this.overloads.set(shard, overload)
+    this.undos.push(() => this.overloads.delete(shard))
+  }
+
+  private apply({ shard, leader, move }: Step): void {
+    if (move !== null) this.table.move(shard, move.from, move.to)
+    this.loads.appoint(shard, leader, this.table.replicas[shard]!)
+  }
+}

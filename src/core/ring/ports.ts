@@ -1,0 +1,16 @@
+/** The measured loads (loads.ts), as the cluster metadata records them. */
+export interface PlacementLoads {
+  /** The *busy* shards. Placement treats the others as idle, and balances them by count. */
+  readonly shards: readonly BusyShard[]
+  readonly fixed: readonly { readonly nodeId: string; readonly load: number }[]
+  /** If false, only leaders move for load. */
+  readonly mayCopy: boolean
+}
+
+export interface BusyShard {
+  readonly shard: number
+  /** Where the search starts, or '' if the leader is unknown. */
+  readonly leader: string
+  readonly leaderLoad: number
+  readonly followerLoad: number
+}

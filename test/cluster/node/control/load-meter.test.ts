@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { LoadMeter } from '../../../../src/cluster/node/control/load-meter.ts'
+import { Work } from '../../../../src/cluster/shard/replica/work.ts'
+
+/** A node with one replica, which does `work` in each second and leads in the first `ledSeconds`. */
+function measured(work: Partial<Work>, ledSeconds: number, seconds = 15, forwards = 0): LoadMeter {
+  let second = 0
+  const replica = { group: 7, isLeader: true, work: new Work() }
+  const meter = new LoadMeter({
+    clock: { now: () => 1_000 * second },
+    replicas: () => [replica],
+    forwarded: () => forwards * second,
+  })
+  while (second < seconds) {
+    replica.isLeader = second++ < ledSeconds
+    Object.assign(replica.work, work)
+    meter.sample()
+  }
+  return meter
+}
+
+const writing = { writes: 150, entries: 150, entryBytes: 15_000, rows: 150 }
+const loadsOf = (meter: LoadMeter) => meter.report().shards[0]!.map(Math.round)
+
+describe('the load meter', () => {
+  it('charges a script to the leader only', () => {
+    const [, leader, follower] = loadsOf(measured(writing, 15))
+    const [, scriptLeader, scriptFollower] = loadsOf(measured({ ...writing, steps: 3e6 }, 15))
+    assert.ok(scriptLeader! > leader! && leader! > follower!, `${scriptLeader}, ${leader}, ${follower}`)
+    assert.equal(scriptFollower, follower)
+  })
+
+  it('reports parts of a shard that add up across a change of leader', () => {
+    const [first, second, whole] = [5, 10, 15].map(seconds => loadsOf(measured(writing, seconds))[1]!)
+    assert.ok(Math.abs(first! + second! - whole!) <= 1, `${first} + ${second}, ${whole}`)
+  })
+
+  it('counts forwarding and the reads of a follower as fixed, but not its catching up', () => {
+    assert.ok(measured({}, 0, 15, 100).report().fixed > 0, 'forwarding')
+    assert.ok(measured({ reads: 100 }, 0).report().fixed > 0, 'reads')
+    assert.deepEqual(measured({ entries: 1e5 }, 0).report(), { shards: [], fixed: 0, isComplete: true })
+  })
+
+  it('has no complete measurement just after a start, and nothing to gossip while idle', () => {
+    assert.equal(measured(writing, 14, 14).report().isComplete, false)
+    assert.equal(measured({}, 15).summary(), null)
+    assert.equal(measured(writing, 15).summary()?.shard, 7)
+  })
+})
