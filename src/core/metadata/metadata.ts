@@ -1,9 +1,9 @@
 import type { DatabaseLimit } from '../../base/api/databases.ts'
+import type { PlacementLoads } from '../../base/api/loads.ts'
 import type { PinRole } from '../../base/api/placement.ts'
 import type { Partitioner } from '../../base/api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import type { Member } from '../raft/member.ts'
-import type { PlacementLoads } from '../ring/ports.ts'
 import type { TopicConfigs } from './topic-configs.ts'
 
 /**

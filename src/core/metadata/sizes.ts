@@ -3,12 +3,12 @@
  * safety argument. A late request from a former leader leaves an older record, which the current leader replaces.
  */
 
+import type { BusyShard, PlacementLoads } from '../../base/api/loads.ts'
 import { replicationFactorMax } from '../../base/api/placement.ts'
 import { shardCountMax } from '../../base/api/slot.ts'
 import { invalid } from '../../base/errors.ts'
 import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
-import type { BusyShard, PlacementLoads } from '../ring/ports.ts'
 import type { SizesRecord, TargetMove, TargetRecord } from './metadata.ts'
 import {
   define,

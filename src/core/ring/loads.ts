@@ -2,8 +2,9 @@
  * A node's *load* is the time of its main thread that calls take, in microseconds per second. It is the sum of what its
  * leaders and followers cost, plus a part that no move changes.
  */
+
+import type { BusyShard, PlacementLoads } from '../../base/api/loads.ts'
 import { sum } from '../../base/lib/lists.ts'
-import type { BusyShard, PlacementLoads } from './ports.ts'
 
 /** Converts a load to percent of a core, with one decimal. */
 export function loadPercent(load: number): number {

@@ -18,12 +18,12 @@
  * but not over the zone rule. The searches are bounded, so repeating them may find further moves.
  */
 
+import type { PlacementLoads } from '../../base/api/loads.ts'
 import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
 import { assert } from '../../base/lib/assert.ts'
 import { chooseLeaders } from './leaders.ts'
 import { NodeLoads } from './loads.ts'
 import { type Pin, pinsInEffect } from './pins.ts'
-import type { PlacementLoads } from './ports.ts'
 import type { Overload } from './relief.ts'
 import { ReplicaTable } from './replica-table.ts'
 import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'

@@ -1,7 +1,8 @@
 /** The load of the whole cluster, as one survey or the mean of several shows it. */
+
+import type { PlacementLoads } from '../../../base/api/loads.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import type { ShardPlacement } from '../../../core/ring/placement.ts'
-import type { PlacementLoads } from '../../../core/ring/ports.ts'
 import type { Survey } from './next-sizes.ts'
 
 export interface LoadSample {

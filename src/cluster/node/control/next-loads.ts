@@ -7,10 +7,10 @@
  * keeps moving, and for a saturated node, whose shards show their demand only after they have moved.
  */
 
+import type { PlacementLoads } from '../../../base/api/loads.ts'
 import { type ClusterMetadata, memberIdsOf } from '../../../core/metadata/metadata.ts'
 import { ceilingOf, isRelief } from '../../../core/ring/loads.ts'
 import type { ShardPlacement } from '../../../core/ring/placement.ts'
-import type { PlacementLoads } from '../../../core/ring/ports.ts'
 import { copySeconds, copySpeeds, shardSizes } from './copy-time.ts'
 import { isEven, type LoadSample, meanOf, nodeLoads, recordOf, sampleOf } from './load-samples.ts'
 import { isUnsettled, type Survey, surveyIntervalMs } from './next-sizes.ts'

@@ -1,4 +1,4 @@
-/** The measured loads (loads.ts), as the cluster metadata records them. */
+/** The measured loads (core/ring/loads.ts), as the cluster metadata records them. */
 export interface PlacementLoads {
   /** The *busy* shards. Placement treats the others as idle, and balances them by count. */
   readonly shards: readonly BusyShard[]
