@@ -106,14 +106,17 @@ const partitions: Family = {
     const record = keepRecord(encodeRecord({ value: key, key, headers: [], type: 0 }), recordStamp(5, 1))
     const itemsOf = (value: Bytes) =>
       pack([1, 3].map(at => Buffer.concat([fromLatin1(numberKey(at)), value]))).bytes
-    const items = new Mutator([itemsOf(record), itemsOf(new Uint8Array(16))])
+    const items = new Mutator([
+      itemsOf(record),
+      itemsOf(new Uint8Array(16)),
+      itemsOf(fromLatin1(numberKey(4))),
+    ])
     const row = partitionRow({ stream: 1, partition: 0 })
     return {
       run: random => {
         if (random.below(2) === 0)
           return decodes(['CORRUPT'], () => describePartitions([[row, rows.next(random)]], []))
-        const lists = [items.next(random), emptyBytes]
-        if (random.below(2) === 0) lists.reverse()
+        const lists = [emptyBytes, emptyBytes, emptyBytes].with(random.below(3), items.next(random))
         return decodes(['INVALID_ARGUMENT'], () => new Shard().call('STREAM.LOAD', key, '1', '0', ...lists))
       },
     }

@@ -26,10 +26,11 @@ import {
   systemRows,
 } from '../../core/keyspace/rows/rows.ts'
 import { packedElements } from '../../core/keyspace/scan.ts'
-import type { Partition, PartitionId } from '../../core/keyspace/streams/partitions.ts'
+import type { PartitionId } from '../../core/keyspace/streams/partitions.ts'
 import { decodeStored, type StoredRecord } from '../../core/keyspace/streams/record.ts'
 import type { Element, FenceLine, GeoObjectLine, GroupLine, KeyLine, PartitionLine } from '../format/lines.ts'
 import type { RangeEntry } from '../format/manifest.ts'
+import { committedEndOf, type Decided, decided } from './transactions.ts'
 
 /**
  * Converts a shard's rows to backup lines (format/lines.ts), which hold the users' data and nothing about its storage. Raw
@@ -74,6 +75,8 @@ export interface DumpChoice {
   /** Every chosen key starts with this, in Latin-1, so the others need not be read. */
   readonly keyStart?: string
   readonly hasOthers: boolean
+  /** See `decided`. */
+  readonly endsAtStable?: boolean | undefined
   /** Receives the error of each damaged key, which is then skipped. Without it, the dump throws DAMAGED_KEY. */
   readonly onDamaged?: (error: Error) => void
 }
@@ -131,7 +134,12 @@ export function* dump(
     const stream = streams.get(partition.stream)
     if (stream === undefined) continue
     if (keyspace.partitions.producerTimes.has(partition)) counts.format = 4
-    counts.records += yield* partitionLines(keyspace, stream, partition, ranges)
+    counts.records += yield* partitionLines(
+      keyspace,
+      stream,
+      decided(rows, partition, choice.endsAtStable),
+      ranges,
+    )
   }
   for (const { name, namespace, events, shape, detect } of choice.hasOthers ? keyspace.fences.all() : []) {
     const stream = streams.get(events.stream)
@@ -251,10 +259,13 @@ function packedJson(header: PackedHeader): Element[] {
 function* partitionLines(
   keyspace: Keyspace,
   stream: string,
-  found: PartitionId & Partition,
+  found: Decided,
   ranges: readonly RangeEntry[],
 ): Generator<string, number> {
-  const { start, end, timestampMs, partition, compacted } = found
+  const { start, timestampMs, partition, compacted, aborted } = found
+  // Aborted records become gaps like those of compaction, which every release can restore. The lines cannot end in one.
+  const end = committedEndOf(found)
+  const hasAborted = aborted.some(({ from }) => from < end)
   yield JSON.stringify({
     stream,
     stream_id: found.stream,
@@ -262,17 +273,31 @@ function* partitionLines(
     start,
     end,
     last_ms: timestampMs,
-    ...(compacted === null ? {} : { compacted: true as const }),
+    ...((compacted !== null || hasAborted) && { compacted: true }),
+    ...(compacted === null && hasAborted && { aborted: true }),
   } satisfies PartitionLine)
   let count = 0
   let next = start
+  function* linesUpTo(to: number): Generator<string> {
+    for (const { line } of recordLines(keyspace, stream, found, next, to)) {
+      count++
+      yield line
+    }
+  }
   for (const range of ranges) {
     if (range.stream_id !== found.stream || range.partition !== partition) continue
-    count += (yield* recordLines(keyspace, stream, found, next, range.from)) + range.to - range.from
+    yield* linesUpTo(range.from)
     yield JSON.stringify({ records_in: range.file })
+    count += range.to - range.from - (range.aborted ?? 0)
     next = range.to
   }
-  return count + (yield* recordLines(keyspace, stream, found, next, end))
+  yield* linesUpTo(end)
+  return count
+}
+
+export interface DumpedRecord {
+  readonly offset: number
+  readonly line: string
 }
 
 export interface DumpedPartition {
@@ -280,16 +305,16 @@ export interface DumpedPartition {
   readonly partition: number
   readonly start: number
   readonly end: number
-  /** Yields one line per offset. */
-  readonly lines: (from: number, to: number) => Iterable<string>
+  /** Yields the committed records. */
+  readonly lines: (from: number, to: number) => Iterable<DumpedRecord>
 }
 
-/** The partitions that were never compacted. In the others, existing ranges can change. */
+/** The partitions that were never compacted, up to their first open transaction. Anywhere else, existing ranges can change. */
 export function densePartitions(rows: RowStore, streams: ReadonlyMap<number, string>): DumpedPartition[] {
   const keyspace = new Keyspace(rows)
   keyspace.startRead(0, clockOf(rows), null)
   return [...keyspace.partitions.all()].flatMap(found => {
-    const { stream: streamId, partition, start, end, compacted } = found
+    const { stream: streamId, partition, start, compacted } = found
     const stream = streams.get(streamId)
     if (stream === undefined || compacted !== null) return []
     return [
@@ -297,39 +322,29 @@ export function densePartitions(rows: RowStore, streams: ReadonlyMap<number, str
         streamId,
         partition,
         start,
-        end,
+        end: keyspace.partitions.rangeOf(found).stable,
         lines: (from, to) => recordLines(keyspace, stream, found, from, to),
       },
     ]
   })
 }
 
-/** Returns the number of records. */
 function* recordLines(
   { partitions }: Keyspace,
   stream: string,
-  found: PartitionId & Partition,
+  id: PartitionId,
   start: number,
   end: number,
-): Generator<string, number> {
-  const { partition } = found
-  let count = 0
-  for (let next = start; next < end; ) {
-    const { records, offsets } = partitions.read(
-      found,
-      next,
-      Math.min(recordReadCount, end - next),
-      recordReadBytes,
-    )
-    const from = next
+): Generator<DumpedRecord> {
+  for (let from = start; from < end; ) {
+    const count = Math.min(recordReadCount, end - from)
+    const { records, offsets, next } = partitions.read(id, from, count, recordReadBytes, false, 'decided')
     for (const [i, stored] of records.views().entries()) {
       const offset = offsets === null ? from + i : offsets[i]!
-      yield recordLine(stream, partition, offset, decodeStored(stored))
-      next = offset + 1
-      count++
+      if (offset < end) yield { offset, line: recordLine(stream, id.partition, offset, decodeStored(stored)) }
     }
+    from = next
   }
-  return count
 }
 
 function recordLine(stream: string, partition: number, offset: number, record: StoredRecord): string {

@@ -9,18 +9,30 @@ import { databaseOfRow, rowInDatabase } from '../../core/keyspace/rows/database-
 import { MemoryRows } from '../../core/keyspace/rows/memory-rows.ts'
 import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import { prefixes } from '../../core/keyspace/rows/rows.ts'
+import { allTransactionRows } from '../../core/keyspace/streams/partition-transactions.ts'
 import { recordCount } from '../../core/keyspace/streams/partitions.ts'
 import { unpackRows } from '../../storage/state/row-codec.ts'
 import { BlockSplitter } from '../format/block-splitter.ts'
 import type { ShardEntry } from '../format/manifest.ts'
 import { clockOf, revisionOf } from './dump.ts'
+import { abortedInLog, decided } from './transactions.ts'
 
-const wanted: readonly string[] = [prefixes.clock, prefixes.partition, prefixes.objects, prefixes.prepared]
+const wanted: readonly string[] = [
+  prefixes.clock,
+  prefixes.partition,
+  prefixes.objects,
+  prefixes.prepared,
+  allTransactionRows[0],
+]
 
-const isWanted = (row: string) => wanted.includes(rowInDatabase(row)[0]!)
+/** The rows of Kafka transactions count as a namespace of their own. */
+const namespaceOf = (row: string) =>
+  row.startsWith(allTransactionRows[0]) ? allTransactionRows[0] : rowInDatabase(row)[0]!
+
+const isWanted = (row: string) => wanted.includes(namespaceOf(row))
 
 const isSameNamespace = (one: string, other: string) =>
-  databaseOfRow(one) === databaseOfRow(other) && rowInDatabase(one)[0] === rowInDatabase(other)[0]
+  databaseOfRow(one) === databaseOfRow(other) && namespaceOf(one) === namespaceOf(other)
 
 /** Takes the rows parts of a snapshot in order, in chunks of any size. Its methods throw CORRUPT. */
 export class FactRows {
@@ -65,7 +77,10 @@ export const positionOf = (rows: RowStore): Pick<ShardEntry, 'revision' | 'time'
   time: new Date(clockOf(rows)).toISOString(),
 })
 
-export type ShardCounts = Pick<ShardEntry, 'keys' | 'places' | 'records' | 'groups' | 'databases'>
+export type ShardCounts = Pick<
+  ShardEntry,
+  'keys' | 'places' | 'records' | 'groups' | 'databases' | 'has_aborted'
+>
 
 /** The shard's own counts, which include expired data that is not removed yet. Only the given streams count. */
 export function countsOf(rows: RowStore, streams: ReadonlyMap<number, string>): ShardCounts {
@@ -74,11 +89,15 @@ export function countsOf(rows: RowStore, streams: ReadonlyMap<number, string>): 
   const sum = (counts: readonly number[]) => counts.reduce((all, count) => all + count, 0)
   const used = keyspace.everyDatabase().filter(({ keys }) => keys.count > 0)
   const databases = used.map(({ database }) => database).filter(database => database !== 0)
+  const partitions = [...keyspace.partitions.all()]
+    .filter(({ stream }) => streams.has(stream))
+    .map(each => decided(rows, each))
   return {
     keys: sum(used.map(({ keys }) => keys.count)),
     places: sum(keyspace.geoObjects.namespaces().map(({ count }) => count)),
-    records: sum([...keyspace.partitions.all()].filter(({ stream }) => streams.has(stream)).map(recordCount)),
+    records: sum(partitions.map(each => recordCount(each) - abortedInLog(each))),
     groups: keyspace.groups.count,
     ...(databases.length === 0 ? {} : { databases }),
+    ...(partitions.some(({ aborted }) => aborted.length > 0) && { has_aborted: true }),
   }
 }

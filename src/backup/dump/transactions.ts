@@ -1,4 +1,9 @@
+/** Keeps transactions whole in a backup: those across shards, and those of Kafka, which end with one. */
+import { sum } from '../../base/lib/lists.ts'
 import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
+import type { OffsetRange } from '../../core/keyspace/streams/offset-ranges.ts'
+import { hiddenRanges, PartitionTransactions } from '../../core/keyspace/streams/partition-transactions.ts'
+import { logStart, type Partition, type PartitionId } from '../../core/keyspace/streams/partitions.ts'
 import { lastTransactedIn, preparedIn } from '../../core/keyspace/transactions/rows.ts'
 
 /**
@@ -15,3 +20,36 @@ export function maySplitTransaction(rows: RowStore, startRevision: number | null
   for (const [, { writes }] of preparedIn(rows)) if (writes.length > 0) return true
   return false
 }
+
+/** A partition without open transactions. */
+export interface Decided extends PartitionId, Partition {
+  /** Ascending. */
+  readonly aborted: readonly OffsetRange[]
+}
+
+/**
+ * Aborts the Kafka transactions that are open in a shard's copy. They are open in the other copies too, and no restore reads their
+ * pending offsets or their producers, so nothing is left of them.
+ *
+ * At the source they may still commit. `endsAtStable` therefore ends the partition in front of them, where a mirror can continue.
+ */
+export function decided(rows: RowStore, partition: PartitionId & Partition, endsAtStable = false): Decided {
+  if (partition.transactions === null) return { ...partition, aborted: [] }
+  const [oldest] = endsAtStable ? new PartitionTransactions({ rows }).list(partition, 0, 1) : []
+  const end = oldest === undefined ? partition.end : Math.max(partition.start, oldest.first)
+  const aborted = [...hiddenRanges(rows, partition)]
+    .map(({ from, to }) => ({ from: Math.max(from, partition.start), to: Math.min(to, end) }))
+    .filter(({ from, to }) => from < to)
+    .sort((a, b) => a.from - b.from)
+  const abortedRecords = sum(aborted.map(({ from, to }) => to - from))
+  const state = { open: 0, aborting: 0, firstOpen: 0, abortedTo: aborted.at(-1)?.to ?? 0, abortedRecords }
+  const timestampMs = Math.min(partition.timestampMs, oldest?.startedMs ?? partition.timestampMs)
+  return { ...partition, end, timestampMs, aborted, transactions: abortedRecords === 0 ? null : state }
+}
+
+export const abortedInLog = (partition: Decided): number =>
+  sum(partition.aborted.map(({ from, to }) => Math.max(0, to - Math.max(from, logStart(partition)))))
+
+/** The offset after the last committed record, or the start. */
+export const committedEndOf = ({ end, aborted }: Decided): number =>
+  aborted.reduceRight((last, { from, to }) => (to === last ? from : last), end)

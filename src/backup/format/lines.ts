@@ -75,6 +75,8 @@ export interface PartitionLine {
   readonly last_ms: number
   /** The offsets have gaps. */
   readonly compacted?: true
+  /** All gaps are records of Kafka transactions that were aborted or open. Earlier releases ignore it. */
+  readonly aborted?: true
 }
 
 /** A record without an offset is appended to the stream. */
@@ -194,6 +196,7 @@ const forms = {
     end: count,
     last_ms: count,
     compacted: flag,
+    aborted: flag,
   },
   copiedRecord: {
     ...record,

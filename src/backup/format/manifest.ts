@@ -140,6 +140,8 @@ export interface RangeEntry extends FileEntry {
   readonly partition: number
   readonly from: number
   readonly to: number
+  /** The number of its offsets whose records were aborted. Absent if there are none. */
+  readonly aborted?: number
   /** A digest of its last line. */
   readonly last: string
 }
@@ -171,6 +173,8 @@ export interface ShardEntry extends FileEntry {
   readonly places: number
   readonly records: number
   readonly groups: number
+  /** Present if a physical backup has records of aborted or open Kafka transactions. */
+  readonly has_aborted?: true
   /** Identifies the rows of the copy from which JSON lines were written. Absent in earlier releases. */
   readonly rows_digest?: string
   /** Present if the shard has lines that a reader of format 2 does not know. */

@@ -4,7 +4,7 @@
  */
 
 import { createHash } from 'node:crypto'
-import type { DumpedPartition } from '../dump/dump.ts'
+import type { DumpedPartition, DumpedRecord } from '../dump/dump.ts'
 import type { Pace } from '../dump/pace.ts'
 import type { Storage } from '../objects/storage.ts'
 import { takeOver } from './checks.ts'
@@ -49,13 +49,13 @@ function isOf(range: RangeEntry, { streamId, partition, start, end, lines }: Dum
   if (range.from < start || range.to > end) return false
   // `recover --unsafe` can lose records. Their offsets are then reused, with later timestamps.
   const [last] = lines(range.to - 1, range.to)
-  return digestOf(last!) === range.last
+  return last !== undefined && digestOf(last.line) === range.last
 }
 
-function isLong(lines: Iterable<string>): boolean {
+function isLong(lines: Iterable<DumpedRecord>): boolean {
   let chars = 0
-  for (const { length } of lines) {
-    chars += length
+  for (const { line } of lines) {
+    chars += line.length
     if (chars >= rangeChars.min) return true
   }
   return false
@@ -67,18 +67,28 @@ async function writeRange(
   end: number,
   { storage, signal, pace }: RangeRun,
 ): Promise<RangeEntry> {
-  let [to, chars, last] = [from, 0, '']
+  let [to, aborted, chars, last] = [from, 0, 0, '']
   function* some(): Generator<string> {
-    for (last of lines(from, end)) {
-      yield last
-      to++
+    for (const { offset, line } of lines(from, end)) {
+      yield line
+      last = line
+      aborted += offset - to
+      to = offset + 1
       chars += last.length
       if (chars >= rangeChars.max) return
     }
   }
   const file = `records-${streamId}-${partition}-${from}.jsonl.gz`
   const written = await writeLines(storage, file, some(), signal, pace)
-  return { ...written, stream_id: streamId, partition, from, to, last: digestOf(last) }
+  return {
+    ...written,
+    stream_id: streamId,
+    partition,
+    from,
+    to,
+    ...(aborted > 0 && { aborted }),
+    last: digestOf(last),
+  }
 }
 
 const digestOf = (line: string) => createHash('sha256').update(line).digest('hex').slice(0, 16)

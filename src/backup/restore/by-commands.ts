@@ -101,8 +101,11 @@ export async function restoreByCommands(run: Run, target: CommandTarget): Promis
         report,
       )
       const hasKey = (name: Uint8Array, database: number) => own.key(Buffer.from(name), database) !== null
-      await reader.withLines(shard, names, { hasKey, hasOthers: true, onDamaged }, lines =>
-        writer.write(lines),
+      await reader.withLines(
+        shard,
+        names,
+        { hasKey, hasOthers: true, onDamaged, endsAtStable: run.endsAtStable },
+        lines => writer.write(lines),
       )
       run.onProgress(sizeOf(shard))
       groups.push(...writer.groups)

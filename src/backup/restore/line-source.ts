@@ -3,9 +3,11 @@
 import { supportedLevel } from '../../base/feature-levels.ts'
 import { type Bytes, fromUtf8 } from '../../base/lib/bytes.ts'
 import type { WritableCodec } from '../../base/lib/compression/codecs.ts'
+import { pack } from '../../base/lib/packed.ts'
 import { systemRandom } from '../../base/lib/prng.ts'
 import type { Reply } from '../../core/commands/command.ts'
 import { encodeEnvelope, prepareOperation } from '../../core/commands/machine/envelope.ts'
+import { fillArguments, streamFill } from '../../core/commands/streams/stream-fill.ts'
 import { parseCall } from '../../core/commands/table.ts'
 import { encodeRecord } from '../../core/keyspace/streams/record.ts'
 import type { FenceLine } from '../format/lines.ts'
@@ -95,10 +97,24 @@ function targetOf(
     rangeOf: async () => ({ start: 0, end: 0 }),
     needsOffsets: true,
     nowMs: timestampMs,
-    copy: async (stream, partition, offset, records, offsets) => {
+    copy: async (stream, partition, offset, records, offsets, areGapsAborted) => {
       const { compression: codec } = streams.get(stream)!
       const encoded = records.map(record => encodeRecord({ ...record, key: record.key ?? null }))
       const timesMs = records.map(record => record.timestampMs)
+      if (offsets !== null && areGapsAborted && level >= streamFill.since!) {
+        const copy = { from: offset, to: offsets.at(-1)! + 1, offsets, timesMs, records: encoded }
+        const packRun = (some: readonly Bytes[]) =>
+          codec === 'gzip' || codec === 'snappy'
+            ? cluster.compress(
+                codec,
+                some,
+                some.map(() => 0),
+              )[0]![1]
+            : pack(some).bytes
+        for (const args of fillArguments(copy, packRun))
+          await call(streamFill.name, [...locate(stream, partition), ...args])
+        return
+      }
       const [command, parts] =
         offsets !== null
           ? ['STREAM.PLACE', encoded.map((record, i) => [offsets[i]!, timesMs[i]!, record])]

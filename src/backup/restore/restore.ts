@@ -60,7 +60,7 @@ export interface RestoreTarget extends CommandTarget {
   }): Promise<void>
 }
 
-export interface RestoreOptions extends Choice {
+export interface RestoreOptions extends Pick<Run, 'endsAtStable'>, Choice {
   readonly rule: Rule
   readonly isDryRun: boolean
   readonly skipsDamaged?: boolean
@@ -104,9 +104,7 @@ export async function restore(
   const choice = { ...options, auditStream }
   const skippedDatabases = mayEvict ? await databasesToSkip(manifest, choice, target.evictionsOf) : []
   const filter = new Filter({ ...choice, skippedDatabases })
-  // An image has the rows as the backup has them, so every member must be able to read packed collections.
-  const hasPacked = (manifest.feature_level ?? 0) >= featureLevels.packedCollections
-  const imagesLevel = hasPacked ? featureLevels.packedCollections : featureLevels.openImages
+  const imagesLevel = imagesLevelOf(manifest)
   const usesImages = level >= imagesLevel
   // With commands, a repeated run could not tell its own unfinished streams from those that it must keep.
   const keepsStreams = rule === 'keep' && (filter.isAll || options.streams.length > 0)
@@ -236,6 +234,12 @@ export async function restore(
   })
   if (!isDryRun) await endRestore(target, note.nonce)
   return { ...report, keptKeys: run.keptKeys, skippedDatabases, usesImages, imagesLevel }
+}
+
+/** An image has the rows and records as the backup has them, so every member must be able to read those. */
+function imagesLevelOf({ shards, feature_level: level = 0 }: Manifest): number {
+  if (shards.some(each => each.has_aborted)) return featureLevels.kafkaTransactions
+  return level >= featureLevels.packedCollections ? featureLevels.packedCollections : featureLevels.openImages
 }
 
 export const endRestore = (target: RestoreTarget, restoreId: string) =>

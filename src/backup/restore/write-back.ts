@@ -40,6 +40,7 @@ export interface WriteTarget extends KeyTarget {
     offset: number,
     records: readonly TimedRecord[],
     offsets: readonly number[] | null,
+    areGapsAborted?: boolean,
   ): Promise<void>
   /** Set if a copy with offsets cannot follow one without. A partition that may have gaps then lists all of them. */
   readonly needsOffsets?: true
@@ -247,7 +248,16 @@ export class WriteBack {
   // --- Records --------------------------------------------------------------------------------------------------------
 
   private async open(line: PartitionLine): Promise<void> {
-    const { stream, stream_id, partition, start, end, last_ms, compacted: hasGaps = false } = line
+    const {
+      stream,
+      stream_id,
+      partition,
+      start,
+      end,
+      last_ms,
+      compacted: hasGaps = false,
+      aborted = false,
+    } = line
     if (this.partition !== null) requireChecked(this.partition)
     await this.close()
     const name = this.selection.stream(stream, stream_id)
@@ -258,7 +268,17 @@ export class WriteBack {
     const next = Math.max(start, existing.end)
     const unchecked = start < end && existing.end > start ? Math.min(existing.end, end) - 1 : null
     const batch = { line: 0, waiting: [], offsets: [], bytes: 0 }
-    this.partition = { name, partition, first: next, next, unchecked, latestMs: 0, hasGaps, ...batch }
+    this.partition = {
+      name,
+      partition,
+      first: next,
+      next,
+      unchecked,
+      latestMs: 0,
+      hasGaps,
+      areGapsAborted: aborted,
+      ...batch,
+    }
     if (start < end || existing.start >= end) return
     // The partition is empty, but its next record must get the offset that it would have had.
     const last = { value: Buffer.alloc(0), key: undefined, headers: [], type: 0, timestampMs: last_ms }
@@ -335,7 +355,7 @@ export class WriteBack {
     await this.appending
     if (this.calls.failure !== null) return
     this.appending = this.target
-      .copy(name, partition.partition, next, waiting, hasGaps ? offsets : null)
+      .copy(name, partition.partition, next, waiting, hasGaps ? offsets : null, partition.areGapsAborted)
       .then(() => {
         this.counts.records += waiting.length
         this.calls.release(line)
@@ -368,6 +388,7 @@ interface OpenPartition {
   /** The offset of the first waiting record. */
   next: number
   readonly hasGaps: boolean
+  readonly areGapsAborted: boolean
   /** The line of the first waiting record. */
   line: number
   waiting: TimedRecord[]

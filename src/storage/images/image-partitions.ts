@@ -47,7 +47,7 @@ export function describePartitions(rows: PartitionRows, parts: readonly Part[]):
   const files = filesByLog(parts)
   return rows.map(([row, value]) => {
     const partition = { ...partitionIdOf(row), ...decodePartition(value) }
-    const { stream, start, end, timestampMs, birth, compacted } = partition
+    const { stream, start, end, timestampMs, birth, compacted, transactions } = partition
     const { to = 0, records = 0, bytes = 0 } = compacted ?? {}
     const isValid =
       [stream, partition.partition, start, end, timestampMs, birth, to, records, bytes].every(
@@ -59,8 +59,10 @@ export function describePartitions(rows: PartitionRows, parts: readonly Part[]):
       logStart(partition) <= end &&
       end > 0 &&
       end <= offsetMax &&
-      // A read below the end always returns a record.
-      (compacted === null || records > 0 || to < end || start === end)
+      // A restore aborts what was open, and the aborted ranges must be in the partition.
+      (transactions === null || (transactions.open === 0 && transactions.abortedTo <= end)) &&
+      // A read below the end always returns a record, unless the last ones were aborted.
+      (compacted === null || records > 0 || to < end || start === end || transactions?.abortedTo === end)
     if (!isValid) throw corrupt(`the row of partition ${partition.partition} of stream ${stream} is invalid`)
     const own = files.get(partitionLog(partition, birth)) ?? []
     const chain = own.reduce((sum, file) => withFile(sum, file.baseOffset, file), 0)

@@ -132,17 +132,27 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
         return encodeMessage(TruncateStreamResponse, { startOffset: BigInt(start) })
       },
     ),
-    copy: unary<CopyStreamRequest>(async ({ name, partition, offset, records, offsets }, { streams }) => {
-      const copied = records.map(record => ({
-        ...producedRecordOf(record),
-        timestampMs: toSafeInteger(record.timestampMs, 'timestamp_ms'),
-      }))
-      if (offsets.length > 0 && offsets.length !== records.length)
-        throw invalid(`${offsets.length} offsets`, `one for each of ${records.length} records, or none`)
-      const positions = offsets.length === 0 ? null : offsets.map(each => toSafeInteger(each, 'offsets'))
-      const end = await streams.copy(name, partition, toSafeInteger(offset, 'offset'), copied, positions)
-      return encodeMessage(CopyStreamResponse, { endOffset: BigInt(end) })
-    }),
+    copy: unary<CopyStreamRequest>(
+      async ({ name, partition, offset, records, offsets, endOffset }, { streams }) => {
+        const copied = records.map(record => ({
+          ...producedRecordOf(record),
+          timestampMs: toSafeInteger(record.timestampMs, 'timestamp_ms'),
+        }))
+        if (offsets.length > 0 && offsets.length !== records.length)
+          throw invalid(`${offsets.length} offsets`, `one for each of ${records.length} records, or none`)
+        const positions = offsets.length === 0 ? null : offsets.map(each => toSafeInteger(each, 'offsets'))
+        const until = endOffset === undefined ? undefined : toSafeInteger(endOffset, 'end_offset')
+        const end = await streams.copy(
+          name,
+          partition,
+          toSafeInteger(offset, 'offset'),
+          copied,
+          positions,
+          until,
+        )
+        return encodeMessage(CopyStreamResponse, { endOffset: BigInt(end) })
+      },
+    ),
   }
 }
 

@@ -5,9 +5,12 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import type { Cluster } from '../../../src/testing.ts'
 import { backupSubcommand } from '../../../src/tools/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/tools/cli/backup/export.ts'
+import { importSubcommand } from '../../../src/tools/cli/backup/import.ts'
 import { restoreSubcommand } from '../../../src/tools/cli/backup/restore.ts'
 import { statusSubcommand } from '../../../src/tools/cli/cluster/status.ts'
+import { verifySubcommand } from '../../../src/tools/cli/cluster/verify.ts'
 import { runCli } from '../../../src/tools/cli/core/cli.ts'
+import { mirrorSubcommand } from '../../../src/tools/cli/streams/mirror.ts'
 import { eventually } from '../../support/cluster-harness.ts'
 import { fakeShell } from '../../tools/cli/fake-cluster.ts'
 
@@ -17,6 +20,9 @@ export const subcommands = [
   restoreSubcommand,
   exportSubcommand(openState),
   statusSubcommand,
+  importSubcommand,
+  mirrorSubcommand,
+  verifySubcommand,
 ]
 
 export function start(cluster: Cluster | null, ...args: string[]) {

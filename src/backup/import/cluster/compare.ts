@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import type { Record } from '../../../base/gen/log/v1/log.ts'
-import type { Stream, StreamPartition } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { type Stream, StreamPartition } from '../../../base/gen/roundhouse/v1/streams.ts'
 import type { FenceLine } from '../../format/lines.ts'
 import type { Filter } from '../../restore/filter.ts'
 import type { Difference } from '../source.ts'
@@ -80,9 +80,19 @@ async function* streamDetails(sides: Sides, theirs: Stream, ours: Stream, isFenc
     if (!isDeepStrictEqual(one, other)) yield `its ${name}`
   const { partitions: ranges } = await describe(sides.source, ours.name)
   for (const copy of (await describe(sides.target, ours.name)).partitions) {
-    const range = ranges[copy.partition] ?? { ...copy, startOffset: 0n, endOffset: 0n }
+    const range = ranges[copy.partition] ?? StreamPartition.fromPartial({ partition: copy.partition })
     const [theirText, ourText] = [range, copy].map(rangeOf).map(({ start, end }) => `${start} to ${end}`)
-    if (copy.endOffset !== range.endOffset || !(await startsAlike(sides, theirs, range, copy))) {
+    const { stable, logEnd } = rangeOf(range)
+    if (stable < logEnd)
+      yield `partition ${copy.partition} has an open Kafka transaction at offset ${stable} of the source`
+    // Retention moves the end past aborted records.
+    const isEmptied =
+      [range, copy].some(({ startOffset }) => Number(startOffset) === stable) &&
+      rangeOf(copy).stable === stable
+    if (
+      (copy.endOffset !== range.endOffset && !isEmptied) ||
+      !(await startsAlike(sides, theirs, range, copy))
+    ) {
       yield `partition ${copy.partition} has offsets ${ourText} instead of ${theirText}`
       continue
     }
@@ -101,7 +111,9 @@ async function startsAlike(
   const { name, retentionMs, retentionBytes } = stream
   if (startOffset === range.startOffset || retentionBytes !== undefined) return true
   if (retentionMs === undefined || startOffset < range.startOffset) return retentionMs !== undefined
-  const { value: last } = await recordsOf(source, name, { ...range, startOffset: startOffset - 1n }).next()
+  const lacking = startOffset < range.endOffset ? startOffset : range.endOffset
+  if (lacking === range.startOffset) return true
+  const { value: last } = await recordsOf(source, name, { ...range, startOffset: lacking - 1n }).next()
   return last !== undefined && last.timestampMs + retentionMs <= Date.now()
 }
 

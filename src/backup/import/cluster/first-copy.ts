@@ -103,7 +103,14 @@ export async function copyFirst(
     bytes += more
     show(bytes, total)
   }
-  const options = { ...selection, rule: 'overwrite', isDryRun: false, signal, onProgress } as const
+  const options = {
+    ...selection,
+    rule: 'overwrite',
+    isDryRun: false,
+    endsAtStable: true,
+    signal,
+    onProgress,
+  } as const
   const { skipped } = await restore(directoryStorage(directory), uncompacted, restoring, options)
   const names = new Set(selection.streams)
   const groups = await groupsOf(

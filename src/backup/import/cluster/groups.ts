@@ -1,11 +1,11 @@
 /** Copies the committed offsets of native and Kafka consumer groups. Nothing reports commits, so they are polled. */
 import { isDeepStrictEqual } from 'node:util'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
-import type { Stream } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { restoreGroup } from '../../restore/by-commands.ts'
 import { batchesOf, offsetsPerCallMax } from '../../restore/streams/restore-streams.ts'
+import type { StreamMirror } from '../streams/stream-mirror.ts'
 import type { Context } from './context.ts'
 import { callsMax, groupsOf, type Offsets, run } from './reads.ts'
 
@@ -22,9 +22,11 @@ export class GroupsCopy {
     this.written = null
   }
 
-  /** `copies` are the copied streams as the destination has them. Offsets in other streams are left out. */
-  async write(all: ReadonlyMap<string, Offsets>, copies: readonly Stream[]): Promise<void> {
+  /** Offsets in other streams than those of `mirrors` are left out. */
+  async write(all: ReadonlyMap<string, Offsets>, mirrors: readonly StreamMirror[]): Promise<void> {
     const { target, failures } = this.context
+    const copies = mirrors.map(({ copy }) => copy)
+    const parts = new Map(mirrors.flatMap(each => each.parts.map(part => [part.name, part])))
     const written = this.written ?? (await groupsOf(target, copies))
     const ids = new Map(copies.map(({ name, id }) => [name, Number(id)]))
     const after = new Map<string, Offsets>()
@@ -32,6 +34,8 @@ export class GroupsCopy {
     await inParallel([...new Set([...all.keys(), ...written.keys()])], callsMax.narrow, async group => {
       const name = Buffer.from(group, 'latin1')
       const wanted = new Map([...(all.get(group) ?? [])].filter(([, { stream }]) => ids.has(stream)))
+      for (const [at, each] of wanted)
+        wanted.set(at, { ...each, offset: parts.get(at)?.positionOf(each.offset) ?? each.offset })
       const write = () => this.writeGroup(name, ids, wanted, written.get(group)).then(() => wanted)
       const offsets = (await failures.attempt(`group ${quote(name)}`, write)) ?? written.get(group)
       if (offsets?.size) after.set(group, offsets)

@@ -81,8 +81,8 @@ export class StreamsCopy {
     })
     this.context.signal.throwIfAborted()
     const copied = streams.filter(({ name }) => !failures.current.has(`stream ${name}`))
-    const copies = copied.flatMap(stream => this.mirrors.get(streamEntry(stream))?.copy ?? [])
-    await this.groups.write(groups, copies)
+    const mirrors = copied.flatMap(stream => this.mirrors.get(streamEntry(stream)) ?? [])
+    await this.groups.write(groups, mirrors)
     return copied
   }
 
@@ -92,7 +92,17 @@ export class StreamsCopy {
     this.groups.forget()
     await inParallel(await this.sync(), callsMax.wide, async stream => {
       const mirror = this.mirrors.get(streamEntry(stream))
-      if (mirror != null) await this.attempt(stream, () => setDeletion(mirror, stream))
+      if (mirror == null) return
+      await this.attempt(stream, async () => {
+        // Committed records may be among them, whose transactions are already copied in other partitions and in groups.
+        for (const { name: partition, heldBack: why } of mirror.parts)
+          if (why !== null)
+            throw new RoundhouseError('MIRROR', {
+              partition,
+              why: `${why}; once it has ended, repeat the import with --overwrite`,
+            })
+        await setDeletion(mirror, stream)
+      })
     })
   }
 

@@ -3,7 +3,7 @@ import { Record } from '../../../base/gen/log/v1/log.ts'
 import { type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
 import type { Cluster, Sides } from './ports.ts'
-import { consume, describe, rangeOf, readBytes } from './reads.ts'
+import { consume, describe, type Range, rangeOf, readBytes } from './reads.ts'
 
 /**
  * Mirrors one partition: reads from the source at the offset where the copy ends, and appends the records at the same
@@ -13,6 +13,8 @@ import { consume, describe, rangeOf, readBytes } from './reads.ts'
  * other offset is rejected. A killed mirror, a lost response and two concurrent mirrors therefore all have the same
  * result. The existing copy is trusted only if its last record equals the source's; otherwise another producer is writing
  * to it.
+ *
+ * The copy stops at the source's first open Kafka transaction. Aborted records take their offsets in it too.
  */
 export interface PartitionOptions extends Sides {
   readonly stream: string
@@ -35,8 +37,6 @@ export interface Ranges {
   /** Absent for a plain log. */
   readonly source: StreamPartition | undefined
 }
-
-type Range = ReturnType<typeof rangeOf>
 
 export interface PartitionProgress {
   /** Records copied by this run. */
@@ -64,6 +64,11 @@ export class PartitionMirror {
   isTrusted = false
   /** The copy has no records before this offset. */
   private start = 0
+  /** The source as it was last described. */
+  private source: Range | undefined
+  private areGapsAborted = false
+  /** The stable offset up to which the copy's cluster could not append aborted records. */
+  private unfilledTo = 0
   private readonly options: PartitionOptions
 
   constructor(options: PartitionOptions) {
@@ -74,15 +79,35 @@ export class PartitionMirror {
     return `${this.options.stream}/${this.options.partition}`
   }
 
+  /** Says what an open Kafka transaction keeps from being copied, or returns null. */
+  get heldBack(): string | null {
+    const { stable = 0, logEnd = 0 } = this.source ?? {}
+    const from = Math.max(stable, this.progress.next)
+    return from < logEnd
+      ? `offsets ${from} to ${logEnd - 1} wait for an open Kafka transaction at the source`
+      : null
+  }
+
+  /** Lowers a group's offset among aborted or open records that the copy lacks, since it would skip the next ones here. */
+  positionOf(offset: number): number {
+    return offset > (this.source?.logEnd ?? 0) ? offset : Math.min(offset, this.progress.next)
+  }
+
   /** Verifies the copy, and continues it for up to `forMs`, at least to the source's end in `given`. */
   async run(given: Ranges, forMs = Number.POSITIVE_INFINITY): Promise<void> {
     const untilMs = performance.now() + forMs
     for (let ranges = given, failedAt = -1; ; ranges = await this.options.describeAgain()) {
       const source = ranges.source && rangeOf(ranges.source)
+      this.source = source
+      // Only compaction leaves fewer stored records than offsets. Its gaps can be far too long to fill.
+      this.areGapsAborted =
+        source !== undefined && Number(ranges.source!.records) >= source.logEnd - source.start
       try {
         if (!this.isTrusted) await this.verify(rangeOf(ranges.copy!), source)
-        this.isTrusted = this.progress.next <= (source?.end ?? this.progress.next)
-        if (this.isTrusted) return await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
+        this.isTrusted = this.progress.next <= (source?.stable ?? this.progress.next)
+        if (!this.isTrusted) continue
+        await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
+        return source && (await this.copyAbortedTail(source))
       } catch (error) {
         this.isTrusted = false
         if (hasCode(error, 'STREAM_REMADE')) throw this.rejection(recreatedText)
@@ -107,15 +132,22 @@ export class PartitionMirror {
   /** Verifies the copy by its last record, and skips ahead if the source now starts after the copy's end. */
   private async verify(copy: Range, source: Range | null = null): Promise<void> {
     const { isPlainLog } = this.options
-    this.progress.next = copy.end
-    if (source !== null && source.end < copy.end)
-      throw this.notACopy(`it ends at ${copy.end} here but at ${source.end} at the source`)
-    if (source !== null && source.start > copy.end) {
-      await this.skipTo(copy, source.start)
+    const next = copy.logEnd
+    this.progress.next = next
+    if (source !== null && source.stable < next)
+      throw this.notACopy(`it ends at ${next} here but at ${source.stable} at the source`)
+    if (source !== null && source.start > next) {
+      await this.skipTo({ ...copy, end: next }, source.start)
       return
+    }
+    const tail = Math.max(copy.end, source?.start ?? 0)
+    if (source !== null && tail < Math.min(next, source.end)) {
+      const { offset } = await this.one(this.options.source, tail)
+      if (offset < next) throw this.notACopy(`record ${offset} is committed only at the source`)
     }
     const last = copy.end - 1
     if (last < copy.start || (source !== null && last < source.start)) return
+    if (source !== null && last >= source.end) throw this.notACopy(`record ${last} is aborted at the source`)
     const theirs = await this.one(this.options.source, last).catch((error: unknown) => {
       // A plain log does not report its range, so retries would fail silently forever.
       if (isPlainLog && isRange(error))
@@ -163,9 +195,9 @@ export class PartitionMirror {
     const { target, stream: name, partition } = this.options
     const copy = rangeOf((await describe(target, name)).partitions[partition]!)
     // This comes first, so that a destination which denies truncations is not left with the placeholder below.
-    if (copy.start < start) await this.truncate(Math.min(start, copy.end))
+    if (copy.start < start) await this.truncate(Math.min(start, copy.logEnd))
     // The source has no records, but the next one here must get the same offset. Only an append can move the end.
-    if (copy.end < start) {
+    if (copy.logEnd < start) {
       const records = [Record.fromPartial({ timestampMs })]
       const request = { name, partition, offset: BigInt(start - 1), records, offsets: [] }
       await target
@@ -189,6 +221,29 @@ export class PartitionMirror {
       for (const some of inAppends(records)) await this.append(some)
       this.options.signal.throwIfAborted()
       records = await following
+    }
+  }
+
+  /** A Kafka group can be positioned after these records, and their removal at the source must not look like a loss. */
+  private async copyAbortedTail({ end, stable }: Range): Promise<void> {
+    const { target, stream: name, partition } = this.options
+    const { next } = this.progress
+    if (next < end || next >= stable || stable === this.unfilledTo) return
+    const request = {
+      name,
+      partition,
+      offset: BigInt(next),
+      records: [],
+      offsets: [],
+      endOffset: BigInt(stable),
+    }
+    try {
+      await target.call('write', StreamsClient, streams => streams.copy, request)
+      this.progress.next = stable
+    } catch (error) {
+      // Below feature level 11, a copy needs a record. The next one closes the gap.
+      if (!hasCode(error, 'INVALID_ARGUMENT', 'LEVEL_TOO_LOW')) throw error
+      this.unfilledTo = stable
     }
   }
 
@@ -224,7 +279,14 @@ export class PartitionMirror {
     // A plain log has no timestamps, so the time of copying is used.
     const timed = records.map(each => (each.timestampMs === 0n ? { ...each, timestampMs: nowMs } : each))
     const offsets = hasGaps ? records.map(({ offset }) => offset) : []
-    const request = { name: stream, partition, offset: BigInt(progress.next), records: timed, offsets }
+    const request = {
+      name: stream,
+      partition,
+      offset: BigInt(progress.next),
+      records: timed,
+      offsets,
+      ...(hasGaps && this.areGapsAborted && { endOffset: BigInt(due) }),
+    }
     const { endOffset } = await this.options.target.call(
       'write',
       StreamsClient,

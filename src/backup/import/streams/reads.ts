@@ -11,12 +11,28 @@ export const describe = (cluster: Cluster, name: string) =>
 
 /** A partition that cannot be read counts as written. */
 export const isWritten = async (cluster: Cluster, name: string) =>
-  (await describe(cluster, name)).partitions.some(({ endOffset, error }) => endOffset > 0n || error !== '')
+  (await describe(cluster, name)).partitions.some(each => each.error !== '' || rangeOf(each).logEnd > 0)
+
+export interface Range {
+  readonly start: number
+  /** The offset after the last record that can be read. */
+  readonly end: number
+  /** The records from `end` up to here are aborted. */
+  readonly stable: number
+  /** It is above `stable` while a Kafka transaction is open. */
+  readonly logEnd: number
+}
 
 /** Throws NOT_READY if the partition could not be read. */
-export function rangeOf({ startOffset, endOffset, error: why }: StreamPartition) {
+export function rangeOf(partition: StreamPartition): Range {
+  const { startOffset, endOffset, stableOffset = endOffset, logEndOffset = endOffset, error: why } = partition
   if (why !== '') throw new RoundhouseError('NOT_READY', { why })
-  return { start: Number(startOffset), end: Number(endOffset) }
+  return {
+    start: Number(startOffset),
+    end: Number(endOffset),
+    stable: Number(stableOffset),
+    logEnd: Number(logEndOffset),
+  }
 }
 
 /** Returns at least one record, and only one without `batches`. Throws OFFSET_OUT_OF_RANGE. */

@@ -6,7 +6,7 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { pack } from '../../../base/lib/packed.ts'
 import { loadedItemsMax } from '../../../core/commands/streams/stream-load.ts'
 import { imageParts } from '../../../core/keyspace/rows/image.ts'
-import { withFile, withItem } from '../../../core/keyspace/streams/partition-loads.ts'
+import { abortedItemOf, withFile, withItem } from '../../../core/keyspace/streams/partition-loads.ts'
 import {
   encodePartition,
   logStart,
@@ -16,6 +16,7 @@ import {
 import { argsOf, type PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import { recordPartName } from '../../../storage/records/record-logs.ts'
 import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
+import { abortedInLog } from '../../dump/transactions.ts'
 import type { ShardEntry } from '../../format/manifest.ts'
 import { freeing, readPart } from '../../format/snapshot-file.ts'
 import { ImageUpload, withRestarts } from '../image-upload.ts'
@@ -31,7 +32,9 @@ export interface Transfer extends SavedPartition {
   checksum: number
 }
 
-export const recordsOf = (each: Transfer) => each.end - logStart(each) + each.compactedRecords
+const storedOf = (each: Transfer) => each.end - logStart(each) + each.compactedRecords
+
+export const recordsOf = (each: Transfer): number => storedOf(each) - abortedInLog(each)
 
 export const callsAtOnce = 64
 export const shardsAtOnce = 8
@@ -54,15 +57,25 @@ export async function loadRows(
   shard: ShardEntry,
   transfers: readonly Transfer[],
 ): Promise<void> {
-  const send = async (transfer: Transfer, records: readonly Bytes[], times: readonly Bytes[]) => {
-    for (const item of [...records, ...times]) transfer.checksum = withItem(transfer.checksum, item)
+  const send = async (
+    transfer: Transfer,
+    records: readonly Bytes[],
+    times: readonly Bytes[],
+    aborted: readonly Bytes[] = [],
+  ) => {
+    for (const item of [...records, ...times, ...aborted])
+      transfer.checksum = withItem(transfer.checksum, item)
     transfer.compactedRecords += records.length
+    // A cluster below feature level 11 does not know the last argument.
+    const lists = aborted.length === 0 ? [records, times] : [records, times, aborted]
     if (transfer.isWanted)
-      await run.target.run('STREAM.LOAD', [...argsOf(transfer.to), pack(records).bytes, pack(times).bytes])
+      await run.target.run('STREAM.LOAD', [...argsOf(transfer.to), ...lists.map(items => pack(items).bytes)])
   }
   await inParallel(transfers, callsAtOnce / shardsAtOnce, async transfer => {
     for (let at = 0; at < transfer.times.length; at += loadedItemsMax)
       await send(transfer, [], transfer.times.slice(at, at + loadedItemsMax))
+    for (let at = 0; at < transfer.aborted.length; at += loadedItemsMax)
+      await send(transfer, [], [], transfer.aborted.slice(at, at + loadedItemsMax).map(abortedItemOf))
   })
   let open = null as { readonly transfer: Transfer; readonly items: Bytes[]; bytes: number } | null
   for await (const found of compactedOf(run, shard, transfers))
@@ -148,7 +161,7 @@ async function sendImage(
 export async function check(run: Loading, transfer: Transfer): Promise<void> {
   const { start, end, files, to } = transfer
   const checksum = files.reduce((sum, file) => withFile(sum, file.baseOffset, file), transfer.checksum)
-  const [saved, found] = [[start, end, recordsOf(transfer), checksum], await held(run, transfer)].map(
+  const [saved, found] = [[start, end, storedOf(transfer), checksum], await held(run, transfer)].map(
     ([from, until, records, sum]) => `${records} records at offsets ${from} to ${until} with checksum ${sum}`,
   )
   if (saved === found) return

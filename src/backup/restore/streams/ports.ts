@@ -20,6 +20,8 @@ export interface StreamsOptions {
   readonly leastId: number
   /** Otherwise the stream is restored without retention. */
   readonly keepsRetention: (entry: StreamEntry) => boolean
+  /** Each partition ends before its first open Kafka transaction, for a caller that copies the rest later. */
+  readonly endsAtStable?: boolean | undefined
   /** Reads the backup and counts, but makes no call that changes the cluster. */
   readonly isDryRun: boolean
   readonly signal: AbortSignal

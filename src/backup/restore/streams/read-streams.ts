@@ -8,25 +8,28 @@ import {
   isOffsetRow,
   readPartitionKey,
 } from '../../../core/keyspace/groups/rows.ts'
+import { MemoryRows } from '../../../core/keyspace/rows/memory-rows.ts'
 import { endOf, numberKey, prefixes } from '../../../core/keyspace/rows/rows.ts'
 import { itemHeadBytes } from '../../../core/keyspace/streams/partition-loads.ts'
+import { allTransactionRows } from '../../../core/keyspace/streams/partition-transactions.ts'
 import {
   decodePartition,
   logStart,
-  type Partition,
   type PartitionId,
   partitionIdOf,
   partitionLog,
 } from '../../../core/keyspace/streams/partitions.ts'
 import { allTimesRows, timesPrefixOf } from '../../../core/keyspace/streams/producer-times.ts'
 import { filesByLog } from '../../../storage/images/image-partitions.ts'
+import { type Decided, decided } from '../../dump/transactions.ts'
 import type { PartEntry, ShardEntry } from '../../format/manifest.ts'
 import { type RowRange, rangeOf, readRowsIn } from '../../format/row-ranges.ts'
 import type { Storage } from '../../objects/storage.ts'
+import type { StreamsOptions } from './ports.ts'
 
-type Reading = { readonly storage: Storage; readonly signal: AbortSignal }
+type Reading = { readonly storage: Storage } & Pick<StreamsOptions, 'signal' | 'endsAtStable'>
 
-export interface SavedPartition extends PartitionId, Partition {
+export interface SavedPartition extends Decided {
   readonly shard: ShardEntry
   readonly files: readonly (PartEntry & { readonly baseOffset: number })[]
   /** The items (keyspace/streams/partition-loads.ts) of its index of producer timestamps. */
@@ -43,7 +46,7 @@ export interface SavedOffset extends PartitionId {
 
 /** Returns the shard's partitions that ever had a record, and its committed offsets, for the streams with these IDs. */
 export async function catalogOf(
-  { storage, signal }: Reading,
+  { storage, signal, endsAtStable }: Reading,
   shard: ShardEntry,
   streams: { has(id: number): boolean },
 ) {
@@ -51,17 +54,20 @@ export async function catalogOf(
   const groups = new Map<string, string>()
   const times = new Map<string, Bytes[]>()
   const files = filesByLog(shard.snapshot!.parts)
-  const ranges = [allTimesRows, rangeOf(groupKeys.groups), rangeOf(prefixes.partition)]
+  const transactionRows = new MemoryRows()
+  const ranges = [allTimesRows, allTransactionRows, rangeOf(groupKeys.groups), rangeOf(prefixes.partition)]
   for await (const rows of readRowsIn(storage, shard, ranges, signal))
     for (const [row, value] of rows)
       if (row.startsWith(groupKeys.groups))
         groups.set(groupKeys.offsets(decodeGroup(value).incarnation), row.slice(groupKeys.groups.length))
+      else if (row.startsWith(allTransactionRows[0])) transactionRows.put(row, Uint8Array.from(value))
       else if (row.startsWith(prefixes.node)) {
         const prefix = row.slice(0, -itemHeadBytes)
         if (!times.has(prefix)) times.set(prefix, [])
         times.get(prefix)!.push(itemOf(row, value))
       } else {
-        const found = { ...partitionIdOf(row), ...decodePartition(Uint8Array.from(value)) }
+        const stored = { ...partitionIdOf(row), ...decodePartition(Uint8Array.from(value)) }
+        const found = decided(transactionRows, stored, endsAtStable)
         if (!streams.has(found.stream) || found.end === 0) continue
         const all = (files.get(partitionLog(found, found.birth)) ?? []).sort(
           (a, b) => a.baseOffset - b.baseOffset,

@@ -251,7 +251,7 @@ export interface StreamService {
   /**
    * Appends records at their original offsets and returns the partition's end. `offsets` lists them for a compacted
    * source, and is null if they are consecutive. Throws OFFSET_OUT_OF_RANGE, with the current range, if the partition
-   * is not empty and does not end at `offset`.
+   * is not empty and does not end at `offset`. With `end`, the missing offsets below it are those of aborted records.
    */
   copy(
     stream: string,
@@ -259,6 +259,7 @@ export interface StreamService {
     offset: number,
     records: readonly CopiedRecord[],
     offsets: readonly number[] | null,
+    end?: number,
   ): Promise<number>
   /** Returns the operation that appends these records, for use in an atomic entry. */
   operationOf(stream: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation>

@@ -3,10 +3,11 @@ import { hasCode, isError, isTransient, RoundhouseError } from '../../../base/er
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
-import { type Packed, unpack } from '../../../base/lib/packed.ts'
+import { type Packed, pack, unpack } from '../../../base/lib/packed.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { recordsIn } from '../../../core/commands/streams/records-reply.ts'
 import { streamBatch, streamCompressed } from '../../../core/commands/streams/stream-batch.ts'
+import { fillArguments, type SparseCopy, streamFill } from '../../../core/commands/streams/stream-fill.ts'
 import {
   streamProduce,
   streamProduceOnce,
@@ -462,8 +463,24 @@ export class Streams implements StreamService {
     offset: number,
     records: readonly CopiedRecord[],
     offsets: readonly number[] | null,
+    until?: number,
   ): Promise<number> {
     this.staging.rejectWrite(name)
+    if (until !== undefined) {
+      const all = offsets ?? range(offset, offset + records.length)
+      const metadata = this.options.metadata()
+      // Below that level, gaps are stored like those of compaction, and must be followed by a record.
+      if (all.at(-1) !== until - 1)
+        requireLevel(metadata, 'a copy that ends with aborted records', streamFill.since!)
+      if ((metadata?.level ?? 1) >= streamFill.since!)
+        return this.fill(await this.find(name, partition), {
+          from: offset,
+          to: until,
+          offsets: all,
+          timesMs: records.map(({ timestampMs }) => timestampMs),
+          records: records.length === 0 ? [] : encodeBatch(records, copyLimits),
+        })
+    }
     const encoded = encodeBatch(this.storable(records), copyLimits)
     const location = await this.find(name, partition)
     if (offsets !== null && (this.options.metadata()?.level ?? 1) < featureLevels.exactCopies) {
@@ -510,6 +527,23 @@ export class Streams implements StreamService {
         await this.maintenance.spill(location)
       }
     }
+  }
+
+  private async fill(location: PartitionLocation, copy: SparseCopy): Promise<number> {
+    const { router, timeoutMsMax } = this.options
+    const { visibleEnd, stable } = await this.info(location)
+    // A long gap takes several entries, and an earlier attempt may have appended some of them.
+    const isResumed = visibleEnd <= copy.from && copy.from < stable && stable <= (copy.offsets[0] ?? copy.to)
+    const codec = this.codecOf(location)
+    const packRun = (run: readonly Bytes[]) =>
+      (codec === null ? pack(run) : compressRecords(codec, [pack(run)])).bytes
+    try {
+      for (const args of fillArguments(isResumed ? { ...copy, from: stable } : copy, packRun))
+        await router.execute(plainCall(streamFill.name, [...argsOf(location), ...args], timeoutMsMax))
+    } catch (error) {
+      throw await this.withRange(error, location, copy.from)
+    }
+    return copy.to
   }
 
   async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {

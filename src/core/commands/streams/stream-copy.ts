@@ -38,16 +38,13 @@ export const streamCopyCompressed = write({
   isRouted: true,
   mayBeAtomic: false,
   bundlesValues: true,
-  ...copying(
-    'STREAM.COPY.COMPRESSED',
-    run =>
-      checkPacked(run, limits.firstArgumentsMax, {
-        recordBytesMax: limits.callBytesMax,
-        allowsBatches: true,
-      }),
-    packedOf,
-  ),
+  ...copying('STREAM.COPY.COMPRESSED', checkCopiedRun, packedOf),
 })
+
+/** Accepts packed records and compressed batches. */
+export function checkCopiedRun(run: Bytes): void {
+  checkPacked(run, limits.firstArgumentsMax, { recordBytesMax: limits.callBytesMax, allowsBatches: true })
+}
 
 function copying(
   command: string,

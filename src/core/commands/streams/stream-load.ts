@@ -1,7 +1,7 @@
 /** The commands with which a restore fills and checks the partitions of a staged stream (partition-loads.ts). */
 import { invalid } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
+import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
 import { unpack } from '../../../base/lib/packed.ts'
 import { readNumber } from '../../keyspace/rows/rows.ts'
 import { itemHeadBytes, PartitionLoads } from '../../keyspace/streams/partition-loads.ts'
@@ -17,9 +17,11 @@ export const loadedItemsMax = 2_000
 
 export const streamLoad = write({
   name: 'STREAM.LOAD',
-  summary: 'Stores compacted records and producer timestamps for a partition that is being restored',
-  usage: `${partitionUsage} records times`,
+  summary:
+    'Stores compacted records, producer timestamps and aborted ranges for a partition that is being restored',
+  usage: `${partitionUsage} records times [aborted]`,
   since: featureLevels.stagedStreams,
+  sinceOf: args => (args.length > 5 ? featureLevels.kafkaTransactions : featureLevels.stagedStreams),
   rights: { kind: 'stream', action: 'admin', isAppend: true },
   mayBeAtomic: false,
   bundlesValues: true,
@@ -27,19 +29,29 @@ export const streamLoad = write({
     partitionOf(args)
     checkItems('records', args[3]!, value => decodeStored(value) !== null)
     checkItems('times', args[4]!, value => value.length === timesBytes)
+    checkItems('aborted', args[5] ?? emptyBytes, isRange)
   },
   run({ keys }, args) {
-    new PartitionLoads(keys).addRows(partitionOf(args), args[0]!, unpack(args[3]!), unpack(args[4]!))
+    new PartitionLoads(keys).addRows(
+      partitionOf(args),
+      args[0]!,
+      unpack(args[3]!),
+      unpack(args[4]!),
+      unpack(args[5] ?? emptyBytes),
+    )
     return done
   },
 })
 
+const isRange = (to: Bytes, from: number) =>
+  to.length === itemHeadBytes && Number.isSafeInteger(readNumber(to, 0)) && from < readNumber(to, 0)
+
 /** Throws INVALID_ARGUMENT. `isValid` may throw too. */
-function checkItems(what: string, packed: Bytes, isValid: (value: Bytes) => boolean): void {
+function checkItems(what: string, packed: Bytes, isValid: (value: Bytes, head: number) => boolean): void {
   const isItem = (item: Bytes) =>
     item.length > itemHeadBytes &&
     Number.isSafeInteger(readNumber(item, 0)) &&
-    isValid(item.subarray(itemHeadBytes))
+    isValid(item.subarray(itemHeadBytes), readNumber(item, 0))
   try {
     const items = unpack(packed)
     if (items.length <= loadedItemsMax && items.every(isItem)) return

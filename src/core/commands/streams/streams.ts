@@ -22,6 +22,7 @@ import { recordsReply } from './records-reply.ts'
 import { streamBatch, streamCompressed } from './stream-batch.ts'
 import { streamCompact } from './stream-compact.ts'
 import { streamCopy, streamCopyCompressed } from './stream-copy.ts'
+import { streamFill } from './stream-fill.ts'
 import { streamLoad, streamLoaded } from './stream-load.ts'
 import { streamPlace } from './stream-place.ts'
 import {
@@ -260,6 +261,7 @@ export const streamCommands = [
   streamRetain,
   streamGone,
   streamPlace,
+  streamFill,
   streamCompact,
   streamCompactable,
   streamProduce,

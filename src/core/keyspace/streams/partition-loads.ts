@@ -1,7 +1,8 @@
 /**
  * Builds the partitions of a staged stream (metadata/staged-streams.ts) from a backup, in two steps:
  *
- * 1. `addRows` stores the compacted part and the index of producer timestamps. The partition still ends at offset 0.
+ * 1. `addRows` stores the compacted part, the index of producer timestamps and the aborted ranges. The partition still
+ *    ends at offset 0.
  * 2. `complete`, in the entry of an image, gives it its offsets and its record files.
  *
  * Invariant: neither step changes a partition whose end is above 0. Both can therefore be repeated, and a late request
@@ -19,6 +20,7 @@ import type { Keys } from '../keys.ts'
 import type { Image } from '../rows/image.ts'
 import { numberKey, prefixes, readNumber } from '../rows/rows.ts'
 import { CompactedRows } from './compacted.ts'
+import type { OffsetRange } from './offset-ranges.ts'
 import {
   decodePartition,
   encodePartition,
@@ -46,6 +48,14 @@ export const partitionsOf = ({ partitions = [] }: Image): (PartitionId & Partiti
 /** An *item* is an offset or a block of offsets, in this many bytes, followed by the value of its row. */
 export const itemHeadBytes = 8
 
+/** The item of an aborted range has its end as the value. */
+export const abortedItemOf = ({ from, to }: OffsetRange): Bytes => fromLatin1(numberKey(from) + numberKey(to))
+
+export const abortedRangeOf = (item: Bytes): OffsetRange => ({
+  from: readNumber(item, 0),
+  to: readNumber(item, itemHeadBytes),
+})
+
 export const withItem = (checksum: number, item: Bytes) => (checksum + crc32(item)) >>> 0
 
 export const withFile = (checksum: number, baseOffset: number, { bytes, crc }: Omit<Part, 'name'>) =>
@@ -61,12 +71,18 @@ export class PartitionLoads {
   }
 
   /** Skips the items that exist. Records must arrive in offset order. Throws NO_SUCH_STREAM, LOCKED. */
-  addRows(id: PartitionId, key: Bytes, records: readonly Bytes[], times: readonly Bytes[]): void {
+  addRows(
+    id: PartitionId,
+    key: Bytes,
+    records: readonly Bytes[],
+    times: readonly Bytes[],
+    aborted: readonly Bytes[],
+  ): void {
     const { rows } = this.keys
     this.keys.onAccess?.(lockOf(id))
     const found = this.partitions.find(id) ?? this.partitions.create(id, key)
     if (found.end > 0) return
-    let { chain, compacted } = found
+    let { chain, compacted, transactions } = found
     const isNew = (row: string, item: Bytes) => {
       if (rows.get(row) !== undefined) return false
       chain = withItem(chain, item)
@@ -75,6 +91,11 @@ export class PartitionLoads {
     for (const item of times) {
       const row = timesPrefixOf(id) + numberKey(readNumber(item, 0))
       if (isNew(row, item)) rows.put(row, item.slice(itemHeadBytes))
+    }
+    for (const item of aborted) {
+      const before = transactions
+      transactions = this.partitions.transactions.addAborted(id, before, abortedRangeOf(item))
+      if (transactions !== before) chain = withItem(chain, item)
     }
     if (records.length > 0) {
       const part = compacted ?? { generation: this.keys.birth(), records: 0, bytes: 0 }
@@ -86,7 +107,7 @@ export class PartitionLoads {
       }
       compacted = retained.partTo(0)
     }
-    rows.put(partitionRow(id), encodePartition({ ...found, chain, compacted }))
+    rows.put(partitionRow(id), encodePartition({ ...found, chain, compacted, transactions }))
   }
 
   /** `vacant` if an entry for the image would complete a partition. */
@@ -103,7 +124,8 @@ export class PartitionLoads {
     return partitionsOf(image).filter(each => {
       const found = this.partitions.find(each)
       const hasRows = (found?.compacted?.records ?? 0) === (each.compacted?.records ?? 0)
-      return hasRows && (found?.end ?? 0) === 0 && !isGone(gone, each.stream)
+      const hasRanges = found?.transactions?.abortedRecords === each.transactions?.abortedRecords
+      return hasRows && hasRanges && (found?.end ?? 0) === 0 && !isGone(gone, each.stream)
     })
   }
 
@@ -117,6 +139,10 @@ export class PartitionLoads {
       to: given.compacted.to,
     }
     const chain = ((found?.chain ?? 0) + given.chain) >>> 0
-    rows.put(partitionRow(given), encodePartition({ ...given, chain, compacted, birth: revision }))
+    const transactions = found?.transactions ?? null
+    rows.put(
+      partitionRow(given),
+      encodePartition({ ...given, chain, compacted, transactions, birth: revision }),
+    )
   }
 }

@@ -1,7 +1,10 @@
 /** `export`: writes keys and records as JSON lines, for other tools and for `import`. */
 
+import { rm } from 'node:fs/promises'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { backUp } from '../../../backup/dump/backup.ts'
 import { type DumpChoice, dump } from '../../../backup/dump/dump.ts'
+import { fullSpeed } from '../../../backup/dump/pace.ts'
 import { Puller } from '../../../backup/dump/pull.ts'
 import type { StreamLine } from '../../../backup/format/lines.ts'
 import {
@@ -10,6 +13,7 @@ import {
   requireKnownLevel,
   type StreamEntry,
 } from '../../../backup/format/manifest.ts'
+import { directoryStorage } from '../../../backup/objects/storage.ts'
 import { BackupReader } from '../../../backup/restore/backup-reader.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
 import { createTemporaryDirectory } from '../../../backup/temporary-directory.ts'
@@ -49,6 +53,11 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
         'Read this backup instead of a cluster, - for standard input, or with --at these continuous backups',
       elsewhere: ['backup'],
     },
+    barrier: {
+      kind: 'boolean',
+      describe:
+        'Read all shards as of one moment, so that no transaction is split; needs space for a backup in TMPDIR',
+    },
     ...atOptions,
     ...keyFileOption,
     ...connectionOptions,
@@ -68,6 +77,8 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
       throw new UsageError(['--at requires --from with the directory of continuous backups'])
     if (from === undefined && input.options['backup-key-file'] !== undefined)
       throw new UsageError(['--backup-key-file requires --from; an export is never encrypted'])
+    if (from === undefined && input.options.barrier === true)
+      return await withNodes(input, shell, nodes => exportAtBarrier(nodes, input, shell))
     if (from === undefined)
       return await withNodes(input, shell, async nodes =>
         exportFrom(await clusterSource(nodes, openState), input, shell),
@@ -114,6 +125,28 @@ async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<Expor
       source.close()
       return puller.close()
     },
+  }
+}
+
+/** It takes a backup first, because the nodes could not keep a barrier for as long as the output may block. */
+async function exportAtBarrier(nodes: Nodes, input: Input, shell: Shell): Promise<number> {
+  const { signal } = shell
+  const storage = directoryStorage(await createTemporaryDirectory('export'))
+  try {
+    const source = await sourceOf(nodes)
+    const run = {
+      storage,
+      signal,
+      openState: null,
+      hasBarrier: true,
+      since: null,
+      pace: fullSpeed,
+      onProgress: () => {},
+    }
+    const manifest = await backUp(source, run).finally(source.close)
+    return await exportFrom(backupSource({ storage, manifest }, signal), input, shell)
+  } finally {
+    await rm(storage.path, { recursive: true, force: true })
   }
 }
 

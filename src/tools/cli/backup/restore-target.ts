@@ -1,3 +1,4 @@
+import { isWritten } from '../../../backup/import/streams/reads.ts'
 import type { RestoreTarget } from '../../../backup/restore/restore.ts'
 import { AdminClient, RestoreRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
@@ -39,7 +40,7 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, isServing:
         return true
       return false
     },
-    isUnwritten: async name => (await client.streams.describe(name)).parts.every(({ end }) => end === 0),
+    isUnwritten: async name => !(await isWritten(nodes, name)),
     readNote: async () => (await nodes.admin('restore', RestoreRequest.create())).note,
     writeNote: async ({ text: note, replaced: replacedStreams, ...rest }) => {
       await nodes.call('write', AdminClient, admin => admin.restore, { ...rest, note, replacedStreams })

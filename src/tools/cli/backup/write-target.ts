@@ -93,9 +93,17 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
     },
     deleteStream: name => client.streams.delete(name),
     rangeOf,
-    copy: async (name, partition, offset, records, sparseOffsets) => {
+    copy: async (name, partition, offset, records, sparseOffsets, areGapsAborted) => {
       const offsets = (sparseOffsets ?? []).map(BigInt)
-      const request = { name, partition, offset: BigInt(offset), records: records.map(recordOf), offsets }
+      const endOffset = areGapsAborted && offsets.length > 0 ? offsets.at(-1)! + 1n : undefined
+      const request = {
+        name,
+        partition,
+        offset: BigInt(offset),
+        records: records.map(recordOf),
+        offsets,
+        endOffset,
+      }
       try {
         await nodes.call('write', StreamsClient, streams => streams.copy, request)
       } catch (error) {

@@ -129,6 +129,8 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
     progress.stop()
   }
   report(mirror, input, shell)
+  for (const { name, heldBack } of partsOf(mirror))
+    if (heldBack !== null) shell.stderr.write(`warning: ${name}: ${heldBack}\n`)
   for (const text of mirror.failures.texts) shell.stderr.write(`not mirrored: ${text}\n`)
   return mirror.failures.current.size === 0 ? exitCodes.done : exitCodes.failed
 }
