@@ -24,6 +24,7 @@ import { threadReads } from '../base/system/page-cache.ts'
 import { sizedBytesMin } from '../cluster/node/control/next-sizes.ts'
 import { Node } from '../cluster/node/node.ts'
 import { setEngineMemory } from '../core/commands/scripts/engine.ts'
+import { threadCursors } from '../core/commands/shared/numeric-cursors.ts'
 import { commands } from '../core/commands/table.ts'
 import { restoreHold } from '../core/metadata/backups.ts'
 import type { ClusterSettings } from '../core/metadata/metadata.ts'
@@ -88,6 +89,7 @@ export function startNodeProcess(settings: Settings, log: Logger): Promise<Runni
     const plan = planMemory(limitBytes)
     const measured = processMemory(limitBytes)
     const governor = new MemoryGovernor(plan, measured, systemClock, log)
+    threadCursors.reset(plan.scanCursorsBytes)
     setEngineMemory({
       programCacheBytes: plan.compiledScriptsBytes,
       onGarbage: bytes => governor.noteScriptGarbage(bytes),

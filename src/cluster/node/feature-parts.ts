@@ -1,3 +1,4 @@
+import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
 import type { Replica } from '../shard/replica/replica.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
@@ -150,6 +151,7 @@ export abstract class FeatureParts extends ClusterParts {
       ...context,
       evictor,
       slowLog,
+      recallPosition: id => this.scanCursors.recall(id),
       kill: () => this.scriptKill.killEverywhere(),
       channels: this.channels,
       execute: (call, run) => this.router.execute(call, run),
@@ -208,7 +210,7 @@ export abstract class FeatureParts extends ClusterParts {
     this.scanCursors = new ScanCursors({
       ...context,
       others,
-      cacheBytesMax: memory?.scanCursorsBytes,
+      cache: threadCursors,
       execute: call => this.router.execute(call),
     })
   }

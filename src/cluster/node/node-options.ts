@@ -111,7 +111,6 @@ export type MemoryBudgets = Readonly<
   Record<
     | 'memtablesBytes'
     | 'changesBytes'
-    | 'scanCursorsBytes'
     | 'trackingBytes'
     | 'recencyBytes'
     | 'scriptBodiesBytes'

@@ -4,6 +4,7 @@ import type { Bytes } from '../../base/lib/bytes.ts'
 import { extended } from '../../base/lib/extended.ts'
 import type { Reply } from '../../core/commands/command.ts'
 import type { ScriptFlush } from '../../core/commands/scripts/calls.ts'
+import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { CallOrder, KeptTicket } from './routing/call-order.ts'
@@ -117,12 +118,7 @@ export interface CallReceiver {
   receive(outcome: CallResult | Error): void
 }
 
-export type Scan = { readonly database?: number } & (
-  | { readonly command: 'SCAN' }
-  | { readonly command: 'HSCAN' | 'SSCAN' | 'ZSCAN'; readonly key: Bytes }
-)
-
-/** Translates between scan positions and the integers below 2^53 that Redis clients use (routing/scan-cursors.ts). */
+/** Translates between scan positions and the integers that Redis clients use (routing/scan-cursors.ts). */
 export interface ScanCursorService {
   encode(scan: Scan, position: Bytes): number
   /** Returns the cursor's position if that takes no request, and otherwise null. */

@@ -5,7 +5,7 @@ import { ByteReader } from '../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../base/lib/byte-writer.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Effects, Job, LongJob, ReadJob } from '../../core/commands/effects/job.ts'
-import type { KnownPositions } from '../../core/commands/scripts/cursors.ts'
+import type { KnownPositions } from '../../core/commands/shared/numeric-cursors.ts'
 import type { ViewSource } from '../../storage/state/lmdb/read-view.ts'
 import type { Environment } from '../../storage/state/lmdb/state-worker-port.ts'
 

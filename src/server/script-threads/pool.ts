@@ -14,10 +14,10 @@ import type { ScriptThreads } from '../../cluster/node/scripts/ports.ts'
 import type { LongRun } from '../../cluster/shard/jobs/long-runner.ts'
 import { type Effects, isReadJob } from '../../core/commands/effects/job.ts'
 import { nameOfWrite } from '../../core/commands/effects/packed-write.ts'
-import { recentPositions } from '../../core/commands/scripts/cursors.ts'
 import { internalNames } from '../../core/commands/scripts/run.ts'
 import { atomic } from '../../core/commands/server/atomic.ts'
 import { exec } from '../../core/commands/server/exec.ts'
+import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
 import type { LmdbStateStore } from '../../storage/state/lmdb/lmdb-state.ts'
 import type { ViewSource } from '../../storage/state/lmdb/read-view.ts'
 import { viewersMax } from '../../storage/state/upkeep/read-marks.ts'
@@ -133,7 +133,7 @@ export class ThreadPool implements ScriptThreads {
     this.limitTime(task, poolLimits.startMsMax)
     const run = async (view: ViewSource, onOpen = () => {}): Promise<RunOutcome> => {
       if (!this.tasks.has(task)) return { kind: 'stopped' }
-      return await thread.run({ view, job: packJob(job), positions: recentPositions() }, () => {
+      return await thread.run({ view, job: packJob(job), positions: threadCursors.recent() }, () => {
         onOpen()
         this.limitTime(task, timeoutMs)
       })

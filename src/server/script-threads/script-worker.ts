@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm'
 import { parentPort, workerData } from 'node:worker_threads'
 import { isError } from '../../base/errors.ts'
 import { runLongJob } from '../../core/commands/effects/long-job.ts'
-import { recentPositions, rememberPositions } from '../../core/commands/scripts/cursors.ts'
+import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
 import { commands } from '../../core/commands/table.ts'
 import { ViewReader } from '../../storage/state/lmdb/read-view.ts'
 import {
@@ -48,12 +48,12 @@ function run({ view, job }: ThreadRequest, supervisor: ThreadSupervisor): RunOut
 port.on('message', (request: ThreadRequest | null) => {
   if (request === null) return port.close()
   const supervisor = new ThreadSupervisor(data, controls, restingBytes)
-  rememberPositions(request.positions)
+  threadCursors.remember(request.positions)
   const outcome = run(request, supervisor)
   const isLarge = supervisor.peakBytes > largeShare * data.memoryBytesMax
   const buffers = outcome.kind === 'done' ? transferable(outcome.effects.changes, outcome.effects.result) : []
   port.postMessage(
-    { kind: 'ended', outcome, isLarge, positions: recentPositions() } satisfies ThreadReply,
+    { kind: 'ended', outcome, isLarge, positions: threadCursors.recent() } satisfies ThreadReply,
     buffers,
   )
 })

@@ -2,7 +2,7 @@
 import type { Worker } from 'node:worker_threads'
 import type { Clock } from '../../base/lib/clock.ts'
 import { startThread } from '../../base/lib/thread.ts'
-import { rememberPositions } from '../../core/commands/scripts/cursors.ts'
+import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
 import {
   type RunOutcome,
   type ThreadData,
@@ -129,7 +129,7 @@ export class ScriptThread {
       onStart()
       return
     }
-    rememberPositions(reply.positions)
+    threadCursors.remember(reply.positions)
     // After a fault, nothing is known about the thread's state.
     if (reply.isLarge || reply.outcome.kind === 'fault') this.retire()
     resolve(reply.outcome)

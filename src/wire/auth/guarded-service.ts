@@ -148,8 +148,8 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
       // A position reaches a client only through its scan, which is authorized.
       known: (scan, cursor) => service.scanCursors.known(scan, cursor),
       async decode(scan, ...args) {
-        if (scan.command === 'SCAN') guard.rights()
-        else authorize('read', keyObject(scan.database ?? 0, scan.key))
+        if (scan.key === null) guard.rights()
+        else authorize('read', keyObject(scan.database, scan.key))
         return service.scanCursors.decode(scan, ...args)
       },
     },

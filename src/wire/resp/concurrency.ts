@@ -13,10 +13,11 @@ import type { ScriptMode } from '../../cluster/node/scripts/ports.ts'
 import type { Command } from '../../core/commands/command.ts'
 import { usesDatabase } from '../../core/commands/shared/databases.ts'
 import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
+import { isScan } from '../../core/commands/shared/numeric-cursors.ts'
 import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { type ConcurrencyClass, exclusiveClass, localClass } from '../shared/pipeline.ts'
 import type { RespClient } from './client.ts'
-import { isScan, withKnownPosition } from './cursors.ts'
+import { withKnownPosition } from './cursors.ts'
 import type { RedisRequest } from './ports.ts'
 
 const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }

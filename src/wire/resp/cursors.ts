@@ -1,25 +1,14 @@
 /**
- * Scans on the Redis ports. Positions are translated to numeric cursors (node/routing/scan-cursors.ts), and on the
+ * Scans on the Redis ports. Positions are translated to numeric cursors (commands/shared/numeric-cursors.ts), and on the
  * cluster port a scan covers only this node's shards.
  */
 
 import { type Bytes, equalBytes, toLatin1 } from '../../base/lib/bytes.ts'
-import type { Scan } from '../../cluster/node/ports.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../../core/commands/shared/cursor.ts'
+import { cursorIndexOf, type Scan, scanOf } from '../../core/commands/shared/numeric-cursors.ts'
 import type { RespClient } from './client.ts'
 import { array, text } from './values.ts'
-
-/** Names are in upper case throughout this file. */
-export function isScan(name: string): name is Scan['command'] {
-  return name === 'SCAN' || name === 'HSCAN' || name === 'SSCAN' || name === 'ZSCAN'
-}
-
-function scanOf(command: Scan['command'], args: readonly Bytes[], database: number): Scan {
-  return command === 'SCAN' ? { command, database } : { command, database, key: args[0]! }
-}
-
-const cursorIndexOf = (name: Scan['command']) => (name === 'SCAN' ? 0 : 1)
 
 /** Like `withPosition`, but returns null if the cursor must first be looked up at other nodes or in the data. */
 export function withKnownPosition(

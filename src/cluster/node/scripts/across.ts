@@ -12,13 +12,17 @@ import type { NodeContext } from '../routing/context.ts'
 import { runStatements } from '../transactions/transactions.ts'
 import type { Procedure, Trial } from '../transactions/trial/ports.ts'
 import type { ScriptCall } from './script-call.ts'
-import { runInTrial, TrialBudget } from './trial-run.ts'
+import { runInTrial, TrialBudget, type TrialContext } from './trial-run.ts'
 
 /**
  * The scripts of a trial share one budget, also those of a batch. That bounds how long the trial blocks this node and the
  * work in each shard's entry. If a batch exceeds the budget, its members run again alone.
  */
 const budgets = new WeakMap<Trial, TrialBudget>()
+
+type AcrossOptions = SizeCheckOptions &
+  Pick<NodeContext, 'random' | 'subscribers'> &
+  Pick<TrialContext, 'recallPosition'>
 
 export interface AcrossRun {
   /** By SHA-1. Null marks a script that is not stored. */
@@ -30,9 +34,9 @@ export interface AcrossRun {
 export function procedureOf(
   { call, scripts, statements, transaction }: ScriptCall,
   { sources, caller }: AcrossRun,
-  options: SizeCheckOptions & Pick<NodeContext, 'random' | 'subscribers'>,
+  options: AcrossOptions,
 ): Procedure {
-  const { commands, random, subscribers } = options
+  const { commands, random, subscribers, recallPosition } = options
   const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
   // Every pass of a trial must draw the same numbers.
   const seeds = new Map(scripts.map(script => [script, random.below(2 ** 32)]))
@@ -50,6 +54,7 @@ export function procedureOf(
       isDatabaseFull,
       access: call.access,
       subscribers,
+      recallPosition,
     }
     const outcome = await runInTrial(program, script, context)
     if (outcome.value.kind === 'error' && isAllOrNothing) throw scriptError(outcome.value.text)

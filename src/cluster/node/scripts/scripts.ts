@@ -12,14 +12,14 @@ import { shardOfDatabase } from '../../../base/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
-import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, emptyBytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import type { RedisValue } from '../../../core/commands/redis/value.ts'
 import { scriptError } from '../../../core/commands/scripts/engine.ts'
 import type { Grants } from '../../../core/commands/scripts/grants.ts'
 import { type Finished, finishedIn, retryRequestIn } from '../../../core/commands/scripts/outcome.ts'
-import { requestArgs } from '../../../core/commands/scripts/request.ts'
+import { noPositions, requestArgs } from '../../../core/commands/scripts/request.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import {
   type Evaluation,
@@ -31,6 +31,7 @@ import {
 import type { ScriptSource } from '../../../core/commands/scripts/source.ts'
 import { atomicArgs } from '../../../core/commands/server/atomic.ts'
 import { rejectedReply, rejectionIn } from '../../../core/commands/server/exec.ts'
+import type { RecallPosition } from '../../../core/commands/shared/numeric-cursors.ts'
 import { count, nested, nil, valueOrNil } from '../../../core/commands/shared/replies.ts'
 import { rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { Evictor } from '../eviction/evictor.ts'
@@ -58,6 +59,7 @@ export interface ScriptsOptions
   readonly interact: (interaction: Interaction) => Promise<CallResult>
   /** Tells the calls that have waited in a shard that their line is moving (routing/busy-shards.ts). */
   readonly noteBusy: (shard: number) => void
+  readonly recallPosition: RecallPosition
   /** Runs SCRIPT KILL. */
   readonly kill: () => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
@@ -66,7 +68,7 @@ export interface ScriptsOptions
   readonly cacheBytes?: number | undefined
 }
 
-/** The attempts of one call. Only a custom access model needs more than three. */
+/** The attempts of one call, besides those for cursors. Only a custom access model needs more than three. */
 const attemptsMax = 64
 
 /** The scripts across shards of one connection. */
@@ -96,6 +98,8 @@ interface ScriptState {
   routingKey: Bytes
   shard: number
   grants: Grants | null
+  /** See `ScriptRequest`. */
+  positions: ReadonlyMap<string, Bytes>
   /** The bodies that the next attempt carries, by SHA-1. Null marks a script that is not stored. */
   readonly bodies: Map<string, Bytes | null>
 }
@@ -256,6 +260,7 @@ export class Scripts {
       routingKey,
       shard,
       grants: call.access?.grants(keys) ?? null,
+      positions: noPositions,
       bodies: new Map(),
     }
     for (const { sha, body } of scripts) if (body !== null) this.modes.learn(sha, body)
@@ -296,7 +301,7 @@ export class Scripts {
     const { call, scripts, keys, statements } = scriptCall
     let mayMove = keys.length === 0 && statements.length === 1
     let next = first.order === undefined ? first : changedCall(first, { kept: state.position.kept })
-    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+    for (let attempt = 0; attempt < attemptsMax + state.positions.size; attempt++) {
       // A later attempt may follow one that is still on its way, and a client with its own session may retry at any time.
       const isOnlyCopy = attempt === 0 && call.isSessionOwn === true && scriptCall.transaction === null
       const running = this.attempt(scriptCall, state, next, isOnlyCopy)
@@ -318,6 +323,9 @@ export class Scripts {
       } else if (retryRequest.kind === 'right') {
         const list = [...state.grants!.list, call.access!.decide(retryRequest.need)]
         state.grants = { list, isComplete: false }
+      } else if (retryRequest.kind === 'cursor') {
+        const position = await this.options.recallPosition(retryRequest.id)
+        state.positions = new Map(state.positions).set(retryRequest.id, position ?? emptyBytes)
       } else if (retryRequest.kind === 'moved' && mayMove) {
         mayMove = false
         next = unordered(call)
@@ -384,6 +392,7 @@ export class Scripts {
           isAllOrNothing,
           isOnlyCopy: isOnlyCopy && level >= featureLevels.effects,
           hasShortCursors: level >= featureLevels.scriptCursors,
+          positions: level >= featureLevels.sharedCursors ? state.positions : undefined,
           shardCount,
           caller,
           grants,

@@ -6,7 +6,6 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../../../core/commands/command.ts'
 import { type Backend, type Evaluated, ScriptCalls } from '../../../core/commands/scripts/calls.ts'
 import { computationOf, rowMeterOf } from '../../../core/commands/scripts/computation.ts'
-import type { CursorSearch } from '../../../core/commands/scripts/cursors.ts'
 import {
   Budget,
   type Program,
@@ -17,6 +16,7 @@ import { receiversOf, type SubscriberCounts } from '../../../core/commands/scrip
 import type { Meter } from '../../../core/commands/scripts/redis-library.ts'
 import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
 import { rejectionIn } from '../../../core/commands/server/exec.ts'
+import type { CursorSearch, RecallPosition } from '../../../core/commands/shared/numeric-cursors.ts'
 import { elementsOf } from '../../../core/commands/shared/replies.ts'
 import { isRejection } from '../../../core/commands/transactions/piece.ts'
 import type { Cost, Trial } from '../transactions/trial/ports.ts'
@@ -63,6 +63,7 @@ export interface TrialContext {
   readonly isDatabaseFull: boolean
   readonly access: ScriptAccess | undefined
   readonly subscribers: SubscriberCounts
+  readonly recallPosition: RecallPosition
 }
 
 /** Throws the error of a limit, and whatever ends the trial. */
@@ -123,7 +124,7 @@ class TrialBackend implements Backend {
   }
 
   findPosition(search: CursorSearch): Bytes {
-    return this.context.trial.findPosition(search)
+    return this.context.trial.findPosition(search, this.context.recallPosition)
   }
 
   run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {

@@ -18,8 +18,16 @@ import type { RedisValue } from '../redis/value.ts'
 import { isLimitError } from '../server/limit-errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { withoutLongKeys } from '../shared/long-keys.ts'
+import {
+  type CursorSearch,
+  cursorIndexOf,
+  isScan,
+  type Scan,
+  scanOf,
+  threadCursors,
+} from '../shared/numeric-cursors.ts'
 import { SortPatternError } from '../shared/sort.ts'
-import { type CursorSearch, cursorIndexes, positionOf, type ScriptScan, withScriptCursor } from './cursors.ts'
+import { readDecimalCursor, writeDecimalCursor } from './decimal-cursors.ts'
 import type { Program } from './engine.ts'
 import { type ScriptNeed, scriptNeedsOf } from './grants.ts'
 import type { Meter, ScriptHost } from './redis-library.ts'
@@ -43,7 +51,7 @@ export interface Backend {
   receivers(channel: string, isSharded: boolean): number
   /** Validates and runs a Redis command. Returns its error if it is rejected. */
   run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError
-  /** Runs the search for a cursor's position. */
+  /** Returns the position of a cursor that this thread does not know. */
   findPosition(search: CursorSearch, meter: Meter): Bytes
   /** Null if the caller may do everything. */
   readonly may: ((need: ScriptNeed) => boolean) | null
@@ -147,15 +155,10 @@ export class ScriptCalls implements ScriptHost {
     // A script's rows and grants are those of one database.
     if (name === 'FLUSHALL' && (this.backend.database !== 0 || this.backend.may !== null))
       return flushesOthers
-    const cursorAt = cursorIndexes.get(name)
-    if (cursorAt !== undefined) {
-      meter.spend(callCosts.cursorDigit * args[cursorAt]!.length)
-      // An entry that every replica runs must not depend on what a thread remembers.
-      const find =
-        this.backend.level < featureLevels.effects
-          ? null
-          : (search: CursorSearch) => this.backend.findPosition(search, meter)
-      args[cursorAt] = positionOf(args[cursorAt]!, this.scanOf(name, args), find)
+    const scan = isScan(name) ? scanOf(name, args, this.backend.database) : null
+    if (scan !== null) {
+      const at = cursorIndexOf(scan.command)
+      args[at] = this.positionOf(scan, args[at]!, meter)
     }
     const reply = this.backend.run(
       command,
@@ -166,12 +169,7 @@ export class ScriptCalls implements ScriptHost {
       // A session stores the outcome.
       if (command.destroys && this.backend.level >= featureLevels.restoreTimes)
         this.flush ??= { command: name, stampMs: this.backend.nowMs() }
-      if (cursorAt === undefined) return redisValue(command, args, reply)
-      return redisValue(
-        command,
-        args,
-        withScriptCursor(reply, this.scanOf(name, args), this.backend.hasShortCursors),
-      )
+      return redisValue(command, args, scan === null ? reply : this.withCursor(scan, reply))
     }
     meter.spend(callCosts.error)
     const text = !isCurrent && reply instanceof SortPatternError ? reply.frozenText : redisError(reply)
@@ -201,11 +199,23 @@ export class ScriptCalls implements ScriptHost {
     return notAllowed.has(name) || isBlockingPop(name) ? false : null
   }
 
-  private scanOf(command: string, [key]: readonly Bytes[]): ScriptScan {
-    const { database, shardCount } = this.backend
-    return command === 'SCAN'
-      ? { command, database, key: null, shardCount }
-      : { command, database, key: key!, shardCount: 1 }
+  private positionOf(scan: Scan, cursor: Bytes, meter: Meter): Bytes {
+    const { backend } = this
+    meter.spend(callCosts.cursorDigit * cursor.length)
+    // An entry that every replica runs must not depend on what a thread remembers.
+    if (backend.level < featureLevels.effects || !/^[1-9]\d{13}$/.test(toLatin1(cursor)))
+      return readDecimalCursor(cursor)
+    const found = threadCursors.resolve(scan, backend.shardCount, Number(toLatin1(cursor)))
+    return 'pages' in found ? backend.findPosition(found, meter) : found
+  }
+
+  private withCursor(scan: Scan, page: Reply): Reply {
+    if (page.kind !== 'list' || page.cursor === undefined) return page
+    const { hasShortCursors, shardCount } = this.backend
+    const cursor = hasShortCursors
+      ? threadCursors.issue(scan, shardCount, page.cursor)
+      : writeDecimalCursor(page.cursor)
+    return { ...page, cursor: fromLatin1(String(cursor)) }
   }
 
   private find(name: string): Command | undefined {

@@ -1,7 +1,7 @@
 /** The replies of SCRIPT.RUN. The caller's node interprets them; clients never see them. */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
-import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, emptyBytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import type { RedisValue } from '../redis/value.ts'
 import type { Message, ScriptFlush } from './calls.ts'
@@ -28,6 +28,8 @@ export type RetryRequest =
   | { readonly kind: 'script' }
   /** The grants do not say whether this is allowed. */
   | { readonly kind: 'right'; readonly need: ScriptNeed }
+  /** Another node or thread has issued this scan cursor. */
+  | { readonly kind: 'cursor'; readonly id: string }
   /** The script used a key of another shard, or all keys. */
   | { readonly kind: 'across' }
   /** Like `across`, but the script had seen no data, time or random number. Wherever it runs, it starts with this key. */
@@ -91,16 +93,16 @@ export function finishedIn(reply: Reply): Finished {
 /** No scan produces this cursor. */
 const retryRequestMark = 'detour'
 
+function detailOf(retryRequest: RetryRequest): Bytes {
+  if (retryRequest.kind === 'right') return needBytes(retryRequest.need)
+  if (retryRequest.kind === 'cursor') return fromUtf8(retryRequest.id)
+  return retryRequest.kind === 'moved' ? retryRequest.key : emptyBytes
+}
+
 export function retryRequestReply(retryRequest: RetryRequest): Reply {
-  const value =
-    retryRequest.kind === 'right'
-      ? needBytes(retryRequest.need)
-      : retryRequest.kind === 'moved'
-        ? retryRequest.key
-        : emptyBytes
   return {
     kind: 'list',
-    items: [{ key: fromLatin1(retryRequest.kind), value }],
+    items: [{ key: fromLatin1(retryRequest.kind), value: detailOf(retryRequest) }],
     cursor: fromLatin1(retryRequestMark),
   }
 }
@@ -110,5 +112,6 @@ export function retryRequestIn(reply: Reply): RetryRequest | null {
     return null
   const { key, value = emptyBytes } = reply.items[0]!
   const kind = toLatin1(key!) as RetryRequest['kind']
+  if (kind === 'cursor') return { kind, id: toUtf8(value) }
   return kind === 'right' ? { kind, need: needIn(value) } : kind === 'moved' ? { kind, key: value } : { kind }
 }

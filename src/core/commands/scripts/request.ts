@@ -6,11 +6,12 @@
  *
  *  header  flags 1 byte (see `flags`) · varint shards · varint number of KEYS · varint caller
  *          [varint count · each grant: action 1 byte, verdict 1 byte, sized name]
+ *          [varint count · each cursor: sized ID in UTF-8, sized position]
  * ```
  */
 import { ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
-import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { ScriptInput } from './engine.ts'
 import { type Grants, scriptActions, verdicts } from './grants.ts'
 
@@ -25,14 +26,24 @@ export interface ScriptRequest extends ScriptInput {
   readonly isAllOrNothing: boolean
   /** The request has not been sent before, and is not sent again once it is answered. It needs feature level 5. */
   readonly isOnlyCopy?: boolean
-  /** The cluster is at feature level 10 (cursors.ts). A read cannot tell that by itself. */
+  /** The cluster is at feature level 10 (decimal-cursors.ts). A read cannot tell that by itself. */
   readonly hasShortCursors?: boolean
+  /**
+   * The positions of cursors that the caller's node has looked up, by ID. One is empty if no node has it. If this is present, the
+   * shard may ask for more. It needs feature level 11.
+   */
+  readonly positions?: ReadonlyMap<string, Bytes> | undefined
   readonly shardCount: number
   /** A random number that identifies the call at its node (outcome.ts). */
   readonly caller: number
   /** Null if the caller may do everything. */
   readonly grants: Grants | null
 }
+
+/** Each costs an attempt. The shard searches its data for any further cursors. */
+export const cursorAttemptsMax = 256
+
+export const noPositions: ReadonlyMap<string, Bytes> = new Map()
 
 const flags = {
   body: 1,
@@ -46,7 +57,7 @@ const flags = {
 } as const
 
 export function requestArgs(request: ScriptRequest): Bytes[] {
-  const { form, grants, keys } = request
+  const { form, grants, keys, positions } = request
   const header = new ByteWriter()
   header.byte(
     (form === 'body' ? flags.body : form === 'unknown-sha' ? flags.unknownSha : 0) |
@@ -65,6 +76,11 @@ export function requestArgs(request: ScriptRequest): Bytes[] {
     header.byte(verdicts.indexOf(verdict))
     header.sizedLatin1(name)
   }
+  if (positions !== undefined) header.varint(positions.size)
+  for (const [id, position] of positions ?? noPositions) {
+    header.sized(fromUtf8(id))
+    header.sized(position)
+  }
   return [request.routingKey, header.finish(), request.script, ...keys, ...request.args]
 }
 
@@ -76,6 +92,13 @@ export function asFurtherCopy(args: readonly Bytes[]): readonly Bytes[] {
   const header = Uint8Array.from(args[1]!)
   header[0]! &= ~flags.onlyCopy
   return args.with(1, header)
+}
+
+function readPositions(header: ByteReader): ReadonlyMap<string, Bytes> {
+  const length = header.count()
+  return length === 0
+    ? noPositions
+    : new Map(Array.from({ length }, () => [toUtf8(header.sized()), header.sized()]))
 }
 
 /** Throws Malformed. */
@@ -90,6 +113,7 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
     if (action === undefined || verdict === undefined) throw new Malformed('grant of a script')
     return { action, verdict, name: toLatin1(header.sized()) }
   })
+  const positions = header.isAtEnd ? undefined : readPositions(header)
   header.end()
   return {
     routingKey: args[0]!,
@@ -100,6 +124,7 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
     isReadOnly: has(flags.readOnly),
     isAllOrNothing: has(flags.allOrNothing),
     hasShortCursors: has(flags.shortCursors),
+    positions,
     shardCount,
     caller,
     grants: has(flags.grants) ? { list, isComplete: has(flags.completeGrants) } : null,

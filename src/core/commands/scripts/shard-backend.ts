@@ -8,16 +8,16 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Command, CommandTable, InnerRunner, Plan, Reply } from '../command.ts'
 import { Withdrawal } from '../machine/inner-calls.ts'
 import { rejectedReply } from '../server/exec.ts'
+import type { CursorSearch } from '../shared/numeric-cursors.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { isRejection } from '../transactions/piece.ts'
 import type { Backend } from './calls.ts'
 import { computationOf, rowMeterOf } from './computation.ts'
-import type { CursorSearch } from './cursors.ts'
 import { deciderOf, type ScriptNeed } from './grants.ts'
 import { type RetryRequest, retryRequestReply } from './outcome.ts'
 import { receiversOf } from './receivers.ts'
 import type { Meter } from './redis-library.ts'
-import type { ScriptRequest } from './request.ts'
+import { cursorAttemptsMax, type ScriptRequest } from './request.ts'
 
 /** The command table and its validation. They are passed in, because the table contains the script commands. */
 export interface Commands {
@@ -42,6 +42,7 @@ export class ShardBackend implements Backend {
   private readonly inner: InnerRunner
   private readonly commands: Commands
   private readonly shard: number
+  private readonly positions: ScriptRequest['positions']
   private meter: Meter | null = null
   /** True until the script sees something that could differ in another attempt. */
   private isPure = true
@@ -56,6 +57,7 @@ export class ShardBackend implements Backend {
     this.isDatabaseFull = inner.isDatabaseFull
     this.shardCount = keyspace.database === 0 ? request.shardCount : 1
     this.hasShortCursors = request.hasShortCursors === true && this.level >= featureLevels.effects
+    this.positions = request.positions
     this.shard = this.shardOf(request.routingKey)
     const decide = request.grants === null ? null : deciderOf(request.grants)
     this.may = decide && ((need: ScriptNeed) => decide(need) ?? abortForRetry({ kind: 'right', need }))
@@ -92,9 +94,14 @@ export class ShardBackend implements Backend {
     }
   }
 
-  findPosition({ command: name, key, shard, pages }: CursorSearch, meter: Meter): Bytes {
+  findPosition({ command: name, id, key, shard, pages }: CursorSearch, meter: Meter): Bytes {
     this.meter = meter
     if (key === null && shard !== this.shard) abortForRetry({ kind: 'across' })
+    const { positions } = this
+    const given = positions?.get(id)
+    if (given !== undefined && given.length > 0) return given
+    if (positions?.has(id) === false && positions.size < cursorAttemptsMax)
+      abortForRetry({ kind: 'cursor', id })
     const command = this.table.get(name)!
     let next = pages.next()
     while (next.done !== true) {

@@ -1,20 +1,20 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
-import { sha256 } from '../../../../src/base/lib/digest.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { parsePeerRequest } from '../../../../src/cluster/node/peer-methods.ts'
-import type { Call, Scan } from '../../../../src/cluster/node/ports.ts'
+import type { Call } from '../../../../src/cluster/node/ports.ts'
 import { ScanCursors } from '../../../../src/cluster/node/routing/scan-cursors.ts'
 import { encodeEnvelope } from '../../../../src/core/commands/machine/envelope.ts'
+import { CursorCache, type Scan } from '../../../../src/core/commands/shared/numeric-cursors.ts'
 import { parseCall } from '../../../../src/core/commands/table.ts'
 import { Shard } from '../../../core/commands/shard.ts'
 
 const { signal } = new AbortController()
 const key = fromLatin1('big')
 const scans: readonly Scan[] = [
-  { command: 'SCAN' },
-  ...(['HSCAN', 'SSCAN', 'ZSCAN'] as const).map(command => ({ command, key })),
+  { command: 'SCAN', database: 0, key: null },
+  ...(['HSCAN', 'SSCAN', 'ZSCAN'] as const).map(command => ({ command, database: 0, key })),
 ]
 const count = 400
 
@@ -36,11 +36,12 @@ class Nodes {
   }
 
   start(id: number, cacheBytesMax = 1_000_000): ScanCursors {
+    const cache = new CursorCache()
+    cache.reset(cacheBytesMax)
     return new ScanCursors({
-      hash64: text => Buffer.from(sha256(text), 'latin1').readBigUInt64BE(),
       shardCount: () => 1,
       timeoutMsMax: 1_000,
-      cacheBytesMax,
+      cache,
       others: () => ['0', '1', '2'].filter(other => other !== String(id)),
       peers: {
         request: async (address, _method, body) =>
@@ -126,10 +127,23 @@ for (const scan of scans)
   })
 
 describe('a foreign cursor', () => {
+  it('of release 0.10 names the same shard and has the same ID', () => {
+    const cache = new CursorCache()
+    for (const shards of [2, 64, 4_096]) {
+      const cursor = 2 ** 32 + 987_654_321 * shards + 1
+      const found = cache.resolve(scans[0]!, shards, cursor)
+      assert.deepEqual('pages' in found && [found.shard, found.id], [1, `${cursor} `])
+      assert.equal((cache.issue(scans[0]!, shards, fromLatin1('1.YQ')) - 2 ** 32) % shards, 1)
+    }
+  })
+
   it('starts from the beginning instead of at the position of another scan', async () => {
-    const [node] = new Nodes({ command: 'HSCAN', key }).nodes
-    const ofOtherKey = node!.encode({ command: 'HSCAN', key: fromLatin1('secret') }, fromLatin1('.c2VjcmV0'))
+    const [node] = new Nodes({ command: 'HSCAN', database: 0, key }).nodes
+    const ofOtherKey = node!.encode(
+      { command: 'HSCAN', database: 0, key: fromLatin1('secret') },
+      fromLatin1('.c2VjcmV0'),
+    )
     for (const cursor of [ofOtherKey, 1, 17, 2 ** 40, 2 ** 64])
-      assert.equal(toLatin1(await node!.decode({ command: 'HSCAN', key }, cursor, signal)), '0')
+      assert.equal(toLatin1(await node!.decode({ command: 'HSCAN', database: 0, key }, cursor, signal)), '0')
   })
 })

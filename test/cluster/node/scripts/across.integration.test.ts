@@ -5,7 +5,7 @@ import { fromLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { trialScriptLimits } from '../../../../src/cluster/node/scripts/trial-run.ts'
 import { trialLimits } from '../../../../src/cluster/node/transactions/trial/limits.ts'
-import { forgetPositions } from '../../../../src/core/commands/scripts/cursors.ts'
+import { threadCursors } from '../../../../src/core/commands/shared/numeric-cursors.ts'
 import { scriptCases } from '../../../core/commands/scripts/cases.ts'
 import { ScriptedNode } from '../../../core/commands/scripts/harness.ts'
 import { scale } from '../../../support/scale.ts'
@@ -239,13 +239,36 @@ describe('a cursor that a script stores as a number', () => {
           return page`
         for (const action of ['keep', 'remove']) {
           const seen: string[] = []
-          for (let at = ''; at !== '0'; forgetPositions()) {
+          for (let at = ''; at !== '0'; threadCursors.reset()) {
             const page = (await node.eval(step, spread, action)) as [string, string[]]
             assert.ok(Array.isArray(page) && seen.push(...page[1]) <= names.length, String(page))
             at = page[0]
           }
           assert.deepEqual(seen.sort(), names.toSorted())
         }
+      })
+
+  for (const [command, [scan, remove]] of Object.entries(scans))
+    for (const [where, create] of Object.entries(nodes))
+      it(`repeats nothing of ${command} in ${where} if another node has issued it and its name is gone`, async () => {
+        const node = create()
+        if (command === 'SSCAN') await node.call(['SADD', 'set', ...names])
+        else for (const name of names) await node.call(['SET', name, '1'])
+        const step = `local at = tonumber(ARGV[1])
+          local calls = redis.call('incr', 'calls')
+          local page = redis.call(${scan}, 'count', 30)
+          if #page[2] > 0 then redis.call(${remove}, page[2][#page[2]]) end
+          return {page[1], page[2], calls}`
+        const seen: string[] = []
+        for (let at = '0', calls = 1; calls === 1 || at !== '0'; calls++) {
+          const page = (await node.eval(step, spread, at)) as [string, string[], number]
+          assert.equal(page[2], calls)
+          assert.ok(seen.push(...page[1]) <= names.length)
+          at = page[0]
+          node.peerPositions = new Map(threadCursors.recent().map(([id, text]) => [id, fromLatin1(text)]))
+          threadCursors.reset()
+        }
+        assert.deepEqual(seen.sort(), names.toSorted())
       })
 
   it('keeps its earlier form below feature level 10, which stays valid', async () => {

@@ -32,6 +32,8 @@ export class ScriptedNode implements RedisTarget {
   /** Applies to the following calls. */
   options: Partial<Call> = {}
   level = supportedLevel
+  /** The positions of cursors that other nodes have, by ID. */
+  peerPositions = new Map<string, Bytes>()
   private readonly random: Prng
   private readonly scripts: Scripts
 
@@ -49,6 +51,7 @@ export class ScriptedNode implements RedisTarget {
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
       execute: async (call, run) => run?.() ?? this.route(call),
       interact: interaction => this.interact(interaction),
+      recallPosition: async id => this.peerPositions.get(id) ?? null,
       noteBusy: () => {},
       kill: () => Promise.reject(scriptError('NOTBUSY No scripts in execution right now.')),
       channels: {

@@ -3,9 +3,9 @@ import { shardOfSlot, slotOf } from '../../../../base/api/slot.ts'
 import { invalid, RoundhouseError } from '../../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
-import type { CursorSearch } from '../../../../core/commands/scripts/cursors.ts'
 import { revision as keyRevision } from '../../../../core/commands/server/guard.ts'
 import { errorReply } from '../../../../core/commands/server/limit-errors.ts'
+import type { CursorSearch, RecallPosition } from '../../../../core/commands/shared/numeric-cursors.ts'
 import { checkOneSlot, maySpanShards } from '../../../../core/commands/shared/one-slot.ts'
 import { count, done } from '../../../../core/commands/shared/replies.ts'
 import { keysOf } from '../../../../core/commands/shared/scatter.ts'
@@ -123,8 +123,12 @@ export class Pass implements Trial {
     return this.scans.run(scan, cost)
   }
 
-  findPosition(search: CursorSearch): Bytes {
-    return this.sources.findPosition(search.key === null ? search.shard : this.shardOf(search.key), search)
+  findPosition(search: CursorSearch, recall: RecallPosition): Bytes {
+    return this.sources.findPosition(
+      search.key === null ? search.shard : this.shardOf(search.key),
+      search,
+      recall,
+    )
   }
 
   get mayPause(): boolean {

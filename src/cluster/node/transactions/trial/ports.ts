@@ -1,7 +1,7 @@
 import type { Bytes } from '../../../../base/lib/bytes.ts'
 import type { Command, Reply } from '../../../../core/commands/command.ts'
 import type { Operation } from '../../../../core/commands/machine/envelope.ts'
-import type { CursorSearch } from '../../../../core/commands/scripts/cursors.ts'
+import type { CursorSearch, RecallPosition } from '../../../../core/commands/shared/numeric-cursors.ts'
 import type { PieceOperation } from '../../../../core/commands/transactions/piece.ts'
 import type { RowMeter } from '../../../../core/keyspace/rows/overlay.ts'
 
@@ -18,8 +18,8 @@ export interface Trial {
   call(name: string, args: readonly Bytes[], cost?: Cost): Reply
   /** Like `call` for KEYS or SCAN. The reply may lack keys that others have created since the transaction started. */
   listKeys(name: string, args: readonly Bytes[], cost: Cost): Reply
-  /** Returns the result of the search. The commit does not depend on what it reads. */
-  findPosition(search: CursorSearch): Bytes
+  /** Returns what `recall` or else the search finds. The commit does not depend on what it reads. */
+  findPosition(search: CursorSearch, recall: RecallPosition): Bytes
   /** Lets the node do other work, while the procedure holds this much memory. */
   pause(bytes: number): Promise<void>
 }

@@ -3,9 +3,9 @@
 import { hasCode } from '../../../../base/errors.ts'
 import { type Bytes, emptyBytes } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
-import type { CursorSearch } from '../../../../core/commands/scripts/cursors.ts'
 import { Outlasted } from '../../../../core/commands/scripts/supervision.ts'
 import { scan } from '../../../../core/commands/server/scan.ts'
+import type { CursorSearch, RecallPosition } from '../../../../core/commands/shared/numeric-cursors.ts'
 import { elementsOf } from '../../../../core/commands/shared/replies.ts'
 import { readPiece } from '../../../../core/commands/transactions/commands.ts'
 import { encodeRead, readResponse } from '../../../../core/commands/transactions/messages.ts'
@@ -115,7 +115,7 @@ export class Sources {
     return undefined
   }
 
-  findPosition(shard: number, { id, command, pages }: CursorSearch): Bytes {
+  findPosition(shard: number, { id, command, pages }: CursorSearch, recall: RecallPosition): Bytes {
     const { positions, steps, state } = this.scope
     const known = positions.get(id)
     if (known !== undefined) return known
@@ -124,12 +124,13 @@ export class Sources {
       if (command === scan.name) return (await steps.send(shard, scan, args, state)).reply
       return (await this.readAtLeader(shard, [{ command, args, position: 0 }], true)).replies[0]!
     }
+    const search = async () => {
+      let next = pages.next()
+      for (; next.done !== true; this.scope.noteProgress()) next = pages.next(await read(next.value))
+      return next.value
+    }
     if (this.isExact)
-      this.missing.set(id, async () => {
-        let next = pages.next()
-        for (; next.done !== true; this.scope.noteProgress()) next = pages.next(await read(next.value))
-        positions.set(id, next.value)
-      })
+      this.missing.set(id, async () => void positions.set(id, (await recall(id)) ?? (await search())))
     throw new Interruption()
   }
 

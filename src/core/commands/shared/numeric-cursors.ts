@@ -1,0 +1,172 @@
+/**
+ * The scan cursors of Redis connections and of scripts. Both may convert a cursor to a double, of which Lua prints 14 digits.
+ * A position (cursor.ts) is a name and does not fit, so the cursor is a fingerprint, which is the same on every node:
+ *
+ *     cursor = 10^13 + fingerprint(position) × shards + shard        (a scan within one shard has one, number 0)
+ *
+ * To resolve a cursor, its user tries in turn:
+ *
+ * 1. the cache of its thread (`CursorCache.resolve`);
+ * 2. the caches of all nodes (node/routing/scan-cursors.ts);
+ * 3. the data: it searches the shard or collection for the name with that fingerprint (`CursorSearch.pages`);
+ * 4. the start of the shard or collection, if that name has been deleted. This repeats names and omits none.
+ *
+ * Progress is lost only in step 4, which takes a deletion each time, so a scan ends even if no cache ever has its position.
+ *
+ * Up to release 0.10, connections got 2^32 plus another fingerprint. Every shard count divides both offsets, so steps 2 and 4
+ * work between the releases in both directions.
+ */
+import { LRUCache } from 'lru-cache'
+import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import { sha1Hex } from '../../../base/lib/digest.ts'
+import { rowNameOfBytes } from '../../keyspace/rows/element-names.ts'
+import type { Reply } from '../command.ts'
+import { rejectionIn } from '../server/exec.ts'
+import { readKeyCursor, scanEnd, writeElementCursor, writeKeyCursor } from './cursor.ts'
+
+export const cursorLimits = {
+  cacheBytesMax: 2 * 1024 * 1024,
+  searchedNamesPerPage: 1_000,
+  /** The positions that the main thread and a script thread pass to each other with a run. */
+  sharedPositionsMax: 64,
+}
+
+export interface Scan {
+  readonly command: 'SCAN' | 'HSCAN' | 'SSCAN' | 'ZSCAN'
+  readonly database: number
+  /** Null for SCAN. */
+  readonly key: Bytes | null
+}
+
+/** A cursor that the thread does not know. */
+export interface CursorSearch extends Scan {
+  /** Its name in every cache. */
+  readonly id: string
+  /** For SCAN. */
+  readonly shard: number
+  /** Yields the arguments of each page, receives one shard's reply, and returns the position. */
+  readonly pages: Generator<readonly Bytes[], Bytes, Reply>
+}
+
+/** Returns the position for the ID of a cursor, or null if no reachable node has it. */
+export type RecallPosition = (id: string) => Promise<Bytes | null>
+
+export type KnownPositions = readonly (readonly [id: string, position: string])[]
+
+const cursorMin = 10 ** 13
+const cursorCount = 9 * cursorMin
+/** The first releases issued counters, which stay below this. Such a cursor restarts its scan. */
+const counterEnd = 2 ** 32
+const entryOverheadBytes = 160
+
+/** The name is in upper case. */
+export function isScan(name: string): name is Scan['command'] {
+  return name === 'SCAN' || name === 'HSCAN' || name === 'SSCAN' || name === 'ZSCAN'
+}
+
+export function scanOf(command: Scan['command'], args: readonly Bytes[], database: number): Scan {
+  return { command, database, key: command === 'SCAN' ? null : args[0]! }
+}
+
+/** The index of the cursor among the arguments. */
+export const cursorIndexOf = (command: Scan['command']): number => (command === 'SCAN' ? 0 : 1)
+
+/** Issues cursors and remembers the recent ones. `shardCount` matters only for SCAN in database 0. */
+export class CursorCache {
+  private bytesMax: number | undefined
+  private positions: LRUCache<string, string> | null = null
+
+  /** Forgets all positions. */
+  reset(bytesMax?: number): void {
+    this.bytesMax = bytesMax
+    this.positions = null
+  }
+
+  issue(scan: Scan, shardCount: number, position: Bytes): number {
+    if (equalBytes(position, scanEnd)) return 0
+    const text = toLatin1(position)
+    const shard = scan.key === null ? readKeyCursor(position).shard : 0
+    // Never reassign a cursor that maps to another position, because that scan could skip ahead.
+    for (let salt = 0; ; salt++) {
+      const cursor = cursorOf(position, shard, shardsOf(scan, shardCount), salt)
+      const id = idOf(scan, cursor)
+      if ((this.get(id) ?? text) !== text) continue
+      this.remember([[id, text]])
+      return cursor
+    }
+  }
+
+  /** Returns the position if that takes no request. */
+  resolve(scan: Scan, shardCount: number, cursor: number): Bytes | CursorSearch {
+    if (!Number.isSafeInteger(cursor) || cursor < counterEnd) return scanEnd
+    const id = idOf(scan, cursor)
+    const known = this.get(id)
+    if (known !== null) return fromLatin1(known)
+    const shards = shardsOf(scan, shardCount)
+    const shard = cursor % shards
+    const isWanted = (position: Bytes) => cursorOf(position, shard, shards) === cursor
+    const first = scan.key === null ? writeKeyCursor({ shard, after: null }) : scanEnd
+    return isWanted(first) ? first : { ...scan, id, shard, pages: search(scan, shard, first, isWanted) }
+  }
+
+  get(id: string): string | null {
+    return this.positions?.get(id) ?? null
+  }
+
+  remember(known: KnownPositions): void {
+    for (const [id, position] of known) {
+      this.positions ??= new LRUCache({ maxSize: this.bytesMax ?? cursorLimits.cacheBytesMax })
+      this.positions.set(id, position, { size: id.length + position.length + entryOverheadBytes })
+    }
+  }
+
+  /** The most recent comes last. */
+  recent(): KnownPositions {
+    const recent: (readonly [string, string])[] = []
+    for (const [id, position] of this.positions?.entries() ?? [])
+      if (recent.push([id, position]) >= cursorLimits.sharedPositionsMax) break
+    return recent.reverse()
+  }
+}
+
+export const threadCursors = new CursorCache()
+
+function* search(
+  { command, key }: Scan,
+  shard: number,
+  first: Bytes,
+  isWanted: (position: Bytes) => boolean,
+): CursorSearch['pages'] {
+  const options = ['COUNT', String(cursorLimits.searchedNamesPerPage)].map(fromLatin1)
+  if (command === 'HSCAN') options.push(fromLatin1('NOVALUES'))
+  for (let at = first; ; ) {
+    const page = yield key === null ? [at, ...options] : [key, at, ...options]
+    if (page.kind !== 'list' || page.cursor === undefined || rejectionIn(page) !== undefined) return first
+    for (const { key: name } of page.items) {
+      const position =
+        key === null
+          ? writeKeyCursor({ shard, after: name! })
+          : writeElementCursor(fromLatin1(rowNameOfBytes(name!)))
+      if (isWanted(position)) return position
+    }
+    at = page.cursor
+    if (equalBytes(at, scanEnd) || (key === null && readKeyCursor(at).shard !== shard)) return first
+  }
+}
+
+function shardsOf({ key, database }: Scan, shardCount: number): number {
+  return key === null && database === 0 ? shardCount : 1
+}
+
+function cursorOf(position: Bytes, shard: number, shards: number, salt = 0): number {
+  const hash = Number.parseInt(sha1Hex(position).slice(0, 13), 16) + salt
+  return cursorMin + (hash % Math.floor(cursorCount / shards)) * shards + shard
+}
+
+/**
+ * The key is part of the ID, so a cursor never reveals a name of another collection. The database is a character above 255, which
+ * no key contains. Nodes exchange these IDs.
+ */
+function idOf({ database, key }: Scan, cursor: number): string {
+  return `${cursor} ${database === 0 ? '' : String.fromCharCode(256 + database)}${key === null ? '' : toLatin1(key)}`
+}
