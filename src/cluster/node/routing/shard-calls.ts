@@ -429,7 +429,7 @@ export class ShardCalls {
       const { database, order: client } = call
       const read =
         command.draws === undefined
-          ? replica.readStale(command, args, database)
+          ? replica.readStale(command, args, database, this.options.writeMebibytes?.())
           : replica.drawStale({ command, args, database, client, deadline: located.deadline })
       const outcomeOf = ({ reply, index, lagMs }: StaleRead) => {
         replica.work.reads++

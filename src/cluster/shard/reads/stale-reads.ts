@@ -11,8 +11,8 @@ import { assert } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
-import type { StateMachine } from '../../../core/commands/machine/machine.ts'
-import { Outlasted, type Supervisor, shortRun } from '../../../core/commands/scripts/supervision.ts'
+import type { ReadOptions, StateMachine } from '../../../core/commands/machine/machine.ts'
+import { Outlasted, shortRun } from '../../../core/commands/scripts/supervision.ts'
 import type { Message } from '../../../core/raft/types.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import type { Read } from '../writes/proposal.ts'
@@ -144,7 +144,12 @@ export class StaleReads {
   }
 
   /** Throws NOT_READY until the replica is fresh, and while its rows are not whole. Also throws the command's errors. */
-  read(command: Command, args: readonly Bytes[], database: number, supervisor?: Supervisor): StaleRead {
+  read(
+    command: Command,
+    args: readonly Bytes[],
+    database: number,
+    limits: Pick<ReadOptions, 'supervisor' | 'writeMebibytes'>,
+  ): StaleRead {
     const { replica } = this
     const { machine } = this.options
     this.checkReadable()
@@ -157,7 +162,7 @@ export class StaleReads {
     const settledMs = isSettledLeader ? clusterMs : clusterMs - Math.max(0, unsettledMs)
     // The leader's clock may be behind this one, and the key would then still exist there.
     this.staleMs = Math.max(this.staleMs, Math.floor(settledMs - clocksApartMsMax))
-    const options = { nowMs: this.staleMs, database, supervisor }
+    const options = { nowMs: this.staleMs, database, ...limits }
     let result = machine.read(command, args, { ...options, wallNowMs: clusterMs })
     if (result.kind === 'clock-wanted') {
       result = machine.read(command, args, { ...options, wallNowMs: null })
@@ -175,12 +180,9 @@ export class StaleReads {
   draw(read: Omit<Read, 'settle'>): StaleRead | Promise<StaleRead> {
     const { clock, clusterMs, long } = this.options
     try {
-      return this.read(
-        read.command,
-        read.args,
-        read.database ?? 0,
-        shortRun(() => clock.now()),
-      )
+      return this.read(read.command, read.args, read.database ?? 0, {
+        supervisor: shortRun(() => clock.now()),
+      })
     } catch (error) {
       if (!(error instanceof Outlasted)) throw error
     }

@@ -369,8 +369,8 @@ export class Replica {
     return false
   }
 
-  readStale(command: Command, args: readonly Bytes[], database = 0): StaleRead {
-    return this.staleReads.read(command, args, database)
+  readStale(command: Command, args: readonly Bytes[], database = 0, writeMebibytes = 0): StaleRead {
+    return this.staleReads.read(command, args, database, { writeMebibytes })
   }
 
   drawStale(read: Omit<Read, 'settle'>): StaleRead | Promise<StaleRead> {

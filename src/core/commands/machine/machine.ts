@@ -60,6 +60,8 @@ export interface ReadOptions {
   readonly wallNowMs: number | null
   readonly nowMs?: number
   readonly database?: number | undefined
+  /** See `WriteLimit`. It bounds a sort without a supervisor. */
+  readonly writeMebibytes?: number | undefined
   /** Whatever it throws ends the read. */
   readonly supervisor?: Supervisor | undefined
 }
@@ -543,13 +545,14 @@ export class StateMachine {
   read(
     command: Command,
     args: readonly Bytes[],
-    { wallNowMs, nowMs, database = 0, supervisor }: ReadOptions,
+    { wallNowMs, nowMs, database = 0, supervisor, writeMebibytes = 0 }: ReadOptions,
   ): ReadResult {
     assert(command.access === 'read', () => `${command.name} run as a read`)
     assert(!this.isPartial, 'a read of a partly applied entry')
     this.keyspace.startRead(this.revision, Math.max(this.clockMs, nowMs ?? 0), wallNowMs)
     this.participant.start(wallNowMs === null || nowMs !== undefined ? 'stale read' : 'read')
     const keyspace = this.keyspace.inDatabase(database)
+    keyspace.keys.writeMebibytes = writeMebibytes
     if (supervisor !== undefined) this.operations.inner.supervise(keyspace, supervisor)
     const result = this.runRead(keyspace, command, args)
     return keyspace.clockWanted ? { kind: 'clock-wanted' } : result

@@ -5,6 +5,7 @@ import { LocalShard } from '../../../../src/cluster/node/transactions/trial/loca
 import { Participant } from '../../../../src/core/commands/transactions/participant.ts'
 import { BlockCounts } from '../../../../src/core/keyspace/rows/ranks.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { setLimits } from '../../../support/limits/shrink.ts'
 
 // The tags {a} and {b} are in different shards, and each shard is on only one of the nodes.
 const keys = ['{a}set', '{b}set'] as const
@@ -59,6 +60,15 @@ it('a draw across shards sees the earlier writes of its transaction', async () =
     const early = drawn.filter(name => members.indexOf(name) < 1_500).length
     assert.ok(new Set(drawn).size === 100 && early > 15 && early < 85, `${early}`)
   }
+})
+
+it('a draw whose names do not fit in its piece runs without them', async t => {
+  const long = members.map(name => name.padEnd(200, '.'))
+  await clients[0]!.sadd('{a}long', long)
+  t.after(setLimits(new Map([['core/keyspace/transactions/limits:transactionLimits.pieceBytesMax', 15_000]])))
+  const [popped] = await repliesOf(clients[0]!.multi().spop('{a}long', 100).exists(keys[1]))
+  assert.equal(popped!.length, 100)
+  assert.deepEqual([...popped!, ...(await clients[1]!.smembers('{a}long'))].sort(), long.toSorted())
 })
 
 it('large draws across shards are complete, and neither a read nor a trial finishes one on the main thread', async t => {
