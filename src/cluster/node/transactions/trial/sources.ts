@@ -28,8 +28,10 @@ class Interruption {}
 type Fetch = (isNeeded: boolean) => Promise<void>
 
 const noId = '\0'.repeat(16)
-/** A pass may run through this many times as many commands on guesses as the last round has made certain. */
+/** A pass may run through this many times as many commands on guesses as the last rounds have made certain. */
 const guessesPerProgress = 8
+/** One wrong guess can cost this many rounds: a listed key that is gone takes EXISTS, TYPE and the command on the other keys. */
+const progressRounds = 3
 /** What only guesses have led to may take this much longer than what is needed. Its shard may be unavailable. */
 const grace = { factor: 4, msMin: 200 } as const
 const listingsAtOnce = 16
@@ -50,9 +52,9 @@ export class Sources {
   private readonly missing = new Map<number | string, Fetch>()
   private readonly guessCounts = new Map<string, number>()
   private round = 0
-  /** The requests before the first guess, in this pass and in the previous one. */
+  /** The requests before the first guess, in this pass and in the last `progressRounds`. */
   private certain = 0
-  private certainBefore = 0
+  private readonly certainBefore = Array<number>(progressRounds).fill(0)
   private guessedItems = 0
   private missingListings = 0
 
@@ -73,18 +75,20 @@ export class Sources {
     return this.sourceOf(shard).header
   }
 
-  /** Ends a pass that has guessed enough. This keeps the wasted work in proportion to the real work. */
+  /**
+   * Ends a pass that has guessed enough. This keeps the wasted work in proportion to the real work. A pass may always guess as much
+   * as it has repeated, so the passes of a loop with independent iterations grow with the logarithm of its length, however many
+   * guesses are wrong.
+   */
   checkGuesses(): void {
-    if (!this.isExact && this.guessedItems > this.allowance(trialLimits.firstGuessedItems / 2 ** this.round))
-      throw new Interruption()
+    if (this.isExact) return
+    const least = Math.max(this.certain, trialLimits.firstGuessedItems / 2 ** this.round)
+    if (this.guessedItems > Math.max(least, this.allowanceAfter(progressRounds))) throw new Interruption()
   }
 
-  private allowance(least: number): number {
-    return Math.max(
-      least,
-      trialLimits.guessedItemsMin,
-      guessesPerProgress * (this.certain - this.certainBefore),
-    )
+  private allowanceAfter(rounds: number): number {
+    const progress = this.certain - this.certainBefore.at(-rounds)!
+    return Math.max(trialLimits.guessedItemsMin, guessesPerProgress * progress)
   }
 
   run(shard: number, request: ShardRequest, cost: Cost | null, guess?: Reply): Tried {
@@ -147,7 +151,8 @@ export class Sources {
         void settled.then(cancel).then(resolve)
       })
     this.round++
-    this.certainBefore = this.certain
+    this.certainBefore.shift()
+    this.certainBefore.push(this.certain)
     this.certain = this.guessedItems = this.missingListings = 0
     this.firstGuessed = null
     this.missing.clear()
@@ -231,7 +236,7 @@ export class Sources {
       const id = `${operation.command} ${request.keys?.[0]}`
       const count = (this.guessCounts.get(id) ?? 0) + 1
       this.guessCounts.set(id, count)
-      if (count > this.allowance(0)) this.guessedItems = Number.POSITIVE_INFINITY
+      if (count > this.allowanceAfter(1)) this.guessedItems = Number.POSITIVE_INFINITY
     }
     return { operation, reply, encoded: emptyBytes, revisionMax: 0 }
   }
