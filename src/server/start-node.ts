@@ -456,6 +456,7 @@ async function bind(
       checkpoints: host.checkpointer.durations,
       coldWaits: host.prefetcher.durations,
       snapshots: host.snapshotDurations,
+      shardRates: () => node.loadMeter.rates(),
       kafkaRequests: new Durations(),
       release: programVersion,
     },

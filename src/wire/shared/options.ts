@@ -3,6 +3,7 @@ import type { Durations } from '../../base/lib/durations.ts'
 import type { Rejection } from '../../base/net/rejections.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
+import type { ShardRates } from '../../cluster/node/control/ports.ts'
 import type { NodeService } from '../../cluster/node/node-service.ts'
 import type { Pauses } from '../../cluster/node/pauses.ts'
 import type { PeerService } from '../../cluster/node/ports.ts'
@@ -136,6 +137,8 @@ export interface Measured {
   readonly checkpoints: Durations
   /** How long calls waited for data that was not in memory, by kind. */
   readonly coldWaits: Durations
+  /** The recent work of this node for each shard that had any. */
+  readonly shardRates: () => readonly ShardRates[]
   /** Durations by snapshot step. */
   readonly snapshots: Durations
   /** Latencies of Kafka requests by API. The Kafka protocol records them here. */

@@ -32,6 +32,7 @@ describe('GET /metrics', () => {
         failures,
         snapshots,
         release: '1.2.3',
+        shardRates: () => [{ shard: 1, reads: 7, writes: 3, readBytes: 70, writtenBytes: 30, load: 250_000 }],
         applies: new Durations(),
         checkpoints: new Durations(),
         coldWaits: new Durations(),
@@ -61,6 +62,9 @@ describe('GET /metrics', () => {
       'roundhouse_snapshot_duration_seconds_bucket{step="make",le="300"} 1',
       'roundhouse_replicas_without_leader 1',
       'roundhouse_disk_nearly_full 1',
+      'roundhouse_shard_load_cores{shard="1"} 0.25',
+      'roundhouse_shard_reads_per_second{shard="1"} 7',
+      'roundhouse_shard_written_bytes_per_second{shard="1"} 30',
       'roundhouse_cluster_shards_without_leader 1',
       'roundhouse_cluster_replicas_to_move 3',
     ])

@@ -7,7 +7,12 @@
 
 import { lagByNode, type NodeLag } from '../../../base/api/health/lag.ts'
 import type { DurationCounts, Durations } from '../../../base/lib/durations.ts'
-import type { ArchiveStatus, ClusterStatus, NodeStatus } from '../../../cluster/node/control/ports.ts'
+import type {
+  ArchiveStatus,
+  ClusterStatus,
+  NodeStatus,
+  ShardRates,
+} from '../../../cluster/node/control/ports.ts'
 import type { DatabaseStatus } from '../../../cluster/node/eviction/ports.ts'
 import type { HeldPartition } from '../../../cluster/node/streams/ports.ts'
 import { lagMessage } from '../../admin/status-messages.ts'
@@ -75,6 +80,15 @@ const failures =
   (of: (measured: Measured) => ReadonlyMap<string, number>): Family['read'] =>
   ({ measured }) =>
     measured && [...of(measured)].map(([kind, value]) => ({ value, labels: { kind } }))
+
+/** A gauge for each shard that this node leads or has recently worked for. */
+const perShard = (name: string, what: string, of: (rates: ShardRates) => number): Family =>
+  gauge(`shard_${name}`, `${what} on this node, by shard, over 15 s.`, ({ measured, status, nodeId }) => {
+    const values = new Map<number, number>()
+    for (const [shard, { leader }] of status.shards.entries()) if (leader === nodeId) values.set(shard, 0)
+    for (const rates of measured?.shardRates() ?? []) values.set(rates.shard, of(rates))
+    return [...values].map(([shard, value]) => ({ value, labels: { shard: String(shard) } }))
+  })
 
 /** A cluster-wide gauge, reported only by the leader of the meta shard. */
 const ofCluster = (name: string, help: string, read: Family['read']): Family =>
@@ -153,6 +167,11 @@ export const families: readonly Family[] = [
 
   gauge('replicas', 'Shard replicas on this node.', ({ own }) => own?.replicas ?? null),
   gauge('leaders', 'Shards that this node leads.', ({ own }) => own?.leaders ?? null),
+  perShard('load_cores', 'Estimated CPU load', ({ load }) => load / 1e6),
+  perShard('reads_per_second', 'Reads', ({ reads }) => reads),
+  perShard('writes_per_second', 'Writes', ({ writes }) => writes),
+  perShard('read_bytes_per_second', 'Bytes read', ({ readBytes }) => readBytes),
+  perShard('written_bytes_per_second', 'Bytes proposed', ({ writtenBytes }) => writtenBytes),
   gauge(
     'replica_stuck',
     '1 for each shard whose replica on this node has committed entries and applies none.',
@@ -435,12 +454,10 @@ export const families: readonly Family[] = [
     'stream_transaction_age_seconds',
     `Age of a partition's oldest open Kafka transaction. Each leader reports its ${heldSeriesMax} oldest.`,
     ({ held = [] }) =>
-      held
-        .slice(0, heldSeriesMax)
-        .map(({ stream, partition, ageMs }) => ({
-          value: ageMs / 1_000,
-          labels: { stream, partition: String(partition) },
-        })),
+      held.slice(0, heldSeriesMax).map(({ stream, partition, ageMs }) => ({
+        value: ageMs / 1_000,
+        labels: { stream, partition: String(partition) },
+      })),
   ),
   gauge('blocked_pops', 'Blocking pops waiting for an element.', 'blocked_pops'),
   gauge('watches', 'Open watches.', 'watches'),
