@@ -21,6 +21,7 @@ import { isUntrusted, tlsProblem } from '../base/net/tls/problem.ts'
 import { FileLoader } from '../base/system/file-loader.ts'
 import { isBtrfs, totalBytes } from '../base/system/free-bytes.ts'
 import { threadReads } from '../base/system/page-cache.ts'
+import { busyLoadMin } from '../cluster/node/control/next-loads.ts'
 import { sizedBytesMin } from '../cluster/node/control/next-sizes.ts'
 import { Node } from '../cluster/node/node.ts'
 import { setEngineMemory } from '../core/commands/scripts/engine.ts'
@@ -350,6 +351,7 @@ async function bind(
     clockMemory: new ClockFile(path),
     spareBytes: () => space.spareBytes + reusableBytes(),
     ...(settings.balanceBySize && { sizedBytesMin }),
+    ...(settings.balanceByLoad && { busyLoadMin }),
     processStats: () => ({
       ...processStats(),
       ...(memory.privateBytes === undefined ? {} : { private_bytes: memory.privateBytes() }),

@@ -256,7 +256,7 @@ export abstract class ClusterParts {
       isLost: node => nodes.isLost(node),
       spareBytes: () => options.spareBytes?.() ?? null,
       fullestBytes: () => Math.max(...this.detector.view.records().map(({ load }) => load.storedBytes)),
-      loadMin: Number.POSITIVE_INFINITY,
+      loadMin: options.busyLoadMin ?? Number.POSITIVE_INFINITY,
       bytesPerSecondMax: options.rebalanceBytesPerSecond,
       loadMeter: this.loadMeter,
       busiestPercent: () => Math.max(...this.detector.view.records().map(({ work }) => work?.percent ?? 0)),

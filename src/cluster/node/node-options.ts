@@ -70,6 +70,10 @@ export interface NodeOptions {
   readonly rebalanceBytesPerSecond: number
   /** Replicas are also balanced by size once a node holds this much. Absent: by count alone. */
   readonly sizedBytesMin?: number
+  /** Leaders and replicas also move for load once a node has this much. Absent: never. */
+  readonly busyLoadMin?: number
+  /** The simulator surveys and measures this many times as often. */
+  readonly surveySpeedup?: number
   /** The node does not let the cluster's feature level rise above this. Absent: no limit. */
   readonly featureLevelMax?: number
   /** Defaults to this release. Simulations mix releases. */

@@ -337,6 +337,13 @@ export const table = {
     'Balances replicas by their bytes and by disk space, in addition to their number. Give all nodes the same value.',
     { isSafeByDefault: true },
   ),
+  balanceByLoad: setting(
+    'balance_by_load',
+    boolean,
+    true,
+    'Moves leaders and replicas off nodes that are busier than the others. Give all nodes the same value.',
+    { isSafeByDefault: true },
+  ),
   nodeDownAfterMs: setting(
     'node_down_after',
     duration('1m', '168h', 'never'),
