@@ -6,9 +6,17 @@
 import type { BusyShard, PlacementLoads } from '../../base/api/loads.ts'
 import { sum } from '../../base/lib/lists.ts'
 
-/** Converts a load to percent of a core, with one decimal. */
+/**
+ * Loads are those of a busy node, so that they add up. A quieter one also pays for waking up and for small batches, up to a
+ * fifth of a core. Returns the CPU time of a node with this load, divided by the load.
+ */
+export function overheadFactor(load: number): number {
+  return 1 + 200_000 / (load + 15_000)
+}
+
+/** Converts a node's load to percent of a core, with one decimal. It keeps the order of the nodes, so balancing does not need it. */
 export function loadPercent(load: number): number {
-  return Math.round(load / 1_000) / 10
+  return Math.round((load * overheadFactor(load)) / 1_000) / 10
 }
 
 /** The load above which a node is worth relieving. A node with less than half the load of another never is. */

@@ -8,23 +8,23 @@
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { WorkReport } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
-import { loadPercent } from '../../../core/ring/loads.ts'
+import { loadPercent, overheadFactor } from '../../../core/ring/loads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { Work } from '../../shard/replica/work.ts'
 import type { LoadReport, ShardRates } from './ports.ts'
 
 /** In microseconds. The benchmark suite `load-estimate` compares the result with CPU time. */
 const prices = {
-  entry: 50,
-  entryByte: 0.003,
-  row: 3,
-  sentEntry: 40,
-  sentByte: 0.004,
-  write: 40,
-  read: 30,
+  entry: 40,
+  entryByte: 0.001,
+  row: 8,
+  sentEntry: 50,
+  sentByte: 0.003,
+  write: 35,
+  read: 20,
   readByte: 0.001,
   step: 0.01,
-  forward: 70,
+  forward: 60,
 } as const
 
 const applyingUs = ({ entries, entryBytes, rows }: Work) =>
@@ -77,8 +77,14 @@ export class LoadMeter {
     this.forwarded = forwarded
   }
 
-  /** The shards that had work on this node, in any role. */
+  /** The shards that had work on this node, in any role. Each has its part of the node's overhead. */
   rates(): ShardRates[] {
+    const rates = this.plainRates()
+    const factor = overheadFactor(rates.reduce((sum, { load }) => sum + load, this.forwardingLoad))
+    return rates.map(each => ({ ...each, load: factor * each.load }))
+  }
+
+  private plainRates(): ShardRates[] {
     const { seconds } = this
     const rates = new Map<number, { -readonly [Key in keyof ShardRates]: number }>()
     for (const { shards } of this.samples)
@@ -115,7 +121,7 @@ export class LoadMeter {
   summary(): WorkReport | null {
     let load = this.forwardingLoad
     let busiest: ShardRates | undefined
-    for (const each of this.rates()) {
+    for (const each of this.plainRates()) {
       load += each.load
       if (each.load > (busiest?.load ?? 0)) busiest = each
     }
@@ -123,7 +129,7 @@ export class LoadMeter {
     return {
       percent: loadPercent(load),
       shard: busiest?.shard ?? 0,
-      shardPercent: loadPercent(busiest?.load ?? 0),
+      shardPercent: Math.round((10 * loadPercent(load) * (busiest?.load ?? 0)) / load) / 10,
     }
   }
 

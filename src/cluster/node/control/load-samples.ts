@@ -15,6 +15,8 @@ export interface LoadSample {
 
 /** A load is even if the shards differ from their mean by at most this part of it, on average. Counting balances such a load. */
 const evenSpread = 0.25
+/** Nor may one shard exceed this multiple of the mean. */
+const evenPeak = 3
 /** A shard with less than this part of the mean counts as idle. */
 const idleShare = 1 / 8
 
@@ -57,6 +59,7 @@ export function nodeLoads(
 
 export function isEven({ leader }: LoadSample): boolean {
   const total = sum(leader)
+  if (Math.max(...leader) * leader.length > evenPeak * total) return false
   return sum(leader.map(load => Math.abs(load - total / leader.length))) <= evenSpread * total
 }
 

@@ -22,8 +22,8 @@ export interface LoadsInput extends Pick<RebalanceInput, 'metadata' | 'isDown' |
   readonly bytesPerSecondMax: number
 }
 
-/** A node with less load is never overloaded. */
-export const busyLoadMin = 15_000
+/** A node with less load, about 7 % of a core, is never overloaded. */
+export const busyLoadMin = 7_000
 /** Above this multiple of the mean, a node is overloaded. */
 const tolerated = 1.15
 const gainMin = 1.07

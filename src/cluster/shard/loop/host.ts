@@ -444,7 +444,7 @@ export class Host implements Loop {
     const { clock } = this.options
     const untilMs = clock.now() + leaderRunLimits.turnMs
     for (const replica of due.sort((a, b) => a.writes.batchStartedMs - b.writes.batchStartedMs)) {
-      replica.writes.runBatch(untilMs, this.catchUp.budgetOf(replica))
+      replica.runBatch(untilMs, this.catchUp.budgetOf(replica))
       if (clock.now() >= untilMs) return
     }
   }

@@ -414,8 +414,12 @@ export class Replica {
    */
   proposeQueued(budget: UncommittedBudget): void {
     if (this.hasQueuedWrites) this.sweeps.proposeOwed(budget)
-    const stepsBefore = scriptRunSteps()
     this.writes.propose(budget)
+  }
+
+  runBatch(untilMs: number, budget: UncommittedBudget): void {
+    const stepsBefore = scriptRunSteps()
+    this.writes.runBatch(untilMs, budget)
     this.work.steps += scriptRunSteps() - stepsBefore
   }
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { previewChange } from '../../../../src/cluster/node/control/preview.ts'
 import { metaCommands } from '../../../../src/core/metadata/commands.ts'
+import { loadPercent } from '../../../../src/core/ring/loads.ts'
 import { hash64, MetaShard } from '../meta-shard.ts'
 import { type Demand, LoadedCluster, on } from './loaded-cluster.ts'
 
@@ -145,9 +146,9 @@ describe('balancing by load', () => {
     })
     assert.deepEqual(
       nodes.map(node => node.loadPercentBefore),
-      [60, 24, 24, 0],
+      [600_000, 240_000, 240_000, 0].map(loadPercent),
     )
-    assert.equal(Math.max(...nodes.map(node => node.loadPercentAfter!)), 28)
+    assert.equal(Math.max(...nodes.map(node => node.loadPercentAfter!)), loadPercent(280_000))
   })
 
   it('gives every shard its replicas and a leader among them in any cluster', () => {
