@@ -39,8 +39,9 @@ for (const [name, isLocal] of Object.entries({ no: () => false, some: (shard: nu
     assert.equal(await node.eval(flush), keys.length - evicted)
     const passes = new Map<unknown, number>()
     for (const call of fetches.mock.calls) passes.set(call.this, (passes.get(call.this) ?? 1) + 1)
+    // The fifth trial at the latest locks all its keys first.
     assert.ok(
-      evicted > 0 && passes.size <= 4 && Math.max(...passes.values()) <= 12,
+      evicted > 0 && passes.size <= 5 && Math.max(...passes.values()) <= 10,
       `passes: ${[...passes.values()]}`,
     )
   })
