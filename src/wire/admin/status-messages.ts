@@ -129,6 +129,7 @@ export function rebalanceMessage(status: RebalanceStatus): ProtoRebalance {
     etaS: status.etaSeconds === null ? undefined : Math.ceil(status.etaSeconds),
     blockedBy: status.blockedBy ?? '',
     limitedBy: status.limitedBy,
+    leadersToMove: status.leadersToMove ?? 0,
     fullSpeed: status.isFullSpeed,
   }
 }

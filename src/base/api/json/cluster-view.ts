@@ -70,6 +70,8 @@ export interface PageNode {
   readonly version?: string
   readonly replicas: number
   readonly leaders: number
+  /** The estimate that balancing uses. Absent if unknown. */
+  readonly loadPercent?: number
   readonly silentMs: number
   readonly isDown: boolean
   /** The node's own report, or null if it has not responded recently. */

@@ -95,6 +95,7 @@ export function rebalanceJson(rebalance: RebalanceStatus): Record<string, unknow
     eta_s: rebalance.etaS ?? null,
     blocked_by: rebalance.blockedBy || null,
     limited_by: rebalance.limitedBy ?? null,
+    leaders_to_move: rebalance.leadersToMove ?? 0,
     full_speed: rebalance.fullSpeed ?? false,
   }
 }

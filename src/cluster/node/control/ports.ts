@@ -184,6 +184,8 @@ export interface StopBlocker {
 }
 
 export interface RebalanceStatus {
+  /** The leaders that are about to move. They are counted once no replica moves. */
+  readonly leadersToMove?: number
   readonly state: 'idle' | 'running' | 'paused' | 'blocked'
   readonly movesDone: number
   readonly movesTotal: number

@@ -140,6 +140,7 @@ export class ClusterView {
     const shardCount = metadata?.settings.shardCount ?? 0
     const shards = Array.from({ length: shardCount }, (_, shard) => this.shardStatus(shard, metadata))
     const meta = this.shardStatus(metaGroup, metadata)
+    const lagging = this.lagging(shard => (shard === metaGroup ? meta : shards[shard]))
     return {
       clusterId: metadata?.clusterId ?? '',
       epoch: metadata?.epoch ?? 0,
@@ -149,8 +150,8 @@ export class ClusterView {
       nodes: this.nodes(metadata, shards),
       shards,
       meta,
-      lagging: this.lagging(shard => (shard === metaGroup ? meta : shards[shard])),
-      rebalance: this.rebalance(),
+      lagging,
+      rebalance: this.rebalance(lagging),
       pins: (metadata?.pins ?? []).map(pin =>
         pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
       ),
@@ -279,7 +280,7 @@ export class ClusterView {
     })
   }
 
-  rebalance(): RebalanceStatus {
+  private rebalance(lagging: readonly ReplicaLag[]): RebalanceStatus {
     const plan = this.controller.plan()
     const { metadata } = this.controller
     if (plan === null || metadata === null) {
@@ -291,7 +292,11 @@ export class ClusterView {
     const speed = metadata.isFullSpeed && { isFullSpeed: true }
     if (!isMoving) {
       this.run = null
-      return { ...idle, ...speed, state: metadata.isPaused ? 'paused' : 'idle' }
+      // A leader stays while it helps a follower to catch up, and only the meta leader starts transfers.
+      const wanted = this.hasQuorum(metaGroup) ? [...this.controller.wantedTransfers(metadata).keys()] : []
+      const behind = new Set(lagging.map(({ shard }) => shard))
+      const leadersToMove = wanted.filter(shard => !behind.has(shard) && this.hasQuorum(shard)).length
+      return { leadersToMove, ...idle, ...speed, state: metadata.isPaused ? 'paused' : 'idle' }
     }
     this.run ??= { startedMs: this.clock.now(), doneBefore: metadata.movesDone, epoch: metadata.epoch }
     const movesDone = metadata.movesDone - this.run.doneBefore

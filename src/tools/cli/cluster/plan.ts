@@ -1,4 +1,5 @@
 /** `rebalance plan`. */
+
 import { planJson } from '../../../base/api/json/plan.ts'
 import { parseNewNode, replicationFactorMax } from '../../../base/api/placement.ts'
 import type { PlanRebalanceResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
@@ -10,6 +11,7 @@ import { printResult } from '../core/print.ts'
 import type { Input, OptionSpec, Shell } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { integerOf } from '../streams/streams.ts'
+import { loadText } from './status-view.ts'
 
 export const planOptions = {
   add: { kind: 'list', describe: 'With plan: a node to add, as ID or ID:ZONE' },
@@ -65,13 +67,15 @@ function planSummary(plan: PlanRebalanceResponse): string {
 function nodesTable(colors: Colors, { nodes }: PlanRebalanceResponse): string {
   return table(
     colors,
-    ['NODE', 'REPLICAS', 'AFTER', 'SIZE', 'AFTER'],
+    ['NODE', 'REPLICAS', 'AFTER', 'SIZE', 'AFTER', 'LOAD', 'AFTER'],
     nodes.map(node => [
       node.nodeId,
       node.replicasBefore,
       node.replicasAfter,
       bytesText(Number(node.bytesBefore)),
       bytesText(Number(node.bytesAfter)),
+      loadText(node.loadPercentBefore),
+      loadText(node.loadPercentAfter),
     ]),
   )
 }

@@ -98,9 +98,18 @@ function backupText(colors: Colors, { nodeId, directory, finishedMs, bytes, erro
 export function nodesTable(colors: Colors, nodes: readonly NodeStatus[]): string {
   return table(
     colors,
-    [...nodeHeads, 'DATA', 'FULL', 'VERSION'],
-    sortedByName(nodes).map(node => [...nodeCells(colors, node), ...sizeCells(node), node.version ?? '-']),
+    [...nodeHeads, 'DATA', 'FULL', 'LOAD', 'VERSION'],
+    sortedByName(nodes).map(node => [
+      ...nodeCells(colors, node),
+      ...sizeCells(node),
+      loadText(node.loadPercent),
+      node.version ?? '-',
+    ]),
   )
+}
+
+export function loadText(percent: number | undefined): string {
+  return percent === undefined ? '-' : `${percent.toFixed(1)}%`
 }
 
 /** The size of the node's replicas, and their part of the space that they can use. */

@@ -328,6 +328,7 @@ export function Nodes({ overview: { cluster } }: { readonly overview: Overview }
             ['Keys', 'number'],
             ['Data', 'number'],
             ['Ops/s', 'number'],
+            ['Load', 'number'],
             ['CPU', 'number'],
             ['Memory', 'number'],
           ]}
@@ -347,6 +348,9 @@ export function Nodes({ overview: { cluster } }: { readonly overview: Overview }
                 </td>
                 <SizeCells size={own?.size ?? null} />
                 <td class="number">{own === null ? '–' : countText(own.operations)}</td>
+                <td class="number">
+                  {node.loadPercent === undefined ? '–' : `${Math.round(node.loadPercent)} %`}
+                </td>
                 <td class="number">{own === null ? '–' : `${Math.round(own.cpu * 100)} %`}</td>
                 <td class="number">{own === null ? '–' : bytesText(own.memoryBytes)}</td>
               </tr>

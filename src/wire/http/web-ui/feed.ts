@@ -289,6 +289,7 @@ export class Feed {
       replicas,
       leaders,
       ...(node.version === undefined ? {} : { version: node.version }),
+      ...(node.loadPercent === undefined ? {} : { loadPercent: node.loadPercent }),
       silentMs: Math.round(node.silentMs ?? 0),
       isDown,
       own: isFresh ? ownOf(report) : null,

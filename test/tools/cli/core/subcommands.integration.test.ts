@@ -476,6 +476,7 @@ describe('status', () => {
         blocked_by: null,
         limited_by: null,
         full_speed: false,
+        leaders_to_move: 0,
       },
       restoring: false,
       backups: [],

@@ -247,7 +247,11 @@ export interface RebalanceStatus {
     | string
     | undefined;
   /** True while moves do not yield to clients, after the action full-speed. */
-  fullSpeed?: boolean | undefined;
+  fullSpeed?:
+    | boolean
+    | undefined;
+  /** The leaders that are about to move. They are counted once the state is idle. Absent before release 0.11. */
+  leadersToMove?: number | undefined;
 }
 
 export interface MapRequest {
@@ -2480,6 +2484,7 @@ function createBaseRebalanceStatus(): RebalanceStatus {
     movesBlocked: undefined,
     limitedBy: undefined,
     fullSpeed: undefined,
+    leadersToMove: undefined,
   };
 }
 
@@ -2523,6 +2528,9 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     }
     if (message.fullSpeed !== undefined) {
       writer.uint32(88).bool(message.fullSpeed);
+    }
+    if (message.leadersToMove !== undefined) {
+      writer.uint32(96).uint32(message.leadersToMove);
     }
     return writer;
   },
@@ -2628,6 +2636,14 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
             message.fullSpeed = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.leadersToMove = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2658,6 +2674,7 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     message.movesBlocked = object.movesBlocked ?? undefined;
     message.limitedBy = object.limitedBy ?? undefined;
     message.fullSpeed = object.fullSpeed ?? undefined;
+    message.leadersToMove = object.leadersToMove ?? undefined;
     return message;
   },
 };
