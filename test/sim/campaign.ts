@@ -41,10 +41,12 @@ import {
   drawSwarm,
   type Fault,
   type FaultKind,
+  isLoadSeed,
   isPlacementSeed,
   isTransactionSeed,
   type Swarm,
   withPlacementChanges,
+  withSkewedLoad,
   withTransactions,
 } from './swarm.ts'
 import { CoordinatorFaults } from './transactions/coordinators.ts'
@@ -160,6 +162,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   let swarm = drawn
   if (isTransactionSeed(seed)) swarm = withTransactions(drawn, random)
   if (isPlacementSeed(seed)) swarm = withPlacementChanges(drawn, random, options.only ?? null)
+  if (isLoadSeed(seed)) swarm = withSkewedLoad(swarm)
   const mix = options.only === undefined ? drawMix(seed) : noMix
   swarm = withMix(swarm, mix, seed)
   const retained = options.faults

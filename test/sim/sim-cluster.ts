@@ -68,6 +68,8 @@ export interface SimSettings {
   readonly rebalanceBytesPerSecond: number
   /** Null balances by count alone. */
   readonly sizedBytesMin: number | null
+  /** Balances any load, and surveys this many times as often as in production. Null balances no load. */
+  readonly surveySpeedup: number | null
   /** The mean time to load data that is not in memory, and the number of pages that are. Null means that all data is. */
   readonly coldStore: { readonly loadMs: number; readonly pages: number } | null
   /** Whether the invariants are checked after each event. */
@@ -92,6 +94,7 @@ export const defaultSimSettings: SimSettings = {
   streamSegmentBytes: 4096,
   rebalanceBytesPerSecond: 64 * 1024 * 1024,
   sizedBytesMin: null,
+  surveySpeedup: null,
   isWatched: false,
 }
 
@@ -332,6 +335,7 @@ export class SimMachine {
       verifyIntervalMs: settings.verifyIntervalMs,
       rebalanceBytesPerSecond: settings.rebalanceBytesPerSecond,
       ...(settings.sizedBytesMin !== null && { sizedBytesMin: settings.sizedBytesMin }),
+      ...(settings.surveySpeedup !== null && { surveySpeedup: settings.surveySpeedup, busyLoadMin: 100 }),
       ...(this.capacityBytes !== null && { spareBytes: () => this.capacityBytes! - this.checkpointedBytes }),
       ...(this.volume !== null && { disk: this.volume.open(journal) }),
       release: this.release,
@@ -908,6 +912,7 @@ const waitingMax = 100_000
 /** Log lines that reveal states which are not visible from outside. */
 const statesByLogLine: ReadonlyMap<string, Sometimes> = new Map([
   ['snapshot pull failed', 'snapshotPullFailed'],
+  ['uneven load recorded', 'loadRecorded'],
 ])
 
 function clusterClockOf(node: Node): ClusterClock {

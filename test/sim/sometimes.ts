@@ -16,6 +16,7 @@ export const sometimes = {
     'a joint configuration was completed by a different leader than the one that entered it',
   changeOverwritten: 'a change of configuration was lost with its leader',
   leaderTransferred: 'leadership was transferred',
+  loadRecorded: 'an uneven load was recorded for balancing',
   leaderReturned: 'a leader of five voters that had been partitioned with one follower was re-elected',
   leftBehind: 'a lagging former leader installed a snapshot from its successor',
   leaderSteppedDown: 'a leader without a quorum stepped down',

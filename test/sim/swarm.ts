@@ -273,6 +273,18 @@ export function withPlacementChanges(swarm: Swarm, random: Prng, only: SwarmOpti
   }
 }
 
+/** The seeds 32, 48, 64 and so on balance by load, and so does every second placement seed from 45 on. */
+export const isLoadSeed = (seed: number) => seed > 16 && (seed % 16 === 0 || seed % 32 === 13)
+
+/** The few keys of a run leave most of eight shards idle. A window of a minute shrinks to two seconds. */
+export function withSkewedLoad(swarm: Swarm): Swarm {
+  return {
+    ...swarm,
+    nodes: Math.max(swarm.nodes, 4),
+    settings: { ...swarm.settings, shardCount: 8, surveySpeedup: 30 },
+  }
+}
+
 /** In half of the runs, some logs are stuck for a while, which must not affect a node. */
 function drawLogFaults(
   random: Prng,

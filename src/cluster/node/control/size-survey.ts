@@ -144,5 +144,7 @@ export class SizeSurvey {
       sizes !== metadata.sizes && record('META.SIZES', { sizes: sizes ?? null }),
       loads !== metadata.loads && record('META.LOADS', { loads: loads ?? null }),
     ])
+    if (loads !== undefined && loads !== metadata.loads)
+      this.options.log.info('uneven load recorded', { occasion, busyShards: loads.shards.length })
   }
 }

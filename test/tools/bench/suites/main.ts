@@ -29,6 +29,7 @@ import { factsNow } from './facts.ts'
 import { floor } from './floor.ts'
 import { follow } from './follow.ts'
 import { keys, nodes, shards, values } from './growth.ts'
+import { hotSpots, loadEstimate } from './hot-spots.ts'
 import { idle, move } from './idle-and-move.ts'
 import { kafka } from './kafka.ts'
 import { kafkaCost, kafkaParts } from './kafka-cost.ts'
@@ -80,6 +81,8 @@ const suites: readonly Suite[] = [
     disk,
     shrink,
     move,
+    hotSpots,
+    loadEstimate,
     redis,
     floor,
     areas,
