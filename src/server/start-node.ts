@@ -375,8 +375,8 @@ async function bind(
     log,
     state: state.upkeep,
     journal,
-    isShort: () => space.isShort || node.evictor.needsDiskSpace,
-    isUrgent: () => node.evictor.needsDiskSpace,
+    isShort: () => space.isShort,
+    spareMargins: () => node.evictor.spareMargins,
     checkpointSoon: () => host.checkpointer.checkpointSoon(),
   })
   reusableBytes = () => reclaimer.reusableBytes

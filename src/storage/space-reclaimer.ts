@@ -20,11 +20,11 @@ export interface SpaceReclaimerOptions {
   readonly log: Logger
   readonly state: ReclaimedState
   /** See `Journal.shrink`. */
-  readonly journal: { shrink(budgetBytes: number): boolean }
-  /** Whether the file system is nearly full, not counting reusable pages, or a cache is about to give way. */
+  readonly journal: { shrink(budgetBytes: number, isForced: boolean): boolean }
+  /** Whether the file system is nearly full, not counting reusable pages. */
   readonly isShort: () => boolean
-  /** Whether the writes of a cache depend on prompt checks. */
-  readonly isUrgent?: () => boolean
+  /** See `Evictor.spareMargins`. */
+  readonly spareMargins?: () => number
   /** Called at every check while space is short: a deletion frees no page until it is checkpointed. */
   readonly checkpointSoon: () => void
 }
@@ -69,6 +69,15 @@ export class SpaceReclaimer {
     return this.usage.reusableBytes
   }
 
+  private get spareMargins(): number {
+    return this.options.spareMargins?.() ?? Number.POSITIVE_INFINITY
+  }
+
+  /** A cache is about to give way. No key should be evicted for space that can be returned instead. */
+  private get isUrgent(): boolean {
+    return this.spareMargins < 2
+  }
+
   start(): void {
     this.running = this.run()
   }
@@ -91,12 +100,13 @@ export class SpaceReclaimer {
           this.options.log.warn('cannot return free space to the file system; will retry', { error: message })
         this.lastError = message
       }
-      await this.pause(this.options.isUrgent?.() ? urgentIntervalMs : checkIntervalMs)
+      await this.pause(this.isUrgent ? urgentIntervalMs : checkIntervalMs)
     }
   }
 
   private async check(): Promise<void> {
-    const { clock, state, isShort, checkpointSoon } = this.options
+    const { clock, state, checkpointSoon } = this.options
+    const isShort = () => this.options.isShort() || this.isUrgent
     if (isShort()) checkpointSoon()
     this.usage = await state.measure()
     if (this.isClosed) return
@@ -140,7 +150,7 @@ export class SpaceReclaimer {
 
   private async repack(): Promise<void> {
     const { clock, state } = this.options
-    const untilMs = clock.now() + (this.options.isUrgent?.() ? urgentIntervalMs : repackMsMax)
+    const untilMs = clock.now() + (this.isUrgent ? urgentIntervalMs : repackMsMax)
     while (!this.isClosed && clock.now() < untilMs && (await state.repack())) await this.pause(stepPauseMs)
   }
 
@@ -151,6 +161,12 @@ export class SpaceReclaimer {
   private shrinkJournal(worthBytes: number): void {
     const { clock, journal, isShort } = this.options
     const { usedBytes } = this.usage
+    if (this.isUrgent && !isShort()) {
+      // A gap in an archive is worse than evictions, so its entries stay until the disk is about to be nearly full anyway.
+      journal.shrink(0, this.spareMargins < 1 / 4)
+      this.shrinkJournalUntilMs = clock.now()
+      return
+    }
     this.peakBytes = Math.max(this.peakBytes, usedBytes)
     if (isShort() || this.peakBytes - usedBytes >= Math.max(usedBytes, worthBytes)) {
       this.peakBytes = usedBytes
@@ -158,7 +174,7 @@ export class SpaceReclaimer {
     }
     if (this.shrinkJournalUntilMs === null) return
     const budgetBytes = clock.now() < this.shrinkJournalUntilMs ? usedBytes : Number.POSITIVE_INFINITY
-    if (journal.shrink(isShort() ? 0 : budgetBytes)) this.shrinkJournalUntilMs = null
+    if (journal.shrink(isShort() ? 0 : budgetBytes, true)) this.shrinkJournalUntilMs = null
   }
 
   private pause(ms: number): Promise<void> {

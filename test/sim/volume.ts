@@ -43,7 +43,6 @@ export class SimVolume {
       reserveBytes,
       pendingBytes: () => this.sum('memtableBytes'),
     })
-    const isUrgent = () => machine.node?.evictor.needsDiskSpace === true
     new SpaceReclaimer({
       clock,
       log,
@@ -53,8 +52,8 @@ export class SimVolume {
         punch: async () => ({ kind: 'done' }),
         repack: async () => false,
       },
-      isShort: () => this.space.isShort || isUrgent(),
-      isUrgent,
+      isShort: () => this.space.isShort,
+      spareMargins: () => machine.node?.evictor.spareMargins ?? Number.POSITIVE_INFINITY,
       checkpointSoon: () => machine.node?.host.checkpointer.checkpointSoon(),
     }).start()
     return this.space

@@ -126,6 +126,8 @@ export class Journal {
   readonly budgetBytes: number
   /** A lower budget that applies while the journal shrinks. */
   private shrinkBytes = Number.POSITIVE_INFINITY
+  /** Whether shrinking also drops the entries that an archive or an absent follower lacks. */
+  private isShrinkForced = true
   private readonly onNoSpace: (error: Error) => void
   private readonly logs: ReplicaLogs
   private readonly references: SegmentReferences
@@ -339,7 +341,8 @@ export class Journal {
   /** At the budget, the compactions without which the oldest segments cannot be freed. */
   overflow(isProtected: (replica: number) => boolean): readonly Overflow[] {
     const { inUse, usedBytes, segmentBytes } = this.files
-    const isShrinking = this.shrinkBytes < this.budgetBytes && this.oldestSegmentUsers().length > 0
+    const isShrinking =
+      this.isShrinkForced && this.shrinkBytes < this.budgetBytes && this.oldestSegmentUsers().length > 0
     if (!isShrinking && !this.isSpent) return []
     // Relocation gains nothing for a journal that should shrink, and may be too slow for the writes.
     const mayRelocate = !isShrinking && usedBytes < this.budgetBytes + segmentBytes
@@ -367,7 +370,8 @@ export class Journal {
    * configured budget. It drops no entry itself: `oldestSegmentUsers` names the replicas to checkpoint and compact, and a segment is
    * released as always, once a durable frame says that it is no longer needed.
    */
-  shrink(budgetBytes: number): boolean {
+  shrink(budgetBytes: number, isForced = true): boolean {
+    this.isShrinkForced = isForced
     this.shrinkBytes = Number.POSITIVE_INFINITY
     if (budgetBytes >= this.budgetBytes || this.isClosing || this.failure !== null) return true
     const { files } = this

@@ -102,6 +102,24 @@ for (const database of [0, 2])
     })
   })
 
+it('a cache does not take the space of entries that an archive lacks, nor empty itself for nothing', async () => {
+  const reserveBytes = 2 ** 21
+  const cache = await boot(2, machine => SimVolume.mount(machine, 8 * reserveBytes, reserveBytes))
+  const { cluster } = cache
+  const { node, volume } = cluster.machines.find(({ node }) => node!.host.group(2)?.isLeader)!
+  const { raft } = node!.host.group(2)!
+  const archivedIndex = raft.lastIndex
+  node!.archives.archivedIndex = () => archivedIndex
+  await cache.change(2 ** 30, 'allkeys-lru')
+  for (const words of sets('k', 15, 10_000)) await cache.call(...words)
+  volume!.leave(2.7 * reserveBytes)
+  await wait(cluster, 5_000)
+  assert.ok(node!.evictor.spareMargins < 2 && raft.firstIndex <= archivedIndex + 1)
+  volume!.leave(1.4 * reserveBytes)
+  await wait(cluster, 15_000)
+  assert.equal(await cache.call('DBSIZE'), '15')
+})
+
 it('a cache loses no key when a former leader resumes with its old sizes', async () => {
   const cache = await boot(0)
   const { cluster, entry } = cache

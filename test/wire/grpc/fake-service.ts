@@ -106,6 +106,8 @@ export class FakeService implements NodeService {
   readonly streams = new FakeStreams()
   readonly databases: NodeService['databases'] = {
     status: () => [],
+    pressure: () => undefined,
+    checkFit: async () => undefined,
     limits: async () => [],
     list: async () => [],
     change: async ({ database }) => noLimit(database),

@@ -142,10 +142,10 @@ export class Evictor {
     if (space !== undefined) this.ceilings.tick(space, caches, this.options.clock.now())
   }
 
-  /** Whether the journal and free pages should return their space now, so that no key is evicted for them. */
-  get needsDiskSpace(): boolean {
+  /** The spare disk space, in units of the margin that caches leave. It is infinite without a cache on this node. */
+  get spareMargins(): number {
     const space = this.caches.length === 0 ? undefined : this.options.space()
-    return space !== undefined && space.spareBytes < 2 * space.marginBytes
+    return space === undefined ? Number.POSITIVE_INFINITY : space.spareBytes / Math.max(1, space.marginBytes)
   }
 
   /** See `SizeLimits.isFull`. */

@@ -52,7 +52,7 @@ export interface StatusResponse {
   awaitsRestore?: boolean | undefined;
   archives: Archive[];
   /** Absent if no database is full or shrunk. */
-  databasePressure: DatabasePressure | undefined;
+  databasePressure?: DatabasePressure | undefined;
 }
 
 /** A continuous backup, as its writer last reported it. */
