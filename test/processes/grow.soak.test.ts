@@ -15,7 +15,7 @@ import { cpuOf } from '../../src/tools/bench/own-process.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import { Load } from '../support/cluster-load.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
-import { assertBalanced, replicasMoved } from '../support/cluster-placement.ts'
+import { assertBalanced, countingFlags, replicasMoved } from '../support/cluster-placement.ts'
 import { memoryIn } from '../tools/bench/suites/memory.ts'
 
 const nodesMax = Number(process.env.GROW_NODES ?? 16)
@@ -76,7 +76,7 @@ describe('a cluster of three nodes', () => {
     // Unlike diagnostics, this shows each step of a long run as it ends.
     const report = (text: string) => console.log(`${text} (load average ${loadavg()[0]!.toFixed(1)})`)
     const runtime = ['--max-semi-space-size=64']
-    await Cluster.with({ nodes: 1, shardCount: 64, flags: [], runtime }, async cluster => {
+    await Cluster.with({ nodes: 1, shardCount: 64, flags: countingFlags, runtime }, async cluster => {
       // The harness would wait less long for the first three than a busy machine needs.
       while (cluster.nodes.length < 3) (await cluster.add()).start()
       let status = await balanced(cluster)

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import type { StatusResponse } from '../../src/base/gen/roundhouse/v1/admin.ts'
-import { Cluster, eventually } from '../support/cluster-harness.ts'
+import { Cluster, eventually, fastFlags } from '../support/cluster-harness.ts'
 import { Load } from '../support/cluster-load.ts'
-import { assertBalanced, replicasMoved } from '../support/cluster-placement.ts'
+import { assertBalanced, countingFlags, replicasMoved } from '../support/cluster-placement.ts'
 import { scale } from '../support/scale.ts'
 
 const shardCount = scale(16, 64)
@@ -25,7 +25,7 @@ async function balanced(cluster: Cluster): Promise<StatusResponse> {
 
 describe('a cluster under load', () => {
   it('adds a fourth node and removes an old one, and no reader ever misses a key', async (t: TestContext) => {
-    await Cluster.with({ shardCount }, async cluster => {
+    await Cluster.with({ shardCount, flags: [...fastFlags, ...countingFlags] }, async cluster => {
       const load = new Load(cluster.client, {
         prefix: 'resize',
         keys,

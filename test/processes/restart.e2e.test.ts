@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import { Load } from '../support/cluster-load.ts'
+import { countingFlags } from '../support/cluster-placement.ts'
 
 /**
  * On an idle machine, a stopping node transfers leadership and exits within this time. Tests report it but do not
@@ -16,7 +17,7 @@ const gapMsMax = 10_000
 
 describe('three nodes with the default Raft timeouts', () => {
   // The documented guarantees apply to the default timeouts.
-  const shared = Cluster.shared({ shardCount: 64, flags: [] })
+  const shared = Cluster.shared({ shardCount: 64, flags: countingFlags })
 
   it(
     'fail no call in a rolling restart, and keep leadership balanced',

@@ -2,6 +2,9 @@
 import assert from 'node:assert/strict'
 import type { StatusResponse } from '../../src/base/gen/roundhouse/v1/admin.ts'
 
+/** For tests that assert counts. Their few counters are a skewed load, which would take priority. */
+export const countingFlags = ['--balance-by-load', 'false'] as const
+
 /** Asserts that no node has more than max(⌈mean⌉, ⌊1.10 × mean⌋) replicas or leaders. */
 export function assertBalanced({ nodes, shards }: StatusResponse): void {
   const replicas = 3 * shards.length

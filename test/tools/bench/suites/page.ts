@@ -64,6 +64,11 @@ export const sections: readonly Section[] = [
     columns: etcdColumns,
     keeps: row => row.by === 'own client' && row['in flight'] !== 1,
   },
+  {
+    suite: 'hot-spots',
+    page,
+    columns: same('Load', 'Busiest of three', 'Busiest of six', '÷ mean of six', 'Failed'),
+  },
   { suite: 'patterns', page, columns: same('Pattern', 'Per second', 'CPU µs', 'Alone, ms') },
   {
     suite: 'delay',

@@ -54,7 +54,10 @@ describe('changes to the placement of a running cluster', () => {
     assert.equal(plan.moves.length, 8)
     assert.ok(plan.bytes >= 2 * keys.length * value.length, `${plan.bytes} bytes`)
     const { text } = await run('rebalance plan --replication-factor 3 --shards')
-    assert.match(text, /^8 replicas to copy, .*\nabout 3s without clients.*\n\nNODE .*SHARD +FROM/s)
+    assert.match(
+      text,
+      /^8 replicas to copy, .*\nabout 3s without clients.*\n\nNODE .* LOAD +AFTER\n.*\d% +[\d.]+%\n.*SHARD +FROM/s,
+    )
     const routes = (json: { moves: { shard_id: number; to: string }[] }) =>
       json.moves.map(move => `${move.shard_id} ${move.to}`)
     const cli = JSON.parse(
