@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Slices } from '../../../src/base/lib/slices.ts'
+import { bytesOfReply } from '../../../src/core/commands/machine/operations.ts'
 import { recordsIn, recordsReply } from '../../../src/core/commands/streams/records-reply.ts'
 
 describe('the reply of STREAM.READ', () => {
@@ -19,5 +20,7 @@ describe('the reply of STREAM.READ', () => {
         { ...copied, records: copied.records.views().map(toUtf8) },
         { records: ['one', 'two'], offsets, ...range },
       )
+      Object.defineProperty(reply, 'items', { get: () => assert.fail('measuring a reply creates its items') })
+      assert.equal(bytesOfReply(reply), 22)
     })
 })

@@ -1,4 +1,5 @@
 /** Runs the operations of one write: while its entry is applied, or at the leader before there is one (effects/runner.ts). */
+
 import { isError, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
@@ -15,6 +16,7 @@ import { verify } from '../server/verify.ts'
 import type { EntryResult } from '../shared/entry-result.ts'
 import { checkReplyElements, elementsOf } from '../shared/replies.ts'
 import { SlicedList } from '../shared/sliced-list.ts'
+import { localRecordsOf } from '../streams/records-reply.ts'
 import type { Participant } from '../transactions/participant.ts'
 import { isContention, isRejection } from '../transactions/piece.ts'
 import type { Operation } from './envelope.ts'
@@ -164,5 +166,7 @@ export function bytesOfReply(reply: Reply): number {
   if (reply.kind === 'nested') return nestedBytes(reply.value)
   if (reply.kind !== 'list') return 0
   if (reply instanceof SlicedList) return 8 * reply.count + reply.slices.bytes
+  const records = localRecordsOf(reply)
+  if (records !== undefined) return 8 * records.length + records.bytes
   return reply.items.reduce((sum, { key, value }) => sum + 8 + (key?.length ?? 0) + (value?.length ?? 0), 0)
 }

@@ -29,6 +29,9 @@ export function recordsReply(found: Records): Reply {
   return reply
 }
 
+/** The records of a reply that this node has read, without creating its items. */
+export const localRecordsOf = (reply: Reply): Slices | undefined => recordsByReply.get(reply)?.records
+
 function itemsOf({ records, offsets }: Records): ListItem[] {
   return records
     .views()

@@ -48,6 +48,7 @@ export function readVisible(
   bytesMax: number,
   readRun: (from: number, to: number, bytesMax: number) => Page,
 ): Page {
+  if (hidden.length === 0 && from < to) return readRun(from, Math.min(to, from + countMax), bytesMax)
   const heads = hidden.map(ranges => ranges.after(from, 1)[0])
   const records = new Slices()
   const offsets: number[] = []
