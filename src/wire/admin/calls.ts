@@ -6,6 +6,7 @@ import { databaseCalls } from './databases.ts'
 import { eventLogCalls } from './event-log.ts'
 import { placementCalls } from './placement.ts'
 import { slowLogCalls } from './slow-log.ts'
+import { streamCalls } from './streams.ts'
 import { topCalls } from './top.ts'
 import { userCalls } from './users.ts'
 
@@ -14,6 +15,7 @@ const calls: AdminCalls = {
   ...clusterCalls,
   ...placementCalls,
   ...databaseCalls,
+  ...streamCalls,
   ...slowLogCalls,
   ...topCalls,
   ...eventLogCalls,

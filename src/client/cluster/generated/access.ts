@@ -16,6 +16,7 @@ export const adminAccess = {
   unpinShard: 'write',
   listDatabases: 'read',
   changeDatabase: 'write',
+  abortTransaction: 'write',
   slowLog: 'read',
   top: 'read',
   listEvents: 'read',

@@ -1,4 +1,4 @@
-/** The `stream` subcommands: create, list, describe, change, delete and truncate. */
+/** The `stream` subcommands: create, list, describe, change, delete, truncate and abort. */
 
 import { partitionJson, streamJson } from '../../../base/api/json/stream.ts'
 import { type Compression, compressions, isCompression } from '../../../base/api/streams/compression.ts'
@@ -8,6 +8,7 @@ import {
   type Partitioner,
   partitioners,
 } from '../../../base/api/streams/partitioner.ts'
+import { RemoteError } from '../../../base/errors.ts'
 import { bytesText, formatDuration, formatSize, parseDuration, parseSize } from '../../../base/lib/units.ts'
 import type { PartitionInfo, StreamInfo, Streams } from '../../../client/streams/streams.ts'
 import { colorsFor } from '../core/colors.ts'
@@ -225,7 +226,54 @@ const truncate: Subcommand = {
     }),
 }
 
-export const streamSubcommands: readonly Subcommand[] = [create, list, describe, change, remove, truncate]
+const abort: Subcommand = {
+  path: ['stream', 'abort'],
+  summary: 'Abort the oldest open Kafka transaction of a partition',
+  group,
+  isWrite: true,
+  positionals: [name],
+  options: {
+    partition: { kind: 'text', describe: 'Partition number', fallback: '0' },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['stream abort orders --partition 3', 'aborts it in all its partitions, and fences its producer'],
+  ],
+  run: (input, shell) =>
+    withNodes(input, shell, async nodes => {
+      const stream = streamOf(input)
+      const { parts } = await (await nodes.client()).streams.describe(stream)
+      const partition = integerOf(input.options.partition ?? '0', '--partition', 0, parts.length - 1)
+      const { hidden, error } = parts[partition]!
+      if (error !== null) throw new RemoteError('NOT_READY', `cannot read partition ${partition}: ${error}`)
+      const oldest = hidden?.oldest ?? null
+      if (oldest === null)
+        return printResult(
+          input,
+          shell,
+          { aborted: false, transactional_id: null },
+          `${stream}/${partition} has no open transaction`,
+        )
+      const { aborted } = await nodes.admin('abortTransaction', {
+        stream,
+        partition,
+        firstOffset: BigInt(oldest.first),
+      })
+      const text = `the transaction of ${printable(oldest.id)} ${aborted ? 'was aborted' : 'has already ended'}`
+      printResult(input, shell, { aborted, transactional_id: oldest.id }, text)
+    }),
+}
+
+export const streamSubcommands: readonly Subcommand[] = [
+  create,
+  list,
+  describe,
+  change,
+  remove,
+  truncate,
+  abort,
+]
 
 function withStreams(input: Input, shell: Shell, work: (streams: Streams) => Promise<void>): Promise<number> {
   return withNodes(input, shell, async nodes => work((await nodes.client()).streams))

@@ -22,7 +22,9 @@ export async function produce(
     .partitions[0]!
 }
 
-type FetchLimits = Partial<Pick<RequestOf<typeof fetchSchema>, 'maxWaitMs' | 'minBytes' | 'maxBytes'>>
+type FetchLimits = Partial<
+  Pick<RequestOf<typeof fetchSchema>, 'maxWaitMs' | 'minBytes' | 'maxBytes' | 'isolationLevel'>
+>
 
 export async function fetchFrom(
   client: RawKafkaClient,

@@ -574,6 +574,18 @@ export interface UnpinShardRequest {
 export interface UnpinShardResponse {
 }
 
+export interface AbortTransactionRequest {
+  stream: string;
+  partition: number;
+  /** The offset of the transaction's first record in this partition, as Streams.Describe returns it. */
+  firstOffset: bigint;
+}
+
+export interface AbortTransactionResponse {
+  /** False if no open transaction starts there. */
+  aborted: boolean;
+}
+
 export interface Pin {
   shardId: number;
   nodeId: string;
@@ -5901,6 +5913,145 @@ export const UnpinShardResponse: MessageFns<UnpinShardResponse> = {
   },
 };
 
+function createBaseAbortTransactionRequest(): AbortTransactionRequest {
+  return { stream: "", partition: 0, firstOffset: 0n };
+}
+
+export const AbortTransactionRequest: MessageFns<AbortTransactionRequest> = {
+  encode(message: AbortTransactionRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.stream !== "") {
+      writer.uint32(10).string(message.stream);
+    }
+    if (message.partition !== 0) {
+      writer.uint32(16).uint32(message.partition);
+    }
+    if (message.firstOffset !== 0n) {
+      if (BigInt.asUintN(64, message.firstOffset) !== message.firstOffset) {
+        throw new globalThis.Error("value provided for field message.firstOffset of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.firstOffset);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AbortTransactionRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAbortTransactionRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.stream = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.partition = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.firstOffset = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AbortTransactionRequest>): AbortTransactionRequest {
+    return AbortTransactionRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AbortTransactionRequest>): AbortTransactionRequest {
+    const message = createBaseAbortTransactionRequest();
+    message.stream = object.stream ?? "";
+    message.partition = object.partition ?? 0;
+    message.firstOffset = (object.firstOffset !== undefined && object.firstOffset !== null)
+      ? BigInt(object.firstOffset)
+      : 0n;
+    return message;
+  },
+};
+
+function createBaseAbortTransactionResponse(): AbortTransactionResponse {
+  return { aborted: false };
+}
+
+export const AbortTransactionResponse: MessageFns<AbortTransactionResponse> = {
+  encode(message: AbortTransactionResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.aborted !== false) {
+      writer.uint32(8).bool(message.aborted);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AbortTransactionResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAbortTransactionResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.aborted = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AbortTransactionResponse>): AbortTransactionResponse {
+    return AbortTransactionResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AbortTransactionResponse>): AbortTransactionResponse {
+    const message = createBaseAbortTransactionResponse();
+    message.aborted = object.aborted ?? false;
+    return message;
+  },
+};
+
 function createBasePin(): Pin {
   return { shardId: 0, nodeId: "", role: "", state: "" };
 }
@@ -10410,6 +10561,18 @@ export const AdminService = {
       Buffer.from(ChangeDatabaseResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ChangeDatabaseResponse => ChangeDatabaseResponse.decode(value),
   },
+  /** Aborts an open Kafka transaction in all its partitions, and fences its producer. */
+  abortTransaction: {
+    path: "/roundhouse.v1.Admin/AbortTransaction" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AbortTransactionRequest): Buffer =>
+      Buffer.from(AbortTransactionRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AbortTransactionRequest => AbortTransactionRequest.decode(value),
+    responseSerialize: (value: AbortTransactionResponse): Buffer =>
+      Buffer.from(AbortTransactionResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AbortTransactionResponse => AbortTransactionResponse.decode(value),
+  },
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents: {
     path: "/roundhouse.v1.Admin/ListEvents" as const,
@@ -10654,6 +10817,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   listDatabases: handleUnaryCall<ListDatabasesRequest, ListDatabasesResponse>;
   /** Changes the size limit or the eviction policy of a database. Once it returns, no key is evicted under the old setting. */
   changeDatabase: handleUnaryCall<ChangeDatabaseRequest, ChangeDatabaseResponse>;
+  /** Aborts an open Kafka transaction in all its partitions, and fences its producer. */
+  abortTransaction: handleUnaryCall<AbortTransactionRequest, AbortTransactionResponse>;
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents: handleUnaryCall<ListEventsRequest, ListEventsResponse>;
   /** Returns the passwords of each user and their use on all nodes. */
@@ -10983,6 +11148,22 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ChangeDatabaseResponse) => void,
+  ): ClientUnaryCall;
+  /** Aborts an open Kafka transaction in all its partitions, and fences its producer. */
+  abortTransaction(
+    request: AbortTransactionRequest,
+    callback: (error: ServiceError | null, response: AbortTransactionResponse) => void,
+  ): ClientUnaryCall;
+  abortTransaction(
+    request: AbortTransactionRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: AbortTransactionResponse) => void,
+  ): ClientUnaryCall;
+  abortTransaction(
+    request: AbortTransactionRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: AbortTransactionResponse) => void,
   ): ClientUnaryCall;
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents(

@@ -24,6 +24,7 @@ export const summaries = [
   {"path":["stream","change"],"group":"streams","summary":"Change the settings of a stream, or add partitions"},
   {"path":["stream","delete"],"group":"streams","summary":"Delete a stream and all its records"},
   {"path":["stream","truncate"],"group":"streams","summary":"Delete the records of a partition before an offset"},
+  {"path":["stream","abort"],"group":"streams","summary":"Abort the oldest open Kafka transaction of a partition"},
   {"path":["stream","groups"],"group":"streams","summary":"Show the members, offsets and lag of consumer groups, or reset their offsets"},
   {"path":["produce"],"group":"streams","summary":"Append lines from standard input to a stream, one record per line"},
   {"path":["consume"],"group":"streams","summary":"Print the records of a stream, and optionally follow it"},
