@@ -132,3 +132,28 @@ describe('a move', () => {
     for (const { node } of cluster.machines) assert.equal(node!.status().rebalance.bytesTotal, 0)
   })
 })
+
+describe('a joining node whose disk fills', () => {
+  it('can leave, although it is the fifth and so is to vote in the meta shard', async () => {
+    const { cluster, node, run } = await loaded(4, 4 * valueBytes)
+    const joiner = cluster.add()
+    void joiner.start({ seeds: [cluster.machines[0]!.address] })
+    const isNamed = () =>
+      [...node.controller.metadata!.shards.values()].some(({ operation }) =>
+        operation?.voters.some(member => member.node === joiner.nodeId),
+      )
+    assert.ok(await run(30_000, isNamed))
+    // The journal has space in advance, so writes must fail too.
+    joiner.disk.fill(0)
+    joiner.disk.fault = operation =>
+      operation === 'write' ? Object.assign(new Error('no space'), { code: 'ENOSPC' }) : null
+    await run(10_000)
+    assert.ok(isNamed() && joiner.node !== null)
+    void node.administration.leave(joiner.nodeId, false)
+    const isMember = () =>
+      node.controller.metadata!.nodes.some(
+        ({ nodeId, state }) => nodeId === joiner.nodeId && state !== 'left',
+      )
+    assert.ok(await run(20_000, () => !isMember()))
+  })
+})
