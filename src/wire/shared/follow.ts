@@ -99,7 +99,8 @@ export async function* follow(
       next = offsetAt(found, from, found.stored.length - 1) + 1
       yield { kind: 'records', found, offsetOf: i => offsetAt(found, from, i) }
     } else if (!isLinearizable) {
-      const hasMore = idleMs !== 0 && (await streams.wait(location, from, idleMs ?? waitMsMax, signal))
+      next = Math.max(from, found.next)
+      const hasMore = idleMs !== 0 && (await streams.wait(location, next, idleMs ?? waitMsMax, signal))
       if (!hasMore && idleMs !== null) return
     }
   }

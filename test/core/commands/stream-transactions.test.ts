@@ -168,6 +168,17 @@ describe('a transaction in a partition', () => {
     assert.deepEqual(bench.read(), [0])
   })
 
+  it('is not missed by a reader if it is aborted and then truncated', () => {
+    const bench = new Bench()
+    bench.append('a=1')
+    bench.send(7, 1, ['a=2', 'a=3'])
+    bench.end(7, 1, 'abort')
+    bench.append('a=4')
+    bench.shard.call('STREAM.TRIM', ...partitionArgs, '3')
+    assert.deepEqual(bench.read('committed', 1), [3])
+    assert.throws(() => bench.read('committed', 0), { code: 'OFFSET_OUT_OF_RANGE' })
+  })
+
   it('is not found by time once it is aborted', () => {
     const bench = new Bench()
     bench.send(7, 1, ['a=1'])

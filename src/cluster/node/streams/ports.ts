@@ -112,7 +112,7 @@ export interface PartitionWatch {
 
 /** The range is that of the responding replica. */
 export interface ReadRecords extends PartitionRange {
-  /** Stored records (keyspace/streams/record.ts) from the requested offset. Never empty below `visibleEnd`. */
+  /** Stored records (keyspace/streams/record.ts) from the requested offset. Never empty in [start, visibleEnd). */
   readonly stored: Slices
   /** The records' offsets, or null if they are consecutive from the requested offset. Compaction and aborts leave gaps. */
   readonly offsets: readonly number[] | null

@@ -34,6 +34,11 @@ export class OffsetRanges {
     return found
   }
 
+  covers({ from, to }: OffsetRange): boolean {
+    const [found] = this.after(from, 1)
+    return found !== undefined && found.from <= from && to <= found.to
+  }
+
   /** Adds a range that no other follows directly. */
   append({ from, to }: OffsetRange): void {
     const previous = this.rows.get(this.rowOf(from))

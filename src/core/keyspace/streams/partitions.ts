@@ -236,7 +236,7 @@ export class Partitions {
   }
 
   /**
-   * Reads records starting at `from`, at least one if that is below `visibleEnd`. With `keepsBatches`, an item may be a
+   * Reads records starting at `from`, at least one if that is in [start, visibleEnd). With `keepsBatches`, an item may be a
    * compressed batch, which can start before `from`. Throws OFFSET_OUT_OF_RANGE, CORRUPT.
    */
   read(
@@ -249,7 +249,9 @@ export class Partitions {
   ): Records {
     const found = this.find(id) ?? empty
     const { start, visibleEnd, stable, end } = this.rangeOf(id, found)
-    if (from < start || from > end) throw outOfRange(id, from, start, end)
+    // A reader that waited at an aborted tail has lost nothing if only that tail was truncated.
+    const isLost = from < start && !this.transactions.abortedOf(id).covers({ from, to: start })
+    if (isLost || from > end) throw outOfRange(id, from, start, end)
     const { compacted } = found
     // Compaction stops at the stable offset and drops aborted records, so these rows need no filter.
     if (compacted !== null && from < compacted.to) {

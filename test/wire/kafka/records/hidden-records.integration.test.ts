@@ -131,6 +131,18 @@ describe('the records of Kafka transactions', () => {
     await follower.close()
   })
 
+  it('do not fail a reader at an aborted tail when that tail is truncated', async () => {
+    await own.streams.create('trimmed')
+    await (await begin('trimmed', 'aborted'))(false)
+    await own.streams.truncate('trimmed', { before: 1 })
+    const follower = own.consume('trimmed', { from: 0, follow: true })
+    const followed = follower[Symbol.asyncIterator]().next()
+    assert.deepEqual(await consumed('trimmed', { from: 0 }), [])
+    await produce(writer, 'trimmed', batchOf(['plain']))
+    assert.equal((await followed).value?.offset, 1)
+    await follower.close()
+  })
+
   it('are shown to an operator while they hold a partition back, who can abort them', async () => {
     const end = await fill('held')
     const series = async () =>
