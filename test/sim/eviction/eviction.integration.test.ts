@@ -50,7 +50,7 @@ for (const database of [0, 2])
       assert.deepEqual(await fill(cache, fresh), ['true'])
       assert.equal(await existing(cache, [...hot, ...fresh]), 200)
       const { bytes, keys: count, evictedKeys } = await cache.usage()
-      assert.ok(bytes <= 100_000 && bytes > 85_000, `${bytes} bytes`)
+      assert.ok(bytes <= 100_000 && bytes > 92_000, `${bytes} bytes`)
       assert.equal(count + evictedKeys, 640)
 
       // One shard displaces the keys of all others, if those are clearly older.

@@ -74,6 +74,8 @@ export class LimitedDatabase {
   /** Those of `led` whose size is being counted. */
   private readonly counting = new Set<LimitedShard>()
   private countDebtBytes = 0
+  /** For each shard of another node, the share of its own data that this node has evicted since that shard's last report. */
+  private readonly evictedShares = new Map<number, number>()
   private exhaustedShards = 0
   private unreportedBytes = 0
   private debtBytes = 0
@@ -180,6 +182,7 @@ export class LimitedDatabase {
     const old = this.known.get(replica.group)
     const growth = bytes - (old?.bytes ?? 0)
     this.led.add(shard)
+    this.evictedShares.delete(replica.group)
     this.unreportedBytes += growth
     const { isFull: wasFull } = this
     const { term } = replica.raft
@@ -239,6 +242,7 @@ export class LimitedDatabase {
     const termMin = Math.max(knownTerm, this.options.leaderTerm(shard))
     const term = reportedTerm ?? termMin
     if (term < termMin) return
+    this.evictedShares.set(shard, 0)
     // The sender has just learned of the limit, so it has dropped any earlier report.
     if (old === undefined) this.news = 'urgent'
     const horizonMs = ageMs < 0 ? null : atMs - ageMs
@@ -336,6 +340,12 @@ export class LimitedDatabase {
     this.isProgressing = excessBytes > 0 && Number.isFinite(oldestMs)
     this.resumeWriters()
     const horizonMsMax = Math.max(oldestMs, nowMs - ageRatioMin * (nowMs - oldestMs))
+    // The other leaders probably evict at the same pace. Until they report that, this node must not do their part too.
+    for (const [shard, share] of this.evictedShares) {
+      const { bytes, horizonMs, atMs } = this.known.get(shard)!
+      if (horizonMs !== null && horizonMs <= horizonMsMax && nowMs - atMs <= reportAgeMsMax)
+        excessBytes -= share * bytes
+    }
     return excessBytes > 0 && this.evict(shards, excessBytes, horizonMsMax, nowMs)
   }
 
@@ -374,6 +384,8 @@ export class LimitedDatabase {
         this.credit = Math.max(0, Math.min(this.credit + earned, shares.credit))
         this.refresh(shard.replica)
         if (victims.names.length === 0) continue
+        for (const [other, share] of this.evictedShares)
+          this.evictedShares.set(other, Math.min(1, share + victims.bytes / Math.max(1, ownBytes)))
         entriesLeft--
         this.options.touch(shard.replica)
       }
