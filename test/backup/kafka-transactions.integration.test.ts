@@ -165,9 +165,14 @@ describe('copies of a topic with aborted and open transactions', () => {
 
   it('restores a moment at which it was open, and rejects the commit of a producer that outlives the restore', async () => {
     const outliving = await begin(producer, 'outliving')
+    const halfway = await (await producerOf(source, 'halfway')).transaction()
+    const topics = [{ topic: 'out', partitions: [{ partition: 0, offset: '1' }] }]
+    await halfway.sendOffsets({ consumerGroupId: 'halfway', topics })
     await archived(pathOf('archive'))
     await run(source, 'restore', pathOf('archive'), '--at', whileOpen, '--stream', 'out', '--overwrite')
     await assert.rejects(outliving.commit())
+    await halfway.send({ topic: 'out', messages: [{ value: 'halfway' }] })
+    await assert.rejects(halfway.commit())
     assert.deepEqual(await exported(source), decided)
   })
 

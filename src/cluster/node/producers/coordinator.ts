@@ -40,6 +40,7 @@ import {
 } from '../../../core/keyspace/producers/rows.ts'
 import type { ProducerState } from '../../../core/keyspace/streams/producers.ts'
 import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { StreamService } from '../streams/ports.ts'
@@ -48,7 +49,7 @@ import { attemptsMax, awaitEnded, contended, fenceAndAbort, refOf, settle, tryEn
 import type { Admission, InitOptions, ListOptions, Participants, Producer, ProducerService } from './ports.ts'
 
 export interface ProducerCoordinatorOptions extends CallOptions, Pick<NodeContext, 'metadata'> {
-  readonly streams: Pick<StreamService, 'newProducerId' | 'known' | 'list'>
+  readonly streams: Pick<StreamService, 'newProducerId' | 'known' | 'list' | 'catchUp'>
 }
 
 export class ProducerCoordinator implements ProducerService {
@@ -116,6 +117,7 @@ export class ProducerCoordinator implements ProducerService {
     const { transaction, revision } = await this.openOf(producer)
     if (!transaction.groups.includes(group))
       throw invalidState(producer, 'the group was not added to the transaction')
+    await this.abortIfRestoredOver(producer, transaction, request.offsets)
     return this.calls.run(stageOffsets, fromUtf8(group), {
       ...request,
       transaction: refOf(transaction),
@@ -207,8 +209,7 @@ export class ProducerCoordinator implements ProducerService {
           throw invalidState(producer, 'no transaction is open')
         if (state === (isCommit ? 'CompleteCommit' : 'CompleteAbort')) return transaction
         if (state !== 'Ongoing') throw invalidState(producer, `its state is ${state}`)
-        if (isCommit && this.isRestoredOver(transaction) && (await this.abort(producer.id, transaction)))
-          throw fenced(key, 'a restore has replaced a topic of its transaction')
+        if (isCommit) await this.abortIfRestoredOver(producer, transaction)
         if (await tryEnd(this.calls, key, row, isCommit)) return transaction
       } catch (error) {
         // One more attempt hides an election. Its errors must not suggest that the first had no effect.
@@ -218,13 +219,31 @@ export class ProducerCoordinator implements ProducerService {
     throw unknown ?? contended()
   }
 
-  /** A deleted topic is skipped, as in Kafka. After a restore, the commit would advance offsets past records that are lost. */
-  private isRestoredOver({ partitions }: Transaction): boolean {
+  /**
+   * A deleted topic is skipped, as in Kafka. A restore, however, discards only what the transaction has written so far, and the rest
+   * must not commit. Throws TRANSACTION_FENCED, NOT_READY.
+   */
+  private async abortIfRestoredOver(
+    { id }: Producer,
+    transaction: Transaction,
+    offsets: CommitRequest['offsets'] = [],
+  ): Promise<void> {
     const { streams } = this.options
-    const gone = new Set(
-      partitions.map(([stream]) => stream).filter(stream => streams.known(stream) === undefined),
-    )
-    return gone.size > 0 && streams.list().some(({ replacedId = 0 }) => gone.has(replacedId))
+    const used = new Set([
+      ...transaction.partitions.map(([stream]) => stream),
+      ...offsets.map(({ stream }) => stream),
+    ])
+    const isReplacement = ({ replacedId, createdMs }: StreamRecord) =>
+      replacedId !== undefined && createdMs > transaction.startedMs
+    // If this node is behind and they are all replaced, nothing of the transaction remains.
+    if ([...used].map(stream => streams.known(stream)).every(each => each && !isReplacement(each))) return
+    if (!(await streams.catchUp()))
+      throw new RoundhouseError('NOT_READY', { why: 'it cannot read the current list of streams' })
+    const isRestoredOver = streams
+      .list()
+      .some(each => used.has(each.replacedId ?? 0) || (used.has(each.id) && isReplacement(each)))
+    if (isRestoredOver && (await this.abort(id, transaction)))
+      throw fenced(fromUtf8(id), 'a restore has replaced a topic of its transaction')
   }
 }
 
