@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { sleep } from '../../src/base/lib/clock.ts'
 import { deferred } from '../../src/base/lib/deferred.ts'
 import type { Producer } from '../../src/cluster/node/producers/ports.ts'
 import { packBatch } from '../../src/cluster/node/streams/batch.ts'
@@ -81,6 +82,18 @@ describe('a Kafka transaction', () => {
       assert.equal(await outcome(), 'committed')
       assert.deepEqual(cluster.violations, [])
     })
+
+  it('commits although its rounds together take longer than a call may', async t => {
+    const { cluster, node, producer, run, outcome } = await opened(2)
+    const { steps } = node.router.transactions
+    const call = steps.call.bind(steps)
+    t.mock.method(steps, 'call', async (...args: Parameters<typeof call>) => {
+      await sleep(cluster.machines[0]!.clock, 0.6 * steps.options.timeoutMsMax)
+      return call(...args)
+    })
+    await run(node.producers.end(producer, 'commit'))
+    assert.equal(await outcome(), 'committed')
+  })
 
   it('is not ended by a slow request for the previous one', async () => {
     const { node, other, producer, run, fill, outcome } = await opened(2)

@@ -40,6 +40,8 @@ export interface Call {
   readonly kept?: KeptTicket
   /** How long the caller waits, capped by the node's `message_timeout`. */
   readonly timeoutMs: number
+  /** A transaction across shards gets this much more time in total. Each of its steps still has at most `message_timeout`. */
+  readonly extraMs?: number
   /** The time left until the caller's own deadline, if it has one. Unlike `timeoutMs`, a busy shard does not extend it. */
   readonly callerTimeoutMs?: number | undefined
   /** What is left of that time, on an attempt of a script. The attempt is dropped if it still waits in a queue after it. */

@@ -3,7 +3,8 @@ import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { ProducerCommand } from '../../../core/commands/producers/producers.ts'
-import { type CallResult, plainCall } from '../ports.ts'
+import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
+import { type CallResult, changedCall, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
@@ -36,6 +37,16 @@ export class ProducerCalls {
     request: Request,
   ): Promise<Result> {
     return resultOf(command, await this.execute(command.operation(key, request)))
+  }
+
+  /**
+   * Each round gets the time of a whole call, and so does the wait for an earlier attempt. In an overloaded cluster, the producers
+   * would otherwise keep repeating transactions that run out of time after PREPARE.
+   */
+  atomically(key: Bytes, operations: readonly Operation[]): Promise<CallResult> {
+    const { router, timeoutMsMax } = this.options
+    const call = plainCall(atomic.name, atomicArgs(key, operations), timeoutMsMax)
+    return router.execute(changedCall(call, { extraMs: 2 * timeoutMsMax }))
   }
 
   execute({ command, args }: Operation): Promise<CallResult> {

@@ -9,7 +9,6 @@ import {
   fenceProducer,
   getId,
 } from '../../../core/commands/producers/producers.ts'
-import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
 import { endOperation } from '../../../core/commands/streams/stream-transactions.ts'
 import type { FenceRequest } from '../../../core/keyspace/producers/requests.ts'
 import type { Transaction, TransactionalId, TransactionRef } from '../../../core/keyspace/producers/rows.ts'
@@ -45,7 +44,7 @@ export async function tryEnd(
     ...groups.map(group => endOffsets.operation(fromUtf8(group), { transaction, isCommit })),
   ]
   try {
-    await calls.execute({ command: atomic.name, args: atomicArgs(id, operations) })
+    await calls.atomically(id, operations)
     return true
   } catch (error) {
     if (hasCode(error, 'CONDITION_NOT_MET')) return false

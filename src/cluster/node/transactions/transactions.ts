@@ -153,12 +153,12 @@ export class Transactions {
     )
   }
 
-  private deadlineOf({ timeoutMs, args }: Call, statements: readonly Statement[] = []): number {
+  private deadlineOf({ timeoutMs, extraMs = 0, args }: Call, statements: readonly Statement[] = []): number {
     let count = args.length
     for (const each of statements)
       if (each.command.draws !== undefined) count += drawnCountOf(each.command, each.args)
     const addedMs = Math.min(addedMsMax, Math.floor(count * msPerArgument))
-    return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax) + addedMs
+    return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax) + addedMs + extraMs
   }
 
   private async runOrScatter(
