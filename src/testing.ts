@@ -8,7 +8,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { notReadyReason } from './base/api/cluster-readiness.ts'
+import { notReadyReason, unsettledReason } from './base/api/cluster-readiness.ts'
 import { isError } from './base/errors.ts'
 import { AdminClient, type StatusResponse } from './base/gen/roundhouse/v1/admin.ts'
 import { createLogger, loggerTo, silentLogger } from './base/lib/logger.ts'
@@ -114,15 +114,13 @@ export class Cluster {
   }
 
   /** Resolves when all running nodes are members, and every shard has a leader and all its voters among them. */
-  async settled(timeoutMs: number = startMsMax): Promise<void> {
-    const deadline = performance.now() + timeoutMs
-    for (;;) {
-      const blocker = await this.notReadyReason()
-      if (blocker === null) return
-      if (performance.now() > deadline)
-        throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${blocker}`)
-      await new Promise(resolve => setTimeout(resolve, pollMs))
-    }
+  settled(timeoutMs: number = startMsMax): Promise<void> {
+    return this.waitFor(notReadyReason, timeoutMs)
+  }
+
+  /** Like `settled`, but also waits until no replica or leader remains to be moved. */
+  balanced(timeoutMs: number = startMsMax): Promise<void> {
+    return this.waitFor(unsettledReason, timeoutMs)
   }
 
   /** Stops all nodes and removes their data. */
@@ -140,15 +138,26 @@ export class Cluster {
     await rm(this.directory, { recursive: true, force: true, maxRetries: 3 })
   }
 
+  private async waitFor(rule: typeof notReadyReason, timeoutMs: number): Promise<void> {
+    const deadline = performance.now() + timeoutMs
+    for (;;) {
+      const blocker = await this.blockerOf(rule)
+      if (blocker === null) return
+      if (performance.now() > deadline)
+        throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${blocker}`)
+      await new Promise(resolve => setTimeout(resolve, pollMs))
+    }
+  }
+
   /** Returns why the cluster is not ready, or null if it is. */
-  private async notReadyReason(): Promise<string | null> {
+  private async blockerOf(rule: typeof notReadyReason): Promise<string | null> {
     const running = this.members.filter(member => member.isRunning)
     try {
       const all = await Promise.all(running.map(({ address }) => this.status(address)))
       return (
         all
           .map(status =>
-            notReadyReason(
+            rule(
               status,
               running.map(({ id }) => id),
             ),

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { unsettledReason } from '../../src/base/api/cluster-readiness.ts'
+import { movingReplicasReason } from '../../src/base/api/cluster-readiness.ts'
 import { StatusResponse } from '../../src/base/gen/roundhouse/v1/admin.ts'
 import { silentLogger } from '../../src/base/lib/logger.ts'
 import { framePrefixBytes } from '../../src/base/net/grpc/frame.ts'
@@ -151,7 +151,7 @@ async function settle(): Promise<void> {
     await elapse(pollMs)
     const response = await responseTo(connection, grpcRequest('/roundhouse.v1.Admin/Status', Buffer.alloc(0)))
     const status = StatusResponse.decode(response.subarray(framePrefixBytes))
-    const reason = unsettledReason(status, ports.map(idOf)) ?? unevenLeadersReason(status)
+    const reason = movingReplicasReason(status, ports.map(idOf)) ?? unevenLeadersReason(status)
     if (reason === null) return untilNoWorkerIsBusy()
     if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${reason}`)
   }

@@ -78,6 +78,8 @@ describe('Redis Cluster clients of three nodes', () => {
   it(
     'are notified of all keys by any node, and of only its own keys on a cluster port',
     shared(async (cluster, t) => {
+      // While a leader moves, two ports or none can report its shard.
+      await cluster.settled()
       const received = { any: [] as string[], own: [] as string[] }
       const listen = async (port: number, name: keyof typeof received) => {
         const redis = open(t, port)
@@ -89,32 +91,14 @@ describe('Redis Cluster clients of three nodes', () => {
         ...cluster.nodes.map(node => listen(portOf(node), 'own')),
       ])
       const writer = open(t, serverPortOf(cluster.node(3)))
-      const ports = cluster.nodes.map(node => open(t, portOf(node)))
-      /** The owners of the slots, or null if the nodes disagree. */
-      const agreedOwners = async () => {
-        const maps = await Promise.all(ports.map(redis => redis.cluster('SLOTS')))
-        const texts = maps.map(slots => slots.map(([from, to, owner]) => [from, to, owner![1]]).join(' '))
-        return texts.every(text => text === texts[0]) ? texts[0]! : null
-      }
-      // The leaders of a new cluster still move, and during a move two ports or none can report a shard.
-      for (let round = 0; round < 50; round++) {
-        const owners = await eventually('the nodes agree on the slots', 30_000, agreedOwners)
-        const hasMoved = async () => (await agreedOwners()) !== owners
-        const keys = Array.from({ length: 20 }, (_, i) => `lock:${round}:${i}`)
-        const heard = (name: keyof typeof received) =>
-          received[name].filter(text => text.includes(` lock:${round}:`)).sort()
-        await Promise.all(keys.map(key => writer.set(key, '1', 'PX', 100)))
-        const all = keys.flatMap(key => ['set', 'expire', 'expired'].map(event => `${event} ${key}`)).sort()
-        await eventually('all expire', 10_000, () => heard('any').length >= all.length)
-        assert.deepEqual(heard('any'), all)
-        await eventually(
-          'the ports report all',
-          10_000,
-          () => heard('own').length >= all.length || hasMoved(),
-        )
-        if (!(await hasMoved())) return assert.deepEqual(heard('own'), all)
-      }
-      assert.fail('the leaders keep moving')
+      const keys = Array.from({ length: 20 }, (_, i) => `lock:${i}`)
+      await Promise.all(keys.map(key => writer.set(key, '1', 'PX', 100)))
+      const all = keys.flatMap(key => ['set', 'expire', 'expired'].map(event => `${event} ${key}`)).sort()
+      const isFromNode = async () =>
+        Object.values(received).every(({ length }) => length >= all.length) || null
+      await eventually('all expire', 10_000, isFromNode)
+      assert.deepEqual(received.any.sort(), all)
+      assert.deepEqual(received.own.sort(), all)
     }),
   )
 

@@ -52,8 +52,19 @@ export function notReadyReason(status: StatusResponse, running: readonly string[
   return short === undefined ? missingVoters(status) : describe(short)
 }
 
-/** Like `notReadyReason`, but also requires that no replica is being moved or is catching up. */
+/** Leaders follow their replicas, so they still move when rebalancing is idle. Releases before 0.11 do not count them. */
+export function movingLeadersReason({ rebalance }: StatusResponse): string | null {
+  const count = rebalance?.leadersToMove ?? 0
+  return count === 0 ? null : `${amount(count, 'leader')} must still move`
+}
+
+/** Returns null if the cluster is ready, and all moves and leader transfers have ended. */
 export function unsettledReason(status: StatusResponse, running: readonly string[]): string | null {
+  return movingReplicasReason(status, running) ?? movingLeadersReason(status)
+}
+
+/** Like `notReadyReason`, but also requires that no replica is being moved or is catching up. */
+export function movingReplicasReason(status: StatusResponse, running: readonly string[]): string | null {
   const reason = notReadyReason(status, running)
   if (reason !== null) return reason
   const { replicas, voters } = expectedReplicas(status.nodes.length, status.replicationFactor)

@@ -1,4 +1,4 @@
-import { missingVoters } from '../../../base/api/cluster-readiness.ts'
+import { missingVoters, movingLeadersReason } from '../../../base/api/cluster-readiness.ts'
 import { isDown, seesMajority } from '../../../base/api/health/availability.ts'
 import { verdictOf } from '../../../base/api/health/verdict.ts'
 import { nodeJson, rebalanceJson } from '../../../base/api/json/status.ts'
@@ -33,7 +33,7 @@ export const rebalanceSubcommand: Subcommand = {
     },
   ],
   options: {
-    watch: { kind: 'boolean', alias: 'w', describe: 'Show progress until the cluster is balanced' },
+    watch: { kind: 'boolean', alias: 'w', describe: 'Show progress until replicas and leaders are balanced' },
     nodes: {
       kind: 'text',
       describe: 'With --watch: wait until this many nodes are up, and end with a summary',
@@ -165,7 +165,7 @@ async function follow(
       if (isEnough(status)) return status
       const hasNothing = state.state === 'idle' || (state.state === 'paused' && state.movesTotal === 0)
       const obstacle = seesMajority(status)
-        ? missingVoters(status)
+        ? (missingVoters(status) ?? movingLeadersReason(status))
         : 'the node reaches no majority of the cluster'
       if (hasNothing && obstacle !== null) notes.show(obstacle)
       const isIdle = isReady(status) && hasNothing && isMembershipStable(status) && obstacle === null

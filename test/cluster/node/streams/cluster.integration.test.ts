@@ -18,7 +18,6 @@ import { crc32 } from '../../../../src/base/lib/crc.ts'
 import { errorInfoOf } from '../../../../src/base/net/grpc/error-info.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
-import { eventually } from '../../../support/cluster-harness.ts'
 
 type Callback<T> = (error: ServiceError | null, response: T) => void
 const promised = <T>(start: (done: Callback<T>) => unknown): Promise<T> =>
@@ -371,16 +370,9 @@ describe('streams on a cluster', () => {
         return count
       })
       const { id, address } = await cluster.add()
-      try {
-        // `cluster.settled()` does not wait for rebalancing.
-        await eventually('every move has ended', 60_000, async () => {
-          const { rebalance } = await client.admin.status({})
-          const replicas = await Promise.all(names.map(replicasOf))
-          return replicas.flat().includes(id) && rebalance?.state === 'idle'
-        })
-      } finally {
+      await cluster.balanced().finally(() => {
         isMoved = true
-      }
+      })
       const counts = await Promise.all(producing)
       const late = new StreamClient(address)
       const deadline = performance.now() + 10_000
@@ -388,11 +380,14 @@ describe('streams on a cluster', () => {
         await new Promise(resolve => setTimeout(resolve, 10))
       for (const follower of followers) await follower.close()
       await Promise.all(following)
+      const moved: string[] = []
       for (const [i, name] of names.entries()) {
         assert.deepEqual(seen.get(name), numbers(counts[i]!))
         assert.deepEqual(await late.all(name), numbers(counts[i]!))
+        if ((await replicasOf(name)).includes(id)) moved.push(name)
       }
       late.close()
+      assert.ok(moved.length > 0, 'none has moved')
     } finally {
       await client.destroy()
     }

@@ -11,7 +11,7 @@ import { portOfAddress } from '../../../support/redis-failover.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { cellText } from './markdown.ts'
 import { queueName, whileJobsRun } from './queue-rate.ts'
-import { steadyLeaderOfQueue } from './queue-stores.ts'
+import { leaderOfQueue } from './queue-stores.ts'
 import { type Context, failedOf, measure, type Suite, type Table, withCluster } from './suite.ts'
 import { perOperation, threadNamesPreload, type Usage, usageOf } from './thread-times.ts'
 
@@ -55,7 +55,7 @@ function keys(plan: Partial<BenchPlan>): Part {
 }
 
 const job: Part = async ({ signal }, cluster, use) => {
-  const port = portOfAddress((await steadyLeaderOfQueue(cluster, 1, queueName)).address)
+  const port = portOfAddress((await leaderOfQueue(cluster, 1, queueName)).address)
   let turn = deferred<void>()
   turn.resolve()
   const observe = async (completed: () => number) => {

@@ -8,7 +8,7 @@ import { ownPort } from '../../../../src/tools/bench/own-process.ts'
 import { Network } from '../../../chaos/network.ts'
 import { commonPatterns, type Pattern, repeat, webRequest, withConnections } from './application.ts'
 import { spaceNeeded } from './disk-space.ts'
-import { steadyLeaderOfQueue } from './queue-stores.ts'
+import { leaderOfQueue } from './queue-stores.ts'
 import type { Cell, Context, Suite } from './suite.ts'
 
 const roundTripsMs = [2, 10, 40]
@@ -30,7 +30,7 @@ export const delay: Suite = {
   spaceNeeded: () => spaceNeeded(3),
   run: context =>
     withNetwork(context, async (cluster, network) => {
-      const { address } = await steadyLeaderOfQueue(cluster, 1, '')
+      const { address } = await leaderOfQueue(cluster, 1, '')
       const rows: Cell[][] = []
       for (const db of [0, 1])
         await withConnections(Array(callerCount).fill(address), db, async connections => {

@@ -4,7 +4,7 @@ import { type Job, Queue, Worker } from 'bullmq'
 import type { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
 import { portOfAddress } from '../../../support/redis-failover.ts'
 import { cellText } from './markdown.ts'
-import { durableRedis, steadyLeaderOfQueue } from './queue-stores.ts'
+import { durableRedis, leaderOfQueue } from './queue-stores.ts'
 import { type Context, type SuiteResult, withCluster } from './suite.ts'
 
 export const rateParts = ['rate', 'rate-sharded']
@@ -66,7 +66,7 @@ async function sidesOf(cluster: OwnCluster, parts: readonly string[]): Promise<S
   const add = (name: string, address: string, db: number) =>
     sides.push({ name: `Roundhouse, ${name}`, port: portOfAddress(address), db, rates: [] })
   if (parts.includes('rate')) {
-    const leader = await steadyLeaderOfQueue(cluster, 1, queueName)
+    const leader = await leaderOfQueue(cluster, 1, queueName)
     add('database 1, through its leader', leader.address, 1)
     add('database 1, through a follower', cluster.nodes.find(node => node !== leader)!.address, 1)
   }

@@ -1,5 +1,4 @@
 /** What both halves of the queues suite need to know about Roundhouse and Redis. */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import type { OwnCluster, OwnNode } from '../../../../src/tools/bench/own-cluster.ts'
@@ -13,20 +12,6 @@ export async function leaderOfQueue(cluster: OwnCluster, db: number, queue: stri
       ? shardOfSlot(slotOf(Buffer.from(`bull:${queue}:wait`)), shards.length)
       : shardOfDatabase(db, shards.length)
   return cluster.node(shards.find(({ shardId }) => shardId === shard)!.leader)
-}
-
-const steadyMs = 3_000
-const steadyTriesMax = 20
-
-/** The leaders of a new cluster keep moving for some seconds. This waits until none has moved for `steadyMs`. */
-export async function steadyLeaderOfQueue(cluster: OwnCluster, db: number, queue: string): Promise<OwnNode> {
-  const leaders = async () => (await cluster.status()).shards.map(({ leader }) => leader).join()
-  for (let tries = 0; tries < steadyTriesMax; tries++) {
-    const before = await leaders()
-    await sleep(steadyMs)
-    if ((await leaders()) === before) return await leaderOfQueue(cluster, db, queue)
-  }
-  throw new Error('the leaders keep moving')
 }
 
 /** Starts a Redis that syncs every write before it replies. */

@@ -576,6 +576,15 @@ describe('rebalance', () => {
     ])
   })
 
+  it('with --watch, waits until the leaders have moved too', async () => {
+    const counts = [2, 1]
+    const rebalance = () => rebalanceOf({ state: 'idle', leadersToMove: counts.shift() ?? 0 })
+    const node = await start({ status: () => statusOf({ n1: 'a:1' }, { rebalance: rebalance() }) })
+    const { code, out, err } = await roundhouse([node], 'rebalance', '--watch')
+    assert.deepEqual([code, out, counts], [0, 'balanced: nothing to move\n', []])
+    assert.match(err, /^waiting: 2 leaders must still move\n/)
+  })
+
   it('with --nodes, waits for the node to join, follows the moves and ends with a summary', async () => {
     const alone = statusOf({ n1: 'a:1' })
     const grown = statusOf({ n2: 'a:2', n1: 'a:1' })
