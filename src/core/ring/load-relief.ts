@@ -29,6 +29,8 @@ const copying = { above: 1.08, gain: 1.04 }
 const gainMin = 0.1
 /** A replica is offered to this many of the idlest nodes. */
 const takerCount = 4
+/** A node offers this many of its busiest shards, and as many others. */
+const offerCount = 8
 /** The search blocks the event loop. Each descent tries no pairs after the first number of steps, and ends after the second. */
 const stepBudget = { pairs: 20_000, all: 100_000 }
 
@@ -154,9 +156,8 @@ export class LoadRelief {
   private stepsOff(node: number, mayCopy: boolean, partner = -1): Step[] {
     const { table, loads } = this
     const steps: Step[] = []
-    for (const shard of table.shardsOn(node)) {
-      const current = loads.leaders.get(shard)
-      if (current === undefined || loads.pinnedLeaders.get(shard) === node) continue
+    for (const shard of this.offeredBy(node, mayCopy)) {
+      const current = loads.leaders.get(shard)!
       const nodes = table.replicas[shard]!
       const successors = current === node ? nodes.filter(each => each !== node) : []
       for (const leader of successors) steps.push({ shard, leader, move: null })
@@ -168,6 +169,23 @@ export class LoadRelief {
         }
     }
     return steps
+  }
+
+  /** The node's busy shards. Of many, it returns some of every size, so that the budget is not spent on a few steps. */
+  private offeredBy(node: number, mayCopy: boolean): number[] {
+    const { loads } = this
+    const held = [...this.table.shardsOn(node)]
+    this.tried += held.length >> 3
+    const shards = held
+      .filter(shard => (mayCopy ? loads.busy.has(shard) : loads.leaders.get(shard) === node))
+      .filter(shard => loads.pinnedLeaders.get(shard) !== node)
+    if (shards.length <= 2 * offerCount) return shards
+    const stride = Math.ceil(shards.length / offerCount)
+    return shards
+      .map(shard => ({ shard, load: loads.of(shard, node) }))
+      .sort((a, b) => b.load - a.load || a.shard - b.shard)
+      .filter((_, rank) => rank < offerCount || rank % stride === 0)
+      .map(({ shard }) => shard)
   }
 
   private takersOf(shard: number, from: number, partner: number): number[] {
