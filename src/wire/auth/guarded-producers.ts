@@ -7,9 +7,15 @@ import { fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
 import type { Producer, ProducerService } from '../../cluster/node/producers/ports.ts'
 import type { Checks } from './checks.ts'
 import { audited } from './operation.ts'
-import { objectOf } from './rules/rights.ts'
+import { noRights, objectOf, type Rights } from './rules/rights.ts'
 
 type User = NonNullable<Producer['user']>
+
+/** The stream need not exist yet. The rules of a custom model cannot be listed, so its users pass. */
+function mayUseSomeStream(rights: Rights): boolean {
+  const hasRule = rights.rules?.some(({ action }) => action === 'produce' || action === 'consume')
+  return hasRule ?? rights !== noRights
+}
 
 /** `name` is null for an anonymous caller. */
 export function guardedProducers(
@@ -38,7 +44,12 @@ export function guardedProducers(
   }
   return {
     requireLevel: () => producers.requireLevel(),
-    init: options => asUser(options, own => producers.init(own)),
+    async init(options) {
+      // Otherwise any caller could take the IDs that applications are going to use, or fill the shards with IDs.
+      if (!userWho('admin').isPrivileged && !mayUseSomeStream(guard.rights()))
+        authorize('produce', 'stream:*')
+      return asUser(options, own => producers.init(own))
+    },
     async add(producer, participants) {
       for (const { stream } of participants.partitions ?? [])
         authorizeAppend('produce', objectOf('stream', stream))
