@@ -140,6 +140,15 @@ describe('a transaction in a partition', () => {
     assert.deepEqual([bench.read(), bench.read('uncommitted')], [[0], [0, 1]])
   })
 
+  it('does not acknowledge a batch as the duplicate of one in an earlier transaction', () => {
+    const bench = new Bench()
+    bench.send(7, 1, ['a=1'])
+    bench.end(7, 1, 'abort')
+    assert.throws(() => bench.send(7, 2, ['a=2'], 0), rejection('TRANSACTION_STATE'))
+    bench.send(7, 2, ['a=3'])
+    assert.throws(() => bench.send(7, 2, ['a=2'], 0), rejection('TRANSACTION_STATE'))
+  })
+
   it('is aborted by the next one of its producer if its own end was lost', () => {
     const bench = new Bench()
     bench.send(7, 1, ['a=1'])

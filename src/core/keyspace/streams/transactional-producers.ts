@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
+import { fromUtf8, quote } from '../../../base/lib/bytes.ts'
 import type { Keys } from '../keys.ts'
 import {
   dueKey,
@@ -50,7 +51,7 @@ export class TransactionalProducers {
     this.producers = producers
   }
 
-  /** Like `Producers.appendOnce`. Also throws TRANSACTION_ENDED, OVERLOADED, LOCKED. */
+  /** Like `Producers.appendOnce`. Also throws TRANSACTION_ENDED, TRANSACTION_STATE, OVERLOADED, LOCKED. */
   appendOnce(
     id: PartitionId,
     batch: BatchSequence,
@@ -69,8 +70,10 @@ export class TransactionalProducers {
     // Without the producer's sequences, a duplicate of the first batch would be appended again.
     if (first !== null && !producers.has(transactionalSide(id), producer))
       throw new RoundhouseError('PRODUCER_FORGOTTEN', { producer, sequence })
-    return producers.appendOnce(transactionalSide(id), batch, count, () => {
+    let ownFrom = first
+    const offset = producers.appendOnce(transactionalSide(id), batch, count, () => {
       const from = append()
+      ownFrom ??= from
       if (first === null) {
         this.replace(id, producer, latest, { number, deadlineMs, first: from }, false)
         partitions.changeTransactions(id, ({ transactions, timestampMs: startedMs }) =>
@@ -83,8 +86,15 @@ export class TransactionalProducers {
           }),
         )
       }
-      partitions.transactions.rangesOf(id, first ?? from).append({ from, to: from + count })
+      partitions.transactions.rangesOf(id, ownFrom).append({ from, to: from + count })
       return from
+    })
+    if (ownFrom !== null && offset >= ownFrom) return offset
+    // kafkajs reuses the sequences of a request that has failed in part. Acknowledging its new records as a duplicate would let the
+    // transaction commit without them. They cannot be appended either, because a late copy of the old batch looks the same.
+    throw new RoundhouseError('TRANSACTION_STATE', {
+      id: quote(fromUtf8(transaction.id)),
+      why: `an earlier transaction has used sequence ${sequence}; start a new producer`,
     })
   }
 
