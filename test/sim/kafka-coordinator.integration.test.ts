@@ -1,11 +1,12 @@
 /** The coordinator of Kafka's transactions, at the moments that random faults rarely hit. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
 import { sleep } from '../../src/base/lib/clock.ts'
 import { deferred } from '../../src/base/lib/deferred.ts'
 import type { Producer } from '../../src/cluster/node/producers/ports.ts'
 import { packBatch } from '../../src/cluster/node/streams/batch.ts'
+import { endTransaction } from '../../src/core/commands/producers/producers.ts'
 import { transactionalLimits } from '../../src/core/keyspace/producers/rows.ts'
 import { setLimits } from '../support/limits/shrink.ts'
 import { finish, wait } from './by-hand.ts'
@@ -136,6 +137,23 @@ describe('a Kafka transaction', () => {
       assert.equal(await outcome(), 'committed')
     }
   })
+
+  for (const isCommit of [true, false])
+    it(`ends in the shards that have lost its ${isCommit ? 'commit' : 'abort'}, but not while it is open`, async () => {
+      const { cluster, node, run, fill, outcome } = await opened(2)
+      const { calls } = node.producers
+      await run(node.producers.init({ id: 'p', timeoutMs: 3_600_000 }).then(fill))
+      await wait(cluster, 65_000)
+      assert.equal(await outcome(), 'open')
+      const row = await run(node.producers.describe('p'))
+      await run(calls.run(endTransaction, fromUtf8('p'), { ...row!, isCommit }))
+      await wait(cluster, 35_000)
+      assert.equal(await outcome(), isCommit ? 'committed' : 'aborted')
+      const args = [fromUtf8('g'), fromUtf8('{"streams":null,"showsPending":true}')]
+      const { reply } = await run(calls.execute({ command: 'GROUP.KAFKA.OFFSETS', args }))
+      assert.ok(reply.kind === 'value')
+      assert.equal(JSON.parse(toUtf8(reply.value))[0]?.offset, isCommit ? 1 : undefined)
+    })
 
   it('leaves no ID behind', async t => {
     t.after(limited('idleMs', 5_000))

@@ -56,7 +56,13 @@ class Fixture extends Shard {
   }
 
   stage(transaction: TransactionRef, offset: number, order = 1) {
-    return this.run(stageOffsets, 'g', { ...noMember, transaction, order, offsets: offsetsOf(offset) })
+    return this.run(stageOffsets, 'g', {
+      ...noMember,
+      id: 'a',
+      transaction,
+      order,
+      offsets: offsetsOf(offset),
+    })
   }
 
   /** Returns the group's offset afterward. */
@@ -91,7 +97,7 @@ describe('a transactional ID', () => {
     const shard = new Fixture()
     shard.init('a')
     const outdated = [shard.add('a', 0), shard.add('a', 1)]
-    const fenced = shard.run(fenceProducer, 'a', { producer: 7, number: 1, isTimeout: false })!
+    const fenced = shard.run(fenceProducer, 'a', { ...outdated[0]!.transaction!, isTimeout: false })!
     for (const row of outdated)
       assert.throws(
         () => shard.run(endTransaction, 'a', { ...row, isCommit: true }),
@@ -156,6 +162,15 @@ describe('the offsets of a transaction', () => {
       assert.throws(() => shard.stage(long, 5), rejection('TRANSACTION_ENDED'))
     }
     assert.deepEqual(shard.ownRows, [])
+  })
+
+  it('are not affected by the end of another transaction of their producer', () => {
+    const shard = new Fixture()
+    shard.commit(shard.transaction(2))
+    shard.stage(shard.transaction(3), 5)
+    assert.equal(shard.commit(shard.transaction(1)), undefined)
+    assert.throws(() => shard.stage(shard.transaction(2), 4), rejection('TRANSACTION_ENDED'))
+    assert.equal(shard.commit(shard.transaction(3)), 5)
   })
 
   it('are not replaced by a late copy of earlier ones', () => {

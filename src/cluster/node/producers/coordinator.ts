@@ -120,6 +120,7 @@ export class ProducerCoordinator implements ProducerService {
     await this.abortIfRestoredOver(producer, transaction, request.offsets)
     return this.calls.run(stageOffsets, fromUtf8(group), {
       ...request,
+      id: producer.id,
       transaction: refOf(transaction),
       order: revision,
     })

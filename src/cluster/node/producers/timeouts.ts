@@ -9,11 +9,14 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ProducerCalls } from './calls.ts'
 import { fenceAndAbort, settle } from './ending.ts'
+import { endOrphans, openParts } from './orphans.ts'
 
 type Context = Pick<NodeContext, 'host' | 'timeMs' | 'log'>
 
 /** The aborts in flight per shard. */
 const abortsMax = 16
+/** How often a shard is searched for orphans, and how old they must be. */
+const orphanMs = 30_000
 
 export class ProducerTimeouts {
   static readonly checkMs = 1_000
@@ -21,6 +24,8 @@ export class ProducerTimeouts {
   private readonly calls: ProducerCalls
   /** The shards whose round is in progress. */
   private readonly busy = new Set<number>()
+  /** When each shard was last searched for orphans. */
+  private readonly searchedMs = new Map<number, number>()
 
   constructor(context: Context, calls: ProducerCalls) {
     this.context = context
@@ -40,17 +45,24 @@ export class ProducerTimeouts {
     }
   }
 
-  private async runRound({ group, state, logClockMs }: Replica): Promise<void> {
+  private async runRound(replica: Replica): Promise<void> {
+    const { group, state, logClockMs } = replica
     const { calls } = this
     const nowMs = Math.floor(Math.max(this.context.timeMs(), logClockMs))
     const { unfinished, idle, endedByDeadline } = producerKeys
     // A round takes all of them, so that those that need an unavailable shard cannot keep the others waiting forever.
     const overdue = dueIn(state, unfinished, nowMs, transactionalLimits.idsMax)
     const hasExpired = [idle, endedByDeadline].some(index => dueIn(state, index, nowMs, 1).length > 0)
+    const isSearchDue = nowMs >= (this.searchedMs.get(group) ?? 0) + orphanMs
+    if (isSearchDue) this.searchedMs.set(group, nowMs)
+    const old = isSearchDue ? [...openParts(replica, calls.keyOfShard(group), nowMs - orphanMs)] : []
     await inParallel(overdue, abortsMax, name =>
       this.abort(fromLatin1(name), nowMs).catch(error => this.report(error)),
     )
     if (hasExpired) await calls.run(expireIds, calls.keyOfShard(group), {})
+    await inParallel(old, abortsMax, ([id, parts]) =>
+      endOrphans(calls, id, parts).catch(error => this.report(error)),
+    )
   }
 
   private async abort(id: Bytes, nowMs: number): Promise<void> {

@@ -207,6 +207,7 @@ export const stageOffsets = define<StageRequest, Outcome>({
   shape: {
     ...commitShape,
     offsets: value => commitShape.offsets(value) && (value as KafkaOffset[]).every(hasValidEpoch),
+    id: isText,
     transaction: isTransaction,
     order: isCount,
   },

@@ -37,6 +37,7 @@ export const groupKeys = {
   kafkaMembers: (name: string) => `${prefixes.group}n${name}\0`,
   kafkaMetadata: (name: string) => `${prefixes.group}p${name}\0`,
   kafkaAssignments: (name: string) => `${prefixes.group}a${name}\0`,
+  allPendingOffsets: `${prefixes.group}t`,
   pendingOffsets: (name: string) => `${prefixes.group}t${name}\0`,
   offsets: (incarnation: string) => prefixes.field + incarnation,
 } as const

@@ -28,6 +28,8 @@ export function rejectEnded(
 
 export function noteEnded({ rows }: Keys, { producer, number, deadlineMs }: TransactionRef): void {
   const name = numberKey(producer)
+  const row = rows.get(ended + name)
+  if (row !== undefined && number < readNumber(row, 0)) return
   // The row also stands for earlier transactions, whose timeout may have been longer.
   const until = numberKey(Math.max(deadlineMs, remove(rows, name)))
   rows.put(ended + name, fromLatin1(numberKey(number) + until))

@@ -135,7 +135,8 @@ export class TransactionalIds {
     const { logNowMs } = this.keys
     return {
       producer: producerId,
-      number: (transaction?.number ?? 0) + 1,
+      // With the time, a shard that has lost entries does not repeat a number that its participants have seen.
+      number: Math.max((transaction?.number ?? 0) + 1, logNowMs),
       startedMs: logNowMs,
       deadlineMs: logNowMs + timeoutMs,
       partitions: [],

@@ -114,6 +114,8 @@ export interface CommitRequest extends InGeneration {
 
 /** Without a generation and a member, it is accepted whoever the members are. Clients before KIP-447 send neither. */
 export interface StageRequest extends CommitRequest {
+  /** The transactional ID. */
+  readonly id: string
   readonly transaction: TransactionRef
   /** A revision of the transactional ID's shard. A late request does not replace an offset that has a higher one. */
   readonly order: number

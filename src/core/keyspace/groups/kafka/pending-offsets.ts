@@ -16,11 +16,14 @@ export function stageOffsets(
   store: GroupStore,
   name: string,
   shared: GroupRow,
-  { transaction, order, offsets }: StageRequest,
+  { id, transaction, order, offsets }: StageRequest,
 ): void {
   const pending = pendingRows(rows, name)
   const producer = String(transaction.producer)
-  const byPartition = new Map(pending.get(producer)?.map(each => [partitionKey(each), each]))
+  const earlier = pending.get(producer)
+  // Those of another transaction remain only if its end was lost with a shard.
+  const own = earlier?.transaction.number === transaction.number ? earlier.offsets : []
+  const byPartition = new Map(own.map(each => [partitionKey(each), each]))
   for (const each of offsets)
     if ((byPartition.get(partitionKey(each))?.order ?? 0) <= order)
       byPartition.set(partitionKey(each), { ...each, order, stagedMs: logNowMs })
@@ -32,7 +35,7 @@ export function stageOffsets(
       max,
     })
   store.requireSpace(shared, staged.filter(each => store.offsetOf(shared, each) === undefined).length)
-  pending.put(staged, producer)
+  pending.put({ id, transaction, offsets: staged }, producer)
 }
 
 /** It must not fail, because it may run after the commit point, and the group is not locked. */
@@ -47,11 +50,12 @@ export function endOffsets(
   const pending = pendingRows(keys.rows, name)
   const producer = String(transaction.producer)
   const staged = pending.get(producer)
+  if (staged !== undefined && staged.transaction.number !== transaction.number) return
   pending.delete(producer)
   if (staged === undefined || !isCommit) return
   // Pending offsets are deleted with their group.
   const shared = store.load(name)!
-  for (const each of staged) {
+  for (const each of staged.offsets) {
     const current = store.offsetOf(shared, each)
     // As in Kafka, the offset that was sent last counts, not the one whose transaction ends last.
     if (current !== undefined && !isStart(current) && current.committedMs > each.stagedMs) continue

@@ -103,7 +103,8 @@ export class KafkaGroupReads {
       this.offsets(group, streams).map(each => [partitionKey(each), each]),
     )
     const wanted = streams && new Set(streams)
-    for (const { stream, partition } of pendingRows(this.keys.rows, toLatin1(group)).all().flat())
+    const pending = pendingRows(this.keys.rows, toLatin1(group)).all()
+    for (const { stream, partition } of pending.flatMap(each => each.offsets))
       if (wanted?.has(stream) !== false)
         found.set(partitionKey({ stream, partition }), {
           stream,

@@ -1,4 +1,5 @@
-import { equalBytes, fromUtf8, toLatin1, toUtf8 } from '../../../../base/lib/bytes.ts'
+import { type Bytes, equalBytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../../base/lib/bytes.ts'
+import type { TransactionRef } from '../../producers/rows.ts'
 import type { RowStore } from '../../rows/row-store.ts'
 import { endOf } from '../../rows/rows.ts'
 import { groupKeys, type OffsetRow, type Partition, type Subscription } from '../rows.ts'
@@ -136,7 +137,21 @@ export interface PendingOffset extends Partition, Pick<OffsetRow, 'offset' | 'me
   readonly stagedMs: number
 }
 
-export function pendingRows(rows: RowStore, name: string): JsonRows<readonly PendingOffset[]> {
+export interface PendingOffsets {
+  /** The transactional ID. */
+  readonly id: string
+  readonly transaction: TransactionRef
+  readonly offsets: readonly PendingOffset[]
+}
+
+/** Yields the pending offsets of all groups in a shard. */
+export function* allPending(rows: Pick<RowStore, 'range'>): Generator<[group: Bytes, PendingOffsets]> {
+  const prefix = groupKeys.allPendingOffsets
+  for (const [key, row] of rows.range(prefix, endOf(prefix)))
+    yield [fromLatin1(key.slice(prefix.length, key.lastIndexOf('\0'))), JSON.parse(toUtf8(row))]
+}
+
+export function pendingRows(rows: RowStore, name: string): JsonRows<PendingOffsets> {
   return new JsonRows(rows, groupKeys.pendingOffsets(name))
 }
 
