@@ -9,12 +9,12 @@ import {
   TransactionalProducers,
 } from '../../keyspace/streams/transactional-producers.ts'
 import { read, write } from '../command.ts'
-import { count } from '../shared/replies.ts'
+import { done } from '../shared/replies.ts'
 import { amountOf, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
 const shared = { since: featureLevels.kafkaTransactions, isInternal: true, isRouted: true } as const
 
-/** Other producers append between PREPARE and FINISH, so the reply depends only on the locked producer: 1 if it had records here. */
+/** Other producers append between PREPARE and FINISH, so the reply must not depend on the partition. */
 export const streamEnd = write({
   name: 'STREAM.END',
   summary: "Commits or aborts a producer's transaction in a partition, and rejects its later batches",
@@ -30,12 +30,8 @@ export const streamEnd = write({
       deadlineMs: amountOf(args[5]!, 'time'),
     }
     const isCommit = toLatin1(args[6]!) === 'commit'
-    const wasOpen = new TransactionalProducers(keys, partitions, producers).end(
-      partitionOf(args),
-      ended,
-      isCommit,
-    )
-    return count(wasOpen ? 1 : 0)
+    new TransactionalProducers(keys, partitions, producers).end(partitionOf(args), ended, isCommit)
+    return done
   },
 })
 

@@ -98,12 +98,12 @@ export class TransactionalProducers {
     })
   }
 
-  /** Returns whether it had open records here. This is a piece of a transaction across shards, so it throws only LOCKED. */
-  end(id: PartitionId, { producer, number, deadlineMs }: EndedTransaction, isCommit: boolean): boolean {
+  /** Does nothing if the transaction has ended. It is a piece of a transaction across shards, so it throws only LOCKED. */
+  end(id: PartitionId, { producer, number, deadlineMs }: EndedTransaction, isCommit: boolean): void {
     this.keys.onAccess?.(producerLock(producer))
-    if (this.partitions.find(id) === null && this.partitions.isGone(id.stream)) return false
+    if (this.partitions.find(id) === null && this.partitions.isGone(id.stream)) return
     const latest = this.find(id, producer)
-    if (latest !== null && latest.number > number) return false
+    if (latest !== null && latest.number > number) return
     this.replace(
       id,
       producer,
@@ -111,7 +111,6 @@ export class TransactionalProducers {
       { number, deadlineMs, first: null },
       isCommit && latest?.number === number,
     )
-    return latest !== null && latest.first !== null
   }
 
   /** Handles a due row of this file or of partition-transactions.ts, and returns how much of `rowsMax` it has used. */
