@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { after, before, describe, it } from 'node:test'
+import { after, afterEach, before, describe, it } from 'node:test'
 import { CompressionTypes, Kafka, logLevel, type Producer, type Transaction } from 'kafkajs'
 import { type Client, connect } from '../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
@@ -13,10 +13,10 @@ import { manifestIn } from './manifests.ts'
 const root = mkdtempSync(join(tmpdir(), 'roundhouse-kafka-backup-'))
 const pathOf = (name: string) => join(root, name)
 const cleanUps: (() => Promise<unknown>)[] = []
-after(async () => {
-  for (const cleanUp of cleanUps.reverse()) await cleanUp()
-  rmSync(root, { recursive: true, force: true })
-})
+async function cleanUpFrom(first: number): Promise<void> {
+  for (const cleanUp of cleanUps.splice(first).reverse()) await cleanUp()
+}
+after(() => cleanUpFrom(0).then(() => rmSync(root, { recursive: true, force: true })))
 
 async function newCluster(shardCount = 2, settings = {}): Promise<[Cluster, Client]> {
   const cluster = await startCluster({ nodes: 1, shardCount, settings })
@@ -69,6 +69,7 @@ describe('copies of a topic with aborted and open transactions', () => {
   let producer: Producer
   let open: Transaction
   let whileOpen: string
+  let shared = 0
 
   before(async () => {
     const [cluster, client] = await newCluster(4, {
@@ -87,7 +88,10 @@ describe('copies of a topic with aborted and open transactions', () => {
     await (await begin(producer, 'behind', 3, 300_000)).commit()
     await (await begin(producer, 'aborted')).abort()
     whileOpen = await moment()
+    shared = cleanUps.length
   })
+  afterEach(() => cleanUpFrom(shared))
+  after(() => cleanUpFrom(0))
 
   for (const [format, next] of [
     ['physical', 6],

@@ -2,6 +2,7 @@ import { archiveMutations } from './archive-mutations.ts'
 import { catchUpMutations } from './catch-up-mutations.ts'
 import { effectsMutations } from './effects-mutations.ts'
 import { evictionMutations } from './eviction-mutations.ts'
+import { exactlyOnceMutations } from './exactly-once-mutations.ts'
 import { imageMutations } from './image-mutations.ts'
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
 import { mixMutations } from './mix-mutations.ts'
@@ -37,6 +38,7 @@ export const mutations: readonly Mutation[] = [
   ...pipelineMutations,
   ...kafkaGroupMutations,
   ...producerMutations,
+  ...exactlyOnceMutations,
   ...mixMutations,
   ...archiveMutations,
   // --- Geo objects ------------------------------------------------------------------------------------------------------

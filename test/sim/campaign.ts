@@ -18,6 +18,7 @@ import { checkMixedBatches } from './effects/mixed-batches.ts'
 import { checkEffects } from './effects/races.ts'
 import { wrongEventLog } from './event-log.ts'
 import { runEviction } from './eviction/eviction.ts'
+import { runExactlyOnce } from './exactly-once/exactly-once.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { runFullDisks } from './full-disks.ts'
@@ -143,6 +144,9 @@ const firstRestoreSeed = 6
 /** One seed in this many also runs a cache at its limit (eviction/eviction.ts). */
 const seedsPerCache = 7
 const firstCacheSeed = 4
+/** One seed in this many also runs an application with Kafka transactions (exactly-once/exactly-once.ts). */
+const seedsPerExactlyOnce = 32
+const firstExactlyOnceSeed = 7
 /** One seed in this many also builds one of the rare states (rare-states.ts). */
 const seedsPerRareState = 8
 const firstRareStateSeed = 6
@@ -199,6 +203,14 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   if (isPlain(options, result) && seed % seedsPerCatchUp === firstCatchUpSeed) {
     const wrong = await runCatchUp(Math.floor(seed / seedsPerCatchUp))
     if (wrong !== null) return { ...result, violations: [wrong] }
+  }
+  if (isPlain(options, result) && seed % seedsPerExactlyOnce === firstExactlyOnceSeed) {
+    const { wrong, seen } = await runExactlyOnce(seed)
+    result = {
+      ...result,
+      seen: new Map([...seen, ...result.seen]),
+      violations: wrong === null ? [] : [wrong],
+    }
   }
   const wrong = isPlain(options, result) ? await runWithUsualLimits(seed) : null
   return wrong === null ? result : { ...result, violations: [wrong] }

@@ -30,7 +30,7 @@ import { oneOf } from '../transactions/calls.ts'
 import { Claims } from './claims.ts'
 import { cutsOf } from './cuts.ts'
 import { wrongPruning } from './pruning.ts'
-import { type Backup, checkRollForward, logClockOf } from './roll-checks.ts'
+import { type Backup, checkRollForward, logClockOf, type Moment } from './roll-checks.ts'
 import { Timeline } from './timeline.ts'
 import { Volume } from './volume.ts'
 
@@ -48,6 +48,7 @@ const steppedCatchUpMs = 4_000
 const loadedCatchUpMs = 4_000
 
 export class SimArchive {
+  wrongShards: Moment['wrongShards'] = () => null
   private readonly cluster: SimCluster
   private readonly random: Prng
   private readonly volume: Volume
@@ -258,7 +259,15 @@ export class SimArchive {
     if (range === undefined) return null
     for (const cut of await cutsOf(storage, range, new Prng(seed))) {
       const limits = { memtablesBytesMax: 1e9, waitingBytesMax: 1e9 }
-      const moment = { atMs: range.throughMs, range, storage, cut, onProgress: () => {}, ...limits }
+      const moment = {
+        atMs: range.throughMs,
+        range,
+        storage,
+        cut,
+        onProgress: () => {},
+        wrongShards: this.wrongShards,
+        ...limits,
+      }
       const wrong = await checkRollForward(this.cluster, this.timeline, moment).catch((error: Error) =>
         String(error.stack),
       )
@@ -288,6 +297,7 @@ export class SimArchive {
         memtablesBytesMax,
         waitingBytesMax: oneOf(random, [0, 1e9]),
         onProgress: (ms: number) => void blockEnds.push(ms),
+        wrongShards: this.wrongShards,
       }
       const wrong = await checkRollForward(this.cluster, this.timeline, moment).catch((error: Error) =>
         String(error.stack),

@@ -51,6 +51,8 @@ export interface Moment {
   readonly waitingBytesMax: number
   readonly onProgress: (throughMs: number) => void
   readonly cut?: Cut
+  /** A workload's own check of the completed shards. */
+  readonly wrongShards: (shards: readonly RowStore[]) => string | null
 }
 
 export function logClockOf(rows: RowStore): number {
@@ -91,7 +93,11 @@ export async function checkRollForward(
   if (rolling.heldBackMs < atMs) cluster.coverage.see('entryHeldBack')
   await rolling.complete()
   const shards = states.slice(0, -1)
-  return splitTransactionIn(shards, outcomes) ?? wrongRowsIn(shards[atMs % shards.length]!)
+  return (
+    splitTransactionIn(shards, outcomes) ??
+    moment.wrongShards(shards) ??
+    wrongRowsIn(shards[atMs % shards.length]!)
+  )
 }
 
 function endEarly(rolling: RollForward, { log, index }: Cut): void {
