@@ -3,6 +3,7 @@ const transaction = { producer: 7, number: 1, deadlineMs: 2 ** 50 }
 
 /** A request that every command of src/core/commands/producers accepts. */
 export const producerRequest = {
+  id: 'p',
   ...producer,
   ...transaction,
   seen: null,
