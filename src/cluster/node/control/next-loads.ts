@@ -64,6 +64,8 @@ export class LoadHistory {
   /** Window `i` has the last quarters, which are means of 2^i surveys. */
   private windows: LoadSample[][] = []
   private sampleCount = 0
+  /** How often each window has shown an overload since it last had none. */
+  private overloads: number[] = []
   private shortest = 0
 
   /** Adds a survey, and returns the record that the metadata should have, which is usually the one that it has. */
@@ -78,9 +80,18 @@ export class LoadHistory {
     for (let i = renewed - 1; i >= this.shortest; i--) {
       const window = this.windows[i]!
       if (window.length < quarters) continue
-      const loads = relievingLoads(input, nodes, window, (quarters * 2 ** i * surveyIntervalMs) / 1_000)
+      const past = quartersOf(input, nodes, window)
+      const isOverloaded = nodes.some((_, node) =>
+        past.every(({ before, ceiling }) => before[node]! > ceiling),
+      )
+      const count = isOverloaded ? (this.overloads[i] ?? 0) + 1 : 0
+      this.overloads[i] = count
+      // A search blocks the event loop, so one that keeps failing, as for a hot key, waits for a whole new window.
+      if (!isOverloaded || (count > quarters && count % quarters !== 0)) continue
+      const loads = relievingLoads(input, nodes, past, (quarters * 2 ** i * surveyIntervalMs) / 1_000)
       if (loads === metadata.loads) continue
       this.windows = []
+      this.overloads = []
       this.sampleCount = 0
       this.shortest = Math.min(this.shortest + 1, backoff.doublings)
       return loads
@@ -105,20 +116,35 @@ export class LoadHistory {
   }
 }
 
+interface Quarter {
+  readonly sample: LoadSample
+  /** The load of each node in the current placement, and the load above which it is overloaded. */
+  readonly before: readonly number[]
+  readonly ceiling: number
+}
+
+function quartersOf(
+  { metadata, survey }: LoadsInput,
+  nodes: readonly string[],
+  window: readonly LoadSample[],
+): Quarter[] {
+  const today = currentPlacement(metadata, survey.leaders)
+  return window.map(sample => {
+    const before = nodeLoads(sample, today, nodes)
+    return { sample, before, ceiling: Math.max(survey.loadMin, ceilingOf(before, tolerated)) }
+  })
+}
+
 /** Returns the current record unless another one is a relief throughout the window. */
 function relievingLoads(
   input: LoadsInput,
   nodes: readonly string[],
-  window: readonly LoadSample[],
+  past: readonly Quarter[],
   seconds: number,
 ): PlacementLoads | undefined {
   const { metadata, survey, isLost, hash64 } = input
   const today = currentPlacement(metadata, survey.leaders)
-  const past = window.map(sample => {
-    const before = nodeLoads(sample, today, nodes)
-    return { sample, before, ceiling: Math.max(survey.loadMin, ceilingOf(before, tolerated)) }
-  })
-  if (past.some(({ before, ceiling }) => Math.max(...before) <= ceiling)) return metadata.loads
+  const window = past.map(({ sample }) => sample)
   const mean = meanOf(window)
   // A node can be overloaded throughout by its fixed load alone, and a burst must not decide the plan then.
   if (!isEven(mean) && window.some(isEven)) return metadata.loads
