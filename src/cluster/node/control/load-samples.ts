@@ -16,7 +16,7 @@ export interface LoadSample {
 /** A load is even if the shards differ from their mean by at most this part of it, on average. Counting balances such a load. */
 const evenSpread = 0.25
 /** Nor may one shard exceed this multiple of the mean. */
-const evenPeak = 3
+const evenPeak = 2
 /** A shard with less than this part of the mean counts as idle. */
 const idleShare = 1 / 8
 

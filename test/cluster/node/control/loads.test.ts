@@ -75,6 +75,12 @@ describe('balancing by load', () => {
     assert.equal(cluster.shards[20]!.leader, leader)
   })
 
+  it('does not take a few shards with three times the load for an even load', () => {
+    const { cluster, hot } = lopsided(6)
+    cluster.demand = shard => (hot.slice(0, 4).includes(shard) ? 60_000 : 20_000)
+    assert.ok(cluster.ratio > 1.2 && cluster.run(1).ratio <= 1.1, `${cluster.ratio}`)
+  })
+
   it('gives fewer leaders to a node that forwards for its clients, unless the shards are equally busy', () => {
     const { cluster, hot } = lopsided(3)
     cluster.fixed.set(cluster.nodes[1]!, 180_000)
