@@ -49,7 +49,7 @@ import { createServer } from '../wire/server.ts'
 import { connectionLimits } from '../wire/shared/options.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
 import { BacklogFile } from './backlog-file.ts'
-import { cgroupMemoryBytes } from './cgroup.ts'
+import { cgroupCpuPercent, cgroupMemoryBytes } from './cgroup.ts'
 import { joinAddress, splitAddress } from './config/forms.ts'
 import { tlsFilesOf } from './config/settings.ts'
 import type { Settings } from './config/table.ts'
@@ -332,6 +332,7 @@ async function bind(
     },
     tickMs: settings.raftTickMs,
     slowlogThresholdMs: settings.slowlogThresholdMs,
+    cpuLimitPercent: cgroupCpuPercent(),
     memory: plan,
     memoryBytes: Math.min(totalmem(), memoryLimitOf(settings.memoryBytes, cgroupMemoryBytes(), totalmem())),
     journal,

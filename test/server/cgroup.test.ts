@@ -1,14 +1,37 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { cgroupMemoryBytes } from '../../src/server/cgroup.ts'
+import { cgroupCpuPercent, cgroupMemoryBytes } from '../../src/server/cgroup.ts'
 
-function limitOf(groups: string, files: Record<string, string | number>): number | undefined {
-  return cgroupMemoryBytes(path => {
+function limitOf(
+  groups: string,
+  files: Record<string, string | number>,
+  readLimit = cgroupMemoryBytes,
+): number | undefined {
+  return readLimit(path => {
     if (path === '/proc/self/cgroup') return `${groups}\n`
     const text = files[path.replace('/sys/fs/cgroup/', '')]
     return text === undefined ? '' : `${text}\n`
   })
 }
+
+describe('the CPU quota of a cgroup', () => {
+  it('is the lowest one in either version, if there is any', () => {
+    const files = {
+      'a/cpu.max': '25000 50000',
+      'a/b/cpu.max': '200000 100000',
+      'c/cpu.max': 'max 100000',
+      'cpu/cpu.cfs_quota_us': -1,
+      'cpu/cpu.cfs_period_us': 100_000,
+      'cpu/a/cpu.cfs_quota_us': 25_000,
+      'cpu/a/cpu.cfs_period_us': 100_000,
+    }
+    const groups = ['0::/a/b', '3:cpuset:/\n2:cpu,cpuacct:/a', '0::/c', '2:cpu:/', '']
+    assert.deepEqual(
+      groups.map(each => limitOf(each, files, cgroupCpuPercent)),
+      [50, 25, undefined, undefined, undefined],
+    )
+  })
+})
 
 describe('the memory limit of a cgroup', () => {
   it('is the lowest one of the group and its ancestors', () => {

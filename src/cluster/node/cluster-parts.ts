@@ -249,7 +249,12 @@ export abstract class ClusterParts {
     }
     this.context = context
     this.archives = new Archives(context, options.journal)
-    this.loadMeter = new LoadMeter({ clock, replicas: () => host.all(), forwarded: () => this.forwarded() })
+    this.loadMeter = new LoadMeter({
+      clock,
+      replicas: () => host.all(),
+      forwarded: () => this.forwarded(),
+      limitPercent: options.cpuLimitPercent,
+    })
     this.sizes = new SizeSurvey({
       ...context,
       bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,

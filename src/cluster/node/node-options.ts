@@ -39,6 +39,8 @@ export interface NodeOptions {
   readonly certificateExpiresMs?: () => number
   /** The node's memory limit, or else the memory of its machine. */
   readonly memoryBytes?: number
+  /** Its CPU quota in percent of a core, if it has one. */
+  readonly cpuLimitPercent?: number | undefined
   /** Addresses to contact to find a cluster. */
   readonly seeds: readonly string[]
   readonly isBootstrap: boolean

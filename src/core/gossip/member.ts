@@ -87,6 +87,8 @@ export interface WorkReport {
   readonly percent: number
   readonly shard: number
   readonly shardPercent: number
+  /** What its main thread can use: 100, or a lower CPU quota. */
+  readonly limitPercent: number
 }
 
 /** A node's settings for scheduled backups (node/backup/duty.ts). */
@@ -306,7 +308,7 @@ export function movesCells({ moves }: MemberRecord): number[] {
 }
 
 export function workCells({ work }: MemberRecord): number[] {
-  return work == null ? [] : [work.percent, work.shard, work.shardPercent]
+  return work == null ? [] : [work.percent, work.shard, work.shardPercent, work.limitPercent]
 }
 
 export function paceCells({ pace }: MemberRecord): number[] {

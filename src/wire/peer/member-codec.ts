@@ -11,7 +11,7 @@
  *    "stuck":[group whose committed entries it does not apply, …],
  *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing), "obstacle":"cannot send shard 3: why",
  *    "pace":[share in percent, 1 if the disk lowers it or else 0, stage + 1 or 0],
- *    "work":[load in percent, busiest shard, its load in percent],
+ *    "work":[load in percent, busiest shard, its load in percent, limit in percent],
  *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
  *
  * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
@@ -244,8 +244,8 @@ function readPace(value: unknown): Pick<MemberDetails, 'pace'> {
 }
 
 function readWork(value: unknown): Pick<MemberDetails, 'work'> {
-  const [percent = 0, shard = -1, shardPercent = 0] = numbers(value, 3, 3) ?? []
-  return isUint32(shard) ? { work: { percent, shard, shardPercent } } : {}
+  const [percent = 0, shard = -1, shardPercent = 0, limitPercent = 0] = numbers(value, 4, 4) ?? []
+  return isUint32(shard) ? { work: { percent, shard, shardPercent, limitPercent } } : {}
 }
 
 function readStuck(value: unknown): Pick<MemberDetails, 'stuckGroups'> {

@@ -34,6 +34,7 @@ describe('an encoded member', () => {
   it('round-trips', () => {
     for (const record of [
       plain,
+      { ...plain, work: { percent: 45.5, shard: 3, shardPercent: 40, limitPercent: 50 } },
       { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12, memoryBytes: 2 ** 34 } as const,
       {
         ...plain,

@@ -67,8 +67,8 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
 ]
 
 const clockOffsetSecondsMax = 5
-/** In percent of a core. A node's main thread has one core for all of its shards. */
-const hotShardPercentMin = 70
+/** A part of what a node's main thread has for all of its shards: one core, or a lower CPU quota. */
+const hotShardShareMin = 0.7
 /** With fewer, one more leader means over a quarter more load for a node. */
 const shardsPerNodeMin = 4
 /** The node's log and the shipped alert rule start to warn at the same time. */
@@ -562,7 +562,8 @@ function hotShards(status: StatusResponse): Finding[] {
   const overloaded = liveNodes(status).filter(
     // A fast machine handles more than the estimate of one core, so the shard must also be most of its node's load.
     ({ loadPercent = 0, busiestShard }) =>
-      (busiestShard?.loadPercent ?? 0) >= Math.max(hotShardPercentMin, loadPercent / 2),
+      busiestShard != null &&
+      busiestShard.loadPercent >= Math.max(hotShardShareMin * busiestShard.limitPercent, loadPercent / 2),
   )
   return [...groupBy(overloaded, ({ busiestShard }) => busiestShard!.shardId)].map(([shard, nodes]) => ({
     code: 'hot_shard',

@@ -21,7 +21,9 @@ const prices = {
   sentEntry: 50,
   sentByte: 0.003,
   write: 35,
-  read: 20,
+  read: 18,
+  readArgument: 2,
+  readItem: 0.3,
   readByte: 0.001,
   step: 0.01,
   forward: 60,
@@ -30,14 +32,21 @@ const prices = {
 const applyingUs = ({ entries, entryBytes, rows }: Work) =>
   entries * prices.entry + entryBytes * prices.entryByte + rows * prices.row
 const sendingUs = ({ entries, entryBytes }: Work) => entries * prices.sentEntry + entryBytes * prices.sentByte
-const servingUs = ({ reads, writes, readBytes, steps }: Work) =>
-  reads * prices.read + writes * prices.write + readBytes * prices.readByte + steps * prices.step
+const servingUs = ({ reads, writes, readArguments, readItems, readBytes, steps }: Work) =>
+  reads * prices.read +
+  writes * prices.write +
+  readArguments * prices.readArgument +
+  readItems * prices.readItem +
+  readBytes * prices.readByte +
+  steps * prices.step
 
 export interface LoadMeterOptions {
   readonly clock: Pick<Clock, 'now'>
   readonly replicas: () => Iterable<Pick<Replica, 'group' | 'isLeader' | 'work'>>
   /** The requests that the node has forwarded since its start. */
   readonly forwarded: () => number
+  /** The node's CPU quota. */
+  readonly limitPercent?: number | undefined
 }
 
 interface Sample {
@@ -130,6 +139,7 @@ export class LoadMeter {
       percent: loadPercent(load),
       shard: busiest?.shard ?? 0,
       shardPercent: Math.round((10 * loadPercent(load) * (busiest?.load ?? 0)) / load) / 10,
+      limitPercent: Math.min(100, this.options.limitPercent ?? 100),
     }
   }
 

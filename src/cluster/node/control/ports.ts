@@ -102,7 +102,11 @@ export interface NodeStatus {
   /** Its estimated load in percent of a core. Absent if unknown. */
   readonly loadPercent?: number
   /** The shard that causes the largest part of that load. Absent on an idle node. */
-  readonly busiestShard?: { readonly shardId: number; readonly loadPercent: number }
+  readonly busiestShard?: {
+    readonly shardId: number
+    readonly loadPercent: number
+    readonly limitPercent: number
+  }
   /** Absent if the disk is healthy. */
   readonly disk?: DiskState
   /** Time since the responding node last received anything from it. Absent if unknown. */

@@ -381,7 +381,10 @@ function loadOf(
 ): Pick<NodeStatus, 'loadPercent' | 'busiestShard'> {
   if (isGone(state) || (releaseLevel ?? levelOfNode(node)) < featureLevels.loads) return {}
   if (work == null || work.shardPercent === 0) return { loadPercent: work?.percent ?? 0 }
-  return { loadPercent: work.percent, busiestShard: { shardId: work.shard, loadPercent: work.shardPercent } }
+  return {
+    loadPercent: work.percent,
+    busiestShard: { shardId: work.shard, loadPercent: work.shardPercent, limitPercent: work.limitPercent },
+  }
 }
 
 /** A member that has not been heard from has an empty load, and earlier releases leave out the records of streams. */

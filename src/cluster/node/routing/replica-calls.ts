@@ -4,7 +4,6 @@ import { type ErrorKind, isError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Command, type CommandTable, destroys, type Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
-import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
 import { isOnlyCopy } from '../../../core/commands/scripts/request.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import { atomicReply } from '../../../core/commands/server/atomic.ts'
@@ -103,7 +102,7 @@ export class ReplicaCalls {
     const settle = (result: Settled) => {
       if (!result.ok) this.countProposal(command, result.error)
       else if (command.access === 'read')
-        for (const reply of result.replies) replica.work.readBytes += bytesOfReply(reply)
+        for (const reply of result.replies) replica.work.noteReadReply(reply, args.length)
       else if (trace !== undefined) for (const reply of result.replies) this.options.replies.keep(reply)
       done(
         result.ok

@@ -433,7 +433,7 @@ export class ShardCalls {
           : replica.drawStale({ command, args, database, client, deadline: located.deadline })
       const outcomeOf = ({ reply, index, lagMs }: StaleRead) => {
         replica.work.reads++
-        replica.work.readBytes += bytesOfReply(reply)
+        replica.work.noteReadReply(reply, args.length)
         return this.fitted(located, applied({ reply, revision: index, lagMs }))
       }
       return read instanceof Promise ? read.then(outcomeOf, error => failureOf(error)) : outcomeOf(read)

@@ -42,13 +42,14 @@ describe('the verdict', () => {
   })
 
   it('names a shard that alone overloads its node, and points to top', () => {
-    const loaded = (loadPercent: number, shardPercent: number) => ({
+    const loaded = (loadPercent: number, shardPercent: number, limitPercent = 100) => ({
       loadPercent,
-      busiestShard: { shardId: 1, loadPercent: shardPercent },
+      busiestShard: { shardId: 1, loadPercent: shardPercent, limitPercent },
     })
     const { brief, findings } = verdict([loaded(95, 40), loaded(95, 90), loaded(300, 80)])
     assert.deepEqual(brief, ['healthy', 'shard 1 alone overloads n2'])
     assert.deepEqual(findings[0]!.actions[0]!.command, ['top', '--shard', '1'])
+    assert.deepEqual(verdict([loaded(45, 40), loaded(45, 40, 50), loaded(30, 30, 50)]).brief, brief)
   })
 
   it('warns of fewer than four shards per node, and names a shard count that is enough', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { LoadMeter } from '../../../../src/cluster/node/control/load-meter.ts'
 import { Work } from '../../../../src/cluster/shard/replica/work.ts'
+import type { Reply } from '../../../../src/core/commands/command.ts'
 
 /** A node with one replica, which does `work` in each second and leads in the first `ledSeconds`. */
 function measured(work: Partial<Work>, ledSeconds: number, seconds = 15, forwards = 0): LoadMeter {
@@ -29,6 +30,22 @@ describe('the load meter', () => {
     const [, scriptLeader, scriptFollower] = loadsOf(measured({ ...writing, steps: 3e6 }, 15))
     assert.ok(scriptLeader! > leader! && leader! > follower!, `${scriptLeader}, ${leader}, ${follower}`)
     assert.equal(scriptFollower, follower)
+  })
+
+  it('charges a read for its keys and elements, however small they are', () => {
+    const value = new Uint8Array(1)
+    const costOf = (reply: Reply, argumentCount: number) => {
+      const work = Object.assign(new Work(), { reads: 1 })
+      work.noteReadReply(reply, argumentCount)
+      return loadsOf(measured(work, 15))[1]!
+    }
+    const array = (length: number): Reply => ({
+      kind: 'nested',
+      value: { kind: 'array', items: Array.from({ length }, () => ({ kind: 'bulk', value })) },
+    })
+    const single = costOf(array(1), 1)
+    for (const cost of [costOf(array(100), 100), costOf(array(1_000), 1)])
+      assert.ok(cost > 10 * single, `${cost}, ${single}`)
   })
 
   it('reports parts of a shard that add up across a change of leader', () => {

@@ -96,6 +96,7 @@ export const loadEstimate: Suite = {
     const loads = [
       tagLoad('SET', 3_000, 1, (redis, tag) => redis.set(tag, 'v')),
       tagLoad('GET', 3_000, 1, (redis, tag) => redis.get(tag)),
+      tagLoad('MGET of 100 keys', 300, 1, (redis, tag) => redis.mget(new Array<string>(100).fill(tag))),
       tagLoad('SET of 64 KiB', 100, 1, (redis, tag) => redis.set(tag, large)),
       tagLoad('Script with 20 writes', 200, 1, script),
       topicLoad('Produce of 20 records', 100, 1),

@@ -191,6 +191,8 @@ export interface NodeStatus {
 export interface ShardLoad {
   shardId: number;
   loadPercent: number;
+  /** What the node's main thread can use: 100, or the CPU quota at its start if that is lower. */
+  limitPercent: number;
 }
 
 /** Replicas that have committed entries and have applied none for 10 seconds. */
@@ -2142,7 +2144,7 @@ export const NodeStatus: MessageFns<NodeStatus> = {
 };
 
 function createBaseShardLoad(): ShardLoad {
-  return { shardId: 0, loadPercent: 0 };
+  return { shardId: 0, loadPercent: 0, limitPercent: 0 };
 }
 
 export const ShardLoad: MessageFns<ShardLoad> = {
@@ -2152,6 +2154,9 @@ export const ShardLoad: MessageFns<ShardLoad> = {
     }
     if (message.loadPercent !== 0) {
       writer.uint32(17).double(message.loadPercent);
+    }
+    if (message.limitPercent !== 0) {
+      writer.uint32(25).double(message.limitPercent);
     }
     return writer;
   },
@@ -2185,6 +2190,14 @@ export const ShardLoad: MessageFns<ShardLoad> = {
             message.loadPercent = reader.double();
             continue;
           }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.limitPercent = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2204,6 +2217,7 @@ export const ShardLoad: MessageFns<ShardLoad> = {
     const message = createBaseShardLoad();
     message.shardId = object.shardId ?? 0;
     message.loadPercent = object.loadPercent ?? 0;
+    message.limitPercent = object.limitPercent ?? 0;
     return message;
   },
 };
