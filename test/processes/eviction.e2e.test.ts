@@ -29,7 +29,7 @@ it('every interface shows a limit and its evictions', t =>
     await assert.rejects(cache.multi().set('b', '1').exec(), /OOM command not allowed/)
     await assert.rejects(cache.config('SET', 'maxmemory', '0'), /database change/)
     assert.equal(await cache.expire('a:0', 1_000), 1)
-    assert.match(await roundhouse('status'), /database 2 is at its size limit/)
+    assert.match(await (await http('/status')).text(), /database 2 is at its size limit/)
     assert.match(await roundhouse('database change 3 --max-size 1000000GiB --yes'), /^0 .*may not fit/s)
     assert.doesNotMatch(await roundhouse('database change 3 --max-size 1MiB --yes'), /warning/)
     for (const flag of ['NO-TOUCH', 'NO-EVICT']) {
