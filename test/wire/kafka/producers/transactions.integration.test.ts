@@ -24,7 +24,12 @@ describe('a Kafka transaction', () => {
   let clients: RawKafkaClient[]
   let client: RawKafkaClient
   before(async () => {
-    const settings = { message_timeout: '30s', kafka_group_delay: '0' }
+    const settings = {
+      message_timeout: '30s',
+      raft_tick: '100ms',
+      heartbeat_interval: '500ms',
+      kafka_group_delay: '0',
+    }
     cluster = await startCluster({ nodes: 4, shardCount: 4, settings, timeout: 90_000 })
     clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
     client = clients[0]!
