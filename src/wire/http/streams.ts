@@ -63,7 +63,7 @@ export function streamRoutes(): readonly Route[] {
         const { query } = request
         const compactAfterMs = amountOf(query, 'compact_after', parseDuration, 'a duration such as 1m')
         const compression = query.get('compression')
-        const stream = await createIf(request, {
+        const wanted = {
           ...(compression === null ? {} : { configs: withCompression({}, compression) }),
           ...(compactAfterMs === null ? {} : { compactAfterMs }),
           ...checkedPartitioner(query.get('partitioner') ?? undefined),
@@ -71,8 +71,12 @@ export function streamRoutes(): readonly Route[] {
           partitions: integerOf(query, 'partitions', 1, 1, streamLimits.partitionsMax),
           retentionMs: retentionMsOf(query),
           retentionBytes: retentionBytesOf(query),
-        })
-        return stream === null ? preconditionFailed() : json({ outcome: 'applied', ...jsonOf(stream) })
+        }
+        const stream = await createIf(request, wanted)
+        if (stream === null) return preconditionFailed()
+        // Programs repeat their PUT at every start, also after a PATCH, so a difference is not an error.
+        const ignored = differingParameters(wanted, stream).filter(name => query.has(name))
+        return json({ outcome: 'applied', ...jsonOf(stream), ...(ignored.length > 0 && { ignored }) })
       },
     },
     {
@@ -125,6 +129,18 @@ export function streamRoutes(): readonly Route[] {
 }
 
 const jsonOf = (stream: StreamRecord) => streamJson({ ...stream, compression: compressionOf(stream) })
+
+function differingParameters(wanted: Omit<StreamOptions, 'ifMissing'>, stream: StreamRecord): string[] {
+  const differs = {
+    partitions: wanted.partitions !== stream.partitions,
+    partitioner: wanted.partitioner !== stream.partitioner,
+    compression: compressionOf(wanted) !== compressionOf(stream),
+    retention: wanted.retentionMs !== stream.retentionMs,
+    retention_bytes: wanted.retentionBytes !== stream.retentionBytes,
+    compact_after: wanted.compactAfterMs !== stream.compactAfterMs,
+  }
+  return Object.entries(differs).flatMap(([name, isDifferent]) => (isDifferent ? [name] : []))
+}
 
 /** Returns the new or existing stream, or null if a precondition is false. */
 async function createIf(

@@ -77,6 +77,21 @@ describe('streams over HTTP', () => {
     assert.equal((await h.call('PUT', '/streams/audit?partitions=none')).status, 400)
   })
 
+  it('keep their settings in a second PUT, which names the parameters that it ignored', async () => {
+    const put = async (query: string) => {
+      const { status, text } = await h.call('PUT', `/streams/twice?${query}`)
+      const { outcome, partitions, ignored } = JSON.parse(text) as Record<string, unknown>
+      assert.deepEqual([status, outcome, partitions], [200, 'applied', 2])
+      return ignored
+    }
+    const same = 'partitions=2&partitioner=xxhash64&compression=producer&retention=7d&compact_after=none'
+    for (const query of [same, same, 'retention=1w', '']) assert.equal(await put(query), undefined)
+    const other =
+      'partitions=3&partitioner=murmur2&compression=gzip&retention=none&retention_bytes=1gb&compact_after=1m'
+    assert.deepEqual(await put(other), [...new URLSearchParams(other).keys()])
+    await h.call('DELETE', '/streams/twice')
+  })
+
   it('accept JSON lines, and any other body as one record', async () => {
     await h.call('PUT', '/streams/orders')
     assert.deepEqual(
