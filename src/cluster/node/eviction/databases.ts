@@ -88,7 +88,7 @@ export class Databases {
       const outcome = evicts(limit)
         ? 'keys are then evicted below the limit'
         : 'writes then fail with DISK_FULL'
-      return `the limit may not fit: reaching it can take another ${bytesText(neededBytes)} on the disk of ${node}, which has ${bytesText(spareBytes)} to spare; ${outcome}`
+      return `the limit may not fit: reaching it can take another ${bytesText(neededBytes)} on the disk of ${node}, which has ${bytesText(Math.max(0, spareBytes))} to spare; ${outcome}`
     }
     return undefined
   }

@@ -58,12 +58,12 @@ export class Sweeps {
     return this.withTime(stampMs => this.debt.backlogMs(stampMs))
   }
 
-  /** Runs `work`, which reads the rows that are due, if the replica leads and knows the time. */
   /** Whether deleted rows wait for a sweep. A follower knows that too. Throws CORRUPT. */
   get hasGarbage(): boolean {
     return this.debt.hasGarbage
   }
 
+  /** Runs `work`, which reads the rows that are due, if the replica leads and knows the time. */
   private withTime<Result>(work: (stampMs: number) => Result): Result | null {
     const { replica } = this
     const stampMs = replica.isLeader && replica.rules.upkeep !== 'reject' ? replica.stampMs() : null
