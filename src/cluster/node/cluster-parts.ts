@@ -87,6 +87,7 @@ export abstract class ClusterParts {
       ...(options.backups && { backups: options.backups }),
       ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
       ...(options.version === undefined ? {} : { version: options.version }),
+      ...(options.memoryBytes === undefined ? {} : { memoryBytes: options.memoryBytes }),
       incarnation: options.startCount,
     }
     const gossip = defaultSettings(options.heartbeatIntervalMs, options.gossipPeerCount)

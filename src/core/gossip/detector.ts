@@ -62,7 +62,10 @@ export class Detector {
 
   constructor(
     self: Registration &
-      Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version' | 'backups'>,
+      Pick<
+        MemberRecord,
+        'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version' | 'backups' | 'memoryBytes'
+      >,
     settings: DetectorSettings,
     random: Random,
     now: number,

@@ -50,7 +50,10 @@ export class View {
   /** `incarnation` should exceed that of earlier runs. If it does not, the first gossip response raises it. */
   constructor(
     self: Registration &
-      Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version' | 'backups'>,
+      Pick<
+        MemberRecord,
+        'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version' | 'backups' | 'memoryBytes'
+      >,
   ) {
     this.own = { ...self, heartbeat: 0, state: 'joining', load: noLoad, leads: [] }
     assert(isWellFormed(this.own), `this node's own record is malformed: ${JSON.stringify(this.own)}`)

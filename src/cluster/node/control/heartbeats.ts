@@ -83,7 +83,6 @@ export class Heartbeats {
         pace: this.options.pace.report(),
         work: this.options.loadMeter.summary(),
         ...tls,
-        ...(node.memoryBytes === undefined ? {} : { memoryBytes: node.memoryBytes }),
         ...this.accidents(),
       }),
     )

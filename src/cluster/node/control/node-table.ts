@@ -68,9 +68,14 @@ export class NodeTable {
     this.noteMemory()
   }
 
-  /** A member that is down counts, because it will apply the same entries. One that has never reported to this node cannot. */
+  /**
+   * A member that is down counts, because it will apply the same entries. Until its memory is known, it may be the smallest.
+   * A node that is still joining has no shard yet.
+   */
   noteMemory(): void {
-    const reported = this.others.flatMap(node => this.detector.view.member(node)?.memoryBytes ?? [])
+    const members =
+      this.metadata()?.nodes.filter(({ state }) => state === 'member' || state === 'leaving') ?? []
+    const reported = members.map(({ nodeId }) => this.detector.view.member(nodeId)?.memoryBytes ?? 0)
     this.writeMebibytes = writeMebibytesOf(Math.min(this.options.memoryBytes ?? 0, ...reported))
   }
 

@@ -20,10 +20,17 @@ export function writeMebibytesOf(memoryBytes: number): number {
   return Math.min(writeMebibytesMax, Math.floor(memoryBytes / 4 / mebibyte))
 }
 
+function hintOf(writeMebibytes: number): string {
+  if (writeMebibytes === 0)
+    return 'split the work, or retry when every node is up and has reported its --memory'
+  if (writeMebibytes >= writeMebibytesMax) return 'split the work'
+  return 'split the work, or raise --memory on the node that has the least'
+}
+
 /** Rejects a whole write or piece, even if its commands are independent. */
 export class WriteTooLarge extends RoundhouseError<'TOO_LARGE'> {
   constructor(what: string, bytes: number, max: number, { level, writeMebibytes }: WriteLimit) {
-    const hint = `split the work${writeMebibytes < writeMebibytesMax ? ', or raise --memory on the node that has the least' : ''}`
+    const hint = hintOf(writeMebibytes)
     // Sessions store the facts, so those of earlier levels must not change.
     super('TOO_LARGE', level < featureLevels.writeMemory ? { what, bytes, max } : { what, bytes, max, hint })
   }
