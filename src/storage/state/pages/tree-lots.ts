@@ -16,7 +16,16 @@ import { disableReadAhead } from '../../../base/system/page-cache.ts'
 import { type Lots, noLots } from '../../../core/keyspace/rows/lots.ts'
 import type { Root } from '../lmdb/lmdb-env.ts'
 import { checksumBytes } from '../row-codec.ts'
-import { childOf, nodeAt, nodeHeadBytes, pageFlags, type Tree, transactionOf, treeAt } from './lmdb-layout.ts'
+import {
+  childOf,
+  nodeAt,
+  nodeCountOf,
+  nodeHeadBytes,
+  pageFlags,
+  type Tree,
+  transactionOf,
+  treeAt,
+} from './lmdb-layout.ts'
 import { countBelow, keyOf, TreeWalker } from './lmdb-tree.ts'
 
 export const treeLotLimits = {
@@ -137,9 +146,10 @@ class Survey {
   private descend(lot: number, widths: readonly number[]): string | null {
     const { pages, range } = this
     let number = pages[lot % pages.length]!
+    const isInside = number !== pages[0] && number !== pages.at(-1)
     let digits = Math.floor(lot / pages.length)
     for (let depth = 0; ; depth++) {
-      const { page, first, width } = this.nodesOf(number, this.top + depth)
+      const { page, first, width } = this.nodesOf(number, this.top + depth, isInside)
       const base = widths[depth]!
       let index = digits % base
       digits = Math.floor(digits / base)
@@ -157,10 +167,11 @@ class Survey {
     }
   }
 
-  /** The nodes of a page that are in the range, or lead to it. */
-  private nodesOf(number: number, level: number) {
+  /** The nodes of a page that are in the range, or lead to it. Only the pages at the range's ends have others. */
+  private nodesOf(number: number, level: number, isInside = false) {
     const { from, to } = this.range
     const page = pageOf(this.walker, this.tree, number, level)
+    if (isInside) return { page, first: 0, width: nodeCountOf(page) }
     // The first node of a branch has no key.
     const isLeaf = level === this.tree.depth - 1
     const first = isLeaf ? countBelow(page, 0, from) : countBelow(page, 1, `${from}\x00`) - 1
