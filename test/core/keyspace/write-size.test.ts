@@ -13,8 +13,8 @@ import { Shard } from '../commands/shard.ts'
 const value = new Uint8Array(600 * 1024)
 const leastLimits = ['commandLimits.changedBytesMax', 'largestLimits.movedBytesMax']
 
-it('a write may take a quarter of the memory, up to what a memtable holds', () => {
-  assert.deepEqual([0, 2 ** 30, 2 ** 40].map(writeMebibytesOf), [0, 256, 2_048])
+it('a write may take a quarter of the memory above a reserve, up to what a memtable holds', () => {
+  assert.deepEqual([0, 2 ** 29, 2 ** 30, 2 ** 40].map(writeMebibytesOf), [0, 80, 208, 2_048])
 })
 
 for (const lines of [['EXPIRE a 9', 'EXPIRE b 9'], ['HEXPIRE h 9 FIELDS 2 a b'], ['SORT l ALPHA']])

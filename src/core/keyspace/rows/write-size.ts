@@ -14,10 +14,12 @@ export interface WriteLimit {
 const mebibyte = 1024 * 1024
 /** Half of what one memtable can address. */
 const writeMebibytesMax = 2_048
+/** What a busy node needs for everything else. */
+const reservedMebibytes = 192
 
-/** Returns the share of a node's memory that one write may take. */
+/** Returns the share of a node's memory that one write may take. Successive large writes peak at three times their size. */
 export function writeMebibytesOf(memoryBytes: number): number {
-  return Math.min(writeMebibytesMax, Math.floor(memoryBytes / 4 / mebibyte))
+  return Math.min(writeMebibytesMax, Math.floor(Math.max(0, memoryBytes / mebibyte - reservedMebibytes) / 4))
 }
 
 function hintOf(writeMebibytes: number): string {

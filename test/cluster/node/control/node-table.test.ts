@@ -37,11 +37,11 @@ it('the memory of a write suits every member, also one that is down or has not r
     table.update(metadata)
     return table.writeMebibytes
   }
-  assert.equal(limitWith('joining'), 1_024)
+  assert.equal(limitWith('joining'), 976)
   assert.equal(limitWith('member'), 0)
   detector.view.merge({ ...detector.view.member('b')!, incarnation: 1, memoryBytes: 2 ** 29 })
-  assert.equal(limitWith('member'), 128)
+  assert.equal(limitWith('member'), 80)
   detector.view.accuse('b', 'dead')
-  assert.equal(limitWith('leaving'), 128)
-  assert.equal(limitWith('left'), 1_024)
+  assert.equal(limitWith('leaving'), 80)
+  assert.equal(limitWith('left'), 976)
 })
