@@ -188,6 +188,41 @@ describe('copies of a topic with aborted and open transactions', () => {
   })
 })
 
+it('does not mirror onto a restored copy that lacks a transaction which committed later', async () => {
+  const [source, client] = await newCluster(1)
+  await client.streams.create('out', { partitions: 2 })
+  await client.streams.create('intact')
+  const producer = await producerOf(source, 'one')
+  const aborted = await producer.transaction()
+  for (const topic of ['out', 'intact'])
+    await aborted.send({ topic, messages: [{ partition: 0, value: 'aborted' }] })
+  await aborted.abort()
+  const open = await producer.transaction()
+  await open.send({ topic: 'out', messages: [{ partition: 0, value: 'open' }] })
+  for (const stream of ['out', 'intact']) await client.produce(stream, 'behind', { partition: 0 })
+  const mirror = ['mirror', '--from', source.addresses[0]!, '--once', '--streams']
+  const targets: [Cluster, Client][] = []
+  for (const format of ['physical', 'jsonl']) {
+    const [target, copy] = await newCluster(1)
+    targets.push([target, copy])
+    await run(source, 'backup', pathOf(`open-${format}`), '--full-speed', '--format', format)
+    await run(target, 'restore', pathOf(`open-${format}`))
+    assert.match(
+      (await start(target, ...mirror, 'out').ended).stderr,
+      /past offset 1, where a Kafka transaction is open/,
+    )
+  }
+  await open.commit()
+  for (const [target, copy] of targets) {
+    const { status, stderr } = await start(target, ...mirror, 'out').ended
+    assert.match(stderr, /record 1 is committed only at the source.*delete the stream here/)
+    assert.equal(status, 1)
+    await copy.streams.delete('out')
+    await run(target, ...mirror, '*')
+    assert.deepEqual((await recordLinesOf(target)).sort(), (await recordLinesOf(source)).sort())
+  }
+})
+
 it('backs up and exports whole transactions under constant commits', async () => {
   const [cluster, client] = await newCluster(8)
   await client.streams.create('out', { partitions: 2 })

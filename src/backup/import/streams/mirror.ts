@@ -78,7 +78,7 @@ export class Mirror implements ChangeSource {
     this.available = (listed?.streams ?? [plainLog]).map(({ name }) => name)
     for (const stream of streams.filter(({ name }) => !this.streams.has(name)))
       await this.failures.attempt(`stream ${stream.name}`, async () => {
-        const options = { skipGaps, signal, isPlainLog: listed === null }
+        const options = { skipGaps, signal, isPlainLog: listed === null, checksGaps: true }
         const mirror = await StreamMirror.open(stream, this.options, options)
         const { partitions } = mirror.copy
         if (partitions > stream.partitions)

@@ -1,7 +1,8 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { Record } from '../../../base/gen/log/v1/log.ts'
-import { type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
+import { missingRecord } from './missing-record.ts'
 import type { Cluster, Sides } from './ports.ts'
 import { consume, describe, type Range, rangeOf, readBytes } from './reads.ts'
 
@@ -25,6 +26,10 @@ export interface PartitionOptions extends Sides {
   readonly skipGaps: boolean
   /** The source is a single log without streams, such as Proglog, and knows only that protocol's fields. */
   readonly isPlainLog: boolean
+  /** The copy may come from a backup or an export, which omit open Kafka transactions. */
+  readonly checksGaps?: boolean
+  /** The stream at the destination. */
+  readonly copy: Stream
   readonly signal: AbortSignal
   beforeAppend(): Promise<void>
   describeAgain(): Promise<Ranges>
@@ -69,6 +74,8 @@ export class PartitionMirror {
   private areGapsAborted = false
   /** The stable offset up to which the copy's cluster could not append aborted records. */
   private unfilledTo = 0
+  /** The copy's gaps before this offset need no further check. */
+  private checkedTo = 0
   private readonly options: PartitionOptions
 
   constructor(options: PartitionOptions) {
@@ -103,7 +110,10 @@ export class PartitionMirror {
       this.areGapsAborted =
         source !== undefined && Number(ranges.source!.records) >= source.logEnd - source.start
       try {
-        if (!this.isTrusted) await this.verify(rangeOf(ranges.copy!), source)
+        if (!this.isTrusted) {
+          await this.verify(rangeOf(ranges.copy!), source)
+          if (source && this.options.checksGaps) await this.checkGaps(ranges.copy!, source)
+        }
         this.isTrusted = this.progress.next <= (source?.stable ?? this.progress.next)
         if (!this.isTrusted) continue
         await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
@@ -129,11 +139,35 @@ export class PartitionMirror {
     )
   }
 
+  private lacks(offset: number | bigint): RoundhouseError {
+    return this.rejection(
+      `record ${offset} is committed only at the source, as after a restore that aborted its open Kafka transaction; delete the stream here, and restart the mirror`,
+    )
+  }
+
+  /** Call it after `verify`, which checks the offsets after the copy's last record. */
+  private async checkGaps(copy: StreamPartition, source: Range): Promise<void> {
+    const { restored, createdMs, compactAfterMs } = this.options.copy
+    // JSON lines do not mark a stream as restored, but their records are older than the stream that they create. A newer
+    // one comes from a mirror, which made this check first. An ordinary restart therefore does not read the whole copy.
+    if (!restored && copy.timestampMs > createdMs) return
+    const { start, end: to, logEnd } = rangeOf(copy)
+    const from = Math.max(start, source.start, this.checkedTo)
+    const isCompacted = compactAfterMs !== undefined || Number(copy.records) < logEnd - start
+    const missing = await missingRecord(this.options, { from, to, isCompacted })
+    this.checkedTo = missing ?? to
+    if (missing !== undefined) throw this.lacks(missing)
+  }
+
   /** Verifies the copy by its last record, and skips ahead if the source now starts after the copy's end. */
   private async verify(copy: Range, source: Range | null = null): Promise<void> {
     const { isPlainLog } = this.options
     const next = copy.logEnd
     this.progress.next = next
+    if (source !== null && source.stable < next && next <= source.logEnd)
+      throw this.rejection(
+        `it continues past offset ${source.stable}, where a Kafka transaction is open at the source; restart the mirror once that has ended`,
+      )
     if (source !== null && source.stable < next)
       throw this.notACopy(`it ends at ${next} here but at ${source.stable} at the source`)
     if (source !== null && source.start > next) {
@@ -143,7 +177,7 @@ export class PartitionMirror {
     const tail = Math.max(copy.end, source?.start ?? 0)
     if (source !== null && tail < Math.min(next, source.end)) {
       const { offset } = await this.one(this.options.source, tail)
-      if (offset < next) throw this.notACopy(`record ${offset} is committed only at the source`)
+      if (offset < next) throw this.lacks(offset)
     }
     const last = copy.end - 1
     if (last < copy.start || (source !== null && last < source.start)) return

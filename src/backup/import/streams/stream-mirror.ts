@@ -12,7 +12,7 @@ import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } fr
 import type { Sides } from './ports.ts'
 import { describe } from './reads.ts'
 
-export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'signal'>
+export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal'>
 
 /** Each holds a few MiB of records. */
 export const partitionsAtOnce = 16
@@ -96,6 +96,7 @@ export class StreamMirror {
           ...this.options,
           stream,
           streamId,
+          copy: this.copy,
           partition,
           beforeAppend,
           describeAgain,
