@@ -38,23 +38,35 @@ export class ProducerTimeouts {
       const { group, isLeader, isInstalling, halted } = replica
       if (!isLeader || isInstalling || halted !== null || group === metaGroup || this.busy.has(group))
         continue
+      const nowMs = Math.floor(Math.max(this.context.timeMs(), replica.logClockMs))
+      const isSearchDue = nowMs >= (this.searchedMs.get(group) ?? 0) + orphanMs
+      if (!isSearchDue && !this.hasIds(replica)) continue
       this.busy.add(group)
-      void this.runRound(replica)
+      void this.runRound(replica, nowMs, isSearchDue)
         .catch(error => this.report(error))
         .finally(() => this.busy.delete(group))
     }
   }
 
-  private async runRound(replica: Replica): Promise<void> {
-    const { group, state, logClockMs } = replica
+  /** A shard without IDs has no timeouts, so a cluster that uses no transactions pays only this lookup. */
+  private hasIds({ state }: Replica): boolean {
+    try {
+      return state.get(producerKeys.count) !== undefined
+    } catch (error) {
+      this.report(error)
+      return false
+    }
+  }
+
+  private async runRound(replica: Replica, nowMs: number, isSearchDue: boolean): Promise<void> {
+    const { group, state } = replica
     const { calls } = this
-    const nowMs = Math.floor(Math.max(this.context.timeMs(), logClockMs))
     const { unfinished, idle, endedByDeadline } = producerKeys
     // A round takes all of them, so that those that need an unavailable shard cannot keep the others waiting forever.
     const overdue = dueIn(state, unfinished, nowMs, transactionalLimits.idsMax)
     const hasExpired = [idle, endedByDeadline].some(index => dueIn(state, index, nowMs, 1).length > 0)
-    const isSearchDue = nowMs >= (this.searchedMs.get(group) ?? 0) + orphanMs
-    if (isSearchDue) this.searchedMs.set(group, nowMs)
+    // A round removes one page of what has expired, so the search stays due until nothing is left.
+    if (isSearchDue && !hasExpired) this.searchedMs.set(group, nowMs)
     const old = isSearchDue ? [...openParts(replica, calls.keyOfShard(group), nowMs - orphanMs)] : []
     await inParallel(overdue, abortsMax, name =>
       this.abort(fromLatin1(name), nowMs).catch(error => this.report(error)),
