@@ -45,8 +45,10 @@ export function selectable({ mode, dispatcher }: RespClient, index: Bytes): numb
   if (database === 0) return 0
   if (mode === 'cluster') throw new RespError('ERR SELECT is not allowed in cluster mode')
   if (!isDatabase(database)) throw new RespError('ERR DB index is out of range')
-  // Clients do not repeat a failed SELECT, so it succeeds if the level is about to rise.
+  if (dispatcher.seenLevel >= featureLevels.databases) return database
   const { level, nodes } = dispatcher.options.node.status()
+  dispatcher.seenLevel = level
+  // Clients do not repeat a failed SELECT, so it succeeds if the level is about to rise.
   if (
     level < featureLevels.databases &&
     nodes.some(node => node.state !== 'left' && node.level < featureLevels.databases)
