@@ -259,6 +259,9 @@ for (const [name, calleeOf] of Object.entries(callees))
       await until('there is room', () => connection.availableStreams === 1)
       calls[1]!.stream.reset(codes.cancel)
       assert.deepEqual([connection.availableStreams, calls[1]!.closings], [2, [true]])
+      // The server of Node.js 26 still counts a reset stream if the next one arrives in the same read.
+      calls[2]!.stream.write(Buffer.from('x'))
+      await until('the server has read the reset', () => calls[2]!.body.byteLength === 1)
       const more = [create(connection, echoPath), create(connection, echoPath)]
       for (const call of more) call.stream.finish(null)
       await until('they are answered', () => more.every(each => each.closings.length === 1))
