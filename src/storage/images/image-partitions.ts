@@ -53,6 +53,7 @@ export function describePartitions(rows: PartitionRows, parts: readonly Part[]):
       [stream, partition.partition, start, end, timestampMs, birth, to, records, bytes].every(
         Number.isSafeInteger,
       ) &&
+      Object.values(transactions ?? {}).every(Number.isSafeInteger) &&
       partitionRow(partition) === row &&
       equalBytes(encodePartition(partition), value) &&
       start <= logStart(partition) &&
