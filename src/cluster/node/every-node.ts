@@ -30,5 +30,8 @@ export async function queryNodes<Name extends PeerMethod>(
   const all: (PeerResponse<Name> | null)[] = await Promise.all(
     nodes.map(each => read(each).catch(() => null)),
   )
-  return { responses: all.filter(each => each !== null), missing: nodes.filter((_, i) => all[i] === null) }
+  return {
+    responses: all.filter(each => each !== null),
+    missing: nodes.filter((_, i) => all[i] === null).sort(),
+  }
 }
