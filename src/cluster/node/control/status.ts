@@ -292,10 +292,13 @@ export class ClusterView {
     const speed = metadata.isFullSpeed && { isFullSpeed: true }
     if (!isMoving) {
       this.run = null
-      // A leader stays while it helps a follower to catch up, and only the meta leader starts transfers.
+      // Only the meta leader starts transfers.
       const wanted = this.hasQuorum(metaGroup) ? [...this.controller.wantedTransfers(metadata).keys()] : []
-      const behind = new Set(lagging.map(({ shard }) => shard))
-      const leadersToMove = wanted.filter(shard => !behind.has(shard) && this.hasQuorum(shard)).length
+      // A leader stays while it helps a follower to catch up. That is worth waiting for only if the follower makes progress.
+      const stalled = new Set(
+        lagging.filter(({ state }) => state === 'absent' || state === 'waiting').map(({ shard }) => shard),
+      )
+      const leadersToMove = wanted.filter(shard => !stalled.has(shard) && this.hasQuorum(shard)).length
       return { leadersToMove, ...idle, ...speed, state: metadata.isPaused ? 'paused' : 'idle' }
     }
     this.run ??= { startedMs: this.clock.now(), doneBefore: metadata.movesDone, epoch: metadata.epoch }

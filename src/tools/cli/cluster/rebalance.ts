@@ -179,7 +179,9 @@ async function follow(
         }
         progress.show({ done: state.movesDone, total, detail: detailOf(state) })
       }
-      if (idleSince !== null && (isEven(status) || performance.now() - idleSince >= settledMs)) {
+      // A restarted node is up before the leaders report that it is catching up.
+      const isSettled = isEven(status) && status.lagging.length === 0
+      if (idleSince !== null && (isSettled || performance.now() - idleSince >= settledMs)) {
         // The last moves finish between two polls; do not leave the bar short of its end.
         if (total > 0 && shell.stdout.isTerminal) progress.show({ done: total, total, detail: '' })
         progress.stop()

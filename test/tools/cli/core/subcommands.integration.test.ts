@@ -585,6 +585,14 @@ describe('rebalance', () => {
     assert.match(err, /^waiting: 2 leaders must still move\n/)
   })
 
+  it('with --watch, gives a restarted node time to start catching up', async () => {
+    const lag = { shardId: 0, nodeId: 'n1', voter: true, state: 'absent', bytes: 1n, writesSlowed: false }
+    const steps = [{ lagging: [lag] }, { rebalance: rebalanceOf({ state: 'idle', leadersToMove: 1 }) }]
+    const node = await start({ status: () => statusOf({ n1: 'a:1' }, steps.shift()) })
+    const { code } = await roundhouse([node], 'rebalance', '--watch')
+    assert.deepEqual([code, steps], [0, []])
+  })
+
   it('with --nodes, waits for the node to join, follows the moves and ends with a summary', async () => {
     const alone = statusOf({ n1: 'a:1' })
     const grown = statusOf({ n2: 'a:2', n1: 'a:1' })
