@@ -11,7 +11,7 @@ import { Aborts } from './aborts.ts'
 import { type AttemptResult, aborted, destroyedError, givenUp } from './call.ts'
 import { CallError } from './call-error.ts'
 import type { Engine } from './engine.ts'
-import { type Attempt, type Failure, isOfSession, unreachable } from './failure.ts'
+import { type Attempt, type Failure, isOfSession, isUnsupported, unreachable } from './failure.ts'
 import type { Stub, UnaryMethod } from './node-connection.ts'
 import type { NodeLink } from './node-link.ts'
 import {
@@ -72,8 +72,11 @@ export async function deliver<Response>(
   }
   let address: string | null = null
   let limitMs = attemptMs
+  const withoutMethod: string[] = []
+  let next: NodeLink | null = null
   for (let tries = 1; ; tries++) {
-    const link = await engine.nodes.nodeFor(key, address)
+    const link: NodeLink | null = next ?? (await engine.nodes.nodeFor(key, address))
+    next = null
     const sentMs = performance.now()
     const leftMs = deadlineMs - sentMs
     if (signal.aborted || (tries > 1 && !hasTimeForAttempt(deadlineMs))) return { ok: false, tried }
@@ -100,6 +103,12 @@ export async function deliver<Response>(
       engine.nodes.doubt(key, address)
     }
     recordFailure(tried, access, failure)
+    // During a rolling upgrade, another node may already have the method.
+    if (link !== null && access === 'read' && isUnsupported(failure)) {
+      withoutMethod.push(link.address)
+      next = await engine.nodes.nodeExcept(withoutMethod)
+      if (next !== null) continue
+    }
     const pauseMs = retryPauseMs(engine.retry, tries, failure, deadlineMs)
     if (pauseMs === null || !mayRetry(tried, isRepeatable)) return { ok: false, tried }
     if (pauseMs > 0) await new Promise(resolve => setTimeout(resolve, pauseMs))
