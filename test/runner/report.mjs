@@ -6,6 +6,7 @@ import { withSourcePositions } from './source-positions.mjs'
 const slowestFilesShown = 5
 /** How much of a test process's output is retained to explain its failure. */
 const outputCharsMax = 4_000
+const previewCharsMax = 800
 /**
  * The only reasons for which a strict run accepts a skipped test: it belongs to the soak tier, it reads third-party
  * data that is not in this repository, or it needs a privilege. No package installation can fix these.
@@ -112,7 +113,8 @@ export class Report {
       details += this.#output.get(data.name) ?? ''
     }
     this.#failures.push(`FAILED ${name}\n${details}`)
-    this.#print(`not ok ${name}`)
+    // The summary of a long tier can be an hour away.
+    this.#print([`not ok ${name}`, ...details.slice(0, previewCharsMax).split('\n')].join('\n  '))
   }
 
   #addOutput(batch, text) {
