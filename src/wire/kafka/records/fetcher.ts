@@ -72,6 +72,10 @@ export class Fetcher {
     return this.limits.isolationLevel === readCommitted
   }
 
+  private readableEndOf({ stable, end }: Pick<WatchedPartition, 'stable' | 'end'>): number {
+    return this.isReadCommitted ? stable : end
+  }
+
   /** Fills the cursors until they have `minBytes` or `maxWaitMs` has passed. */
   async run(): Promise<void> {
     const { options, connection } = this.context
@@ -96,7 +100,7 @@ export class Fetcher {
         this.isComplete = true
         continue
       }
-      const { start, stable, end, error } = cursor.watched!
+      const { start, end, error } = cursor.watched!
       const next = this.progress.get(cursor)?.next
       const offset = next ?? cursor.fetchOffset
       if (error !== null) this.fail(cursor, error)
@@ -105,7 +109,7 @@ export class Fetcher {
           cursor,
           new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${offset} is not within ${start} to ${end}`),
         )
-      else if (offset < (this.isReadCommitted ? stable : end)) ready.push(cursor)
+      else if (offset < this.readableEndOf(cursor.watched!)) ready.push(cursor)
     }
     return ready.sort((a, b) => a.turn - b.turn)
   }
@@ -141,6 +145,7 @@ export class Fetcher {
   private async read(cursor: FetchCursor, watched: WatchedPartition, shareBytes: number): Promise<void> {
     const { next, bytes } = this.progress.get(cursor) ?? { next: cursor.fetchOffset, bytes: 0 }
     const bytesMax = Math.min(cursor.bytesMax - bytes, shareBytes)
+    const confirmedEnd = this.readableEndOf(watched)
     // The topic's configs may have changed since the session found it.
     const { stream, partition, id } = watched.location
     const location = await this.streams.find(stream, partition, id)
@@ -165,6 +170,9 @@ export class Fetcher {
     cursor.batches = cursor.batches?.concat(fetched.batches) ?? fetched.batches
     this.progress.set(cursor, { next: fetched.next, bytes: bytes + fetched.bytes })
     this.bytes += fetched.bytes
+    // A replica that is behind has only a part of what was acknowledged. `readAt` gets the rest from the leader.
+    const isCutShort = fetched.next >= found.visibleEnd && this.readableEndOf(found) < confirmedEnd
+    if (isCutShort && fetched.bytes < bytesMax) await this.read(cursor, watched, shareBytes - fetched.bytes)
   }
 
   private async readAt(
