@@ -198,7 +198,8 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
   await importer.drain('SIGTERM')
 
   const { exit, out, err } = await start(t, { ROUNDHOUSE_NODE: next }, 'import', url, '--compare').ended
-  assert.match(`${exit} ${out}${err}`, /^0 compared [\d,]+ keys: no differences\n$/)
+  // The comparison reports it if it has to wait for a leader.
+  assert.match(`${exit} ${out}${err}`, /^0 compared [\d,]+ keys: no differences\n(retrying: .*\n)*$/)
   const definition = (line: string) => !/"stream":"depot-events","partitions"/.test(line)
   const [theirs, ours] = [await exported(t, old, 'prices'), await exported(t, next, 'prices')]
   assert.ok(

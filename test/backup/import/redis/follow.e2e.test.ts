@@ -24,7 +24,8 @@ import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
 import { Importer } from '../follow/importer.ts'
 import { contentsOf } from './contents.ts'
 
-const deadlineMs = 120_000
+/** A restarted import reads all keys again. */
+const deadlineMs = scale(120_000, 600_000)
 const numbers = (count: number) => Array.from({ length: count }, (_, i) => `${i}`)
 const urlOf = ({ port }: { readonly port: number }) => `redis://127.0.0.1:${port}`
 
@@ -167,7 +168,7 @@ describe('an import that follows Redis', () => {
       await source(`DEL old:2${round}`)
     }
     const importer = spawn(t, urlOf(redis!))
-    await importer.prints(/^following: [\d.]+ s behind/m)
+    await importer.prints(/^following: [\d.]+ s behind/m, deadlineMs)
     await source('LPOP long')
     await writes.more()
     await writes.stop()
