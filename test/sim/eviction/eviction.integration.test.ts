@@ -10,6 +10,10 @@ for (let seed = 1; seed <= Number(process.env.SIM_SEEDS ?? 2); seed++)
     assert.equal(await runEviction(seed), null)
   })
 
+it('a cache fills and evicts after a crash has held up all of its clients', async () => {
+  assert.equal(await runEviction(1_100_537), null)
+})
+
 const value = 'v'.repeat(195)
 const keys = (prefix: string, length: number) =>
   Array.from({ length }, (_, i) => prefix + String(i).padStart(4, '0'))

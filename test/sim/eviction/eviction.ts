@@ -59,6 +59,10 @@ async function play(cache: SimCache, random: Prng): Promise<string | null> {
     await fault(cache, random)
   }
   await cache.change(maxBytes, 'allkeys-lru')
+  // A write without a session that was sent to a crashed leader waits for its deadline. If that has held up every client,
+  // the cache is not full yet.
+  for (let ms = 0; ms < settleMs && (await cache.usage()).evictedKeys === 0; ms += 500)
+    await wait(cluster, 500)
   await stop()
   if (!(await wait(cluster, settleMs, () => cluster.isSettled(4)))) return 'the cluster did not settle'
   await wait(cluster, 3_000)
