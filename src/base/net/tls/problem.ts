@@ -48,6 +48,7 @@ interface HandshakeFailure {
   readonly message: string
 }
 
+const noCertificates = { chainPem: null, keyPem: null, caPem: null }
 const noConnection = ['ECONNREFUSED', 'ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH', 'ENOTFOUND', 'EAI_AGAIN']
 
 /** If `tls` is null, any server certificate is accepted. Resolves to null if the connection fails or times out. */
@@ -56,9 +57,10 @@ function tryHandshake(
   port: number,
   tls: Certificates | null,
 ): Promise<'secure' | HandshakeFailure | null> {
+  // Without `ca`, Node.js would parse its root certificates. That holds the thread for about 100 ms, just when a peer has crashed.
   const options =
     tls === null
-      ? { ...tlsOptions(host, { chainPem: null, keyPem: null, caPem: null }), rejectUnauthorized: false }
+      ? { ...tlsOptions(host, noCertificates), ca: [], rejectUnauthorized: false }
       : tlsOptions(host, tls)
   return new Promise(resolve => {
     const socket = connect({ ...options, port, timeout: probeMsMax }, () => end('secure'))
