@@ -16,6 +16,7 @@ import { oneOf } from './transactions/calls.ts'
 
 const shardCount = 8
 const writeEveryMs = 80
+const timeoutMs = 5_000
 /** The shortest election timeout is 1,000 ms. */
 const waitMsMax = { healthy: 450, crashedLeader: 100, stoppedLeader: 100, inFlightAtCrash: 450 }
 
@@ -104,7 +105,9 @@ class Failover {
     this.heal()
     await world.run(world.nowMs + 2_000, () => this.wrong !== null)
     this.isOver = true
-    if (!(await world.run(world.nowMs + 6_000, () => this.pending === 0))) return 'a write did not end'
+    // A cut loses calls without breaking a connection. If it has also delayed one, that looks like a queue, and renews them once.
+    if (!(await world.run(world.nowMs + 2 * timeoutMs, () => this.pending === 0)))
+      return 'a write did not end'
     return this.wrong
   }
 
@@ -188,7 +191,7 @@ class Failover {
     }
     this.pending++
     const args = [keyIn(shard, shardCount), 'v'].map(text => fromUtf8(text))
-    this.called.node!.execute(plainCall('SET', args, 5_000)).then(() => end(null), end)
+    this.called.node!.execute(plainCall('SET', args, timeoutMs)).then(() => end(null), end)
     world.at(writeEveryMs * (0.5 + this.random.next()), () => this.write(shard))
   }
 

@@ -45,6 +45,8 @@ interface ForwardedCall {
   readonly sentMs: number
   readonly resolve: (outcome: CallOutcome) => void
   isAbandoned: boolean
+  /** Since when the shard has not been led by `node`, or null while it is. */
+  deposedMs: number | null
 }
 
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
@@ -98,6 +100,7 @@ export class ForwardedCalls {
         sentMs,
         resolve,
         isAbandoned: false,
+        deposedMs: null,
       }
       const waiting = this.byShard.get(shard) ?? this.addShard(shard)
       waiting.set(id, each)
@@ -161,12 +164,15 @@ export class ForwardedCalls {
     return this.backlogs.get(node)!
   }
 
-  private isLate({ located, node, sentMs }: ForwardedCall, nowMs: number): boolean {
-    if (nowMs < located.deadline) return false
+  private isLate({ located, node, sentMs, deposedMs }: ForwardedCall, nowMs: number): boolean {
     const { shard, timeoutMs } = located
+    // A former leader has no work left for the call, so the progress of its successor must not keep a lost call waiting.
+    const isOverdue = (delayMs: number) => deposedMs !== null && nowMs >= deposedMs + timeoutMs + delayMs
+    if (nowMs < located.deadline && !isOverdue(0)) return false
     // Large calls are sent interleaved, so none may have completed yet.
     const sendingMs = this.options.hasResponded(shard, sentMs) ? this.bytesTo(node) / bytesPerMsMin : 0
     const delayMs = Math.max(this.backlogOf(node).delayMs, sendingMs)
+    if (isOverdue(delayMs)) return true
     if (delayMs >= backlogMsMin && nowMs < sentMs + delayMs + timeoutMs) this.options.onBacklog(shard)
     return this.options.isLate(located)
   }
@@ -203,6 +209,7 @@ export class ForwardedCalls {
         const { located, node, likeliest, leaderTerm, sentMs, resolve } = call
         // A node that was only a guess when the call was sent may have been elected since.
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
+        call.deposedMs = isElsewhere ? (call.deposedMs ?? nowMs) : null
         const isLost = this.options.isGone(node)
           ? leader !== node || isPartitioned
           : call.isRepeatable && (isElsewhere || isPartitioned)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
-import { type ErrorCode, type FactsOf, RoundhouseError } from '../../../../src/base/errors.ts'
+import { type ErrorCode, type FactsOf, hasCode, RoundhouseError } from '../../../../src/base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../../src/base/lib/clock.ts'
 import { deferred } from '../../../../src/base/lib/deferred.ts'
@@ -808,6 +808,21 @@ describe('an unknown outcome', () => {
       ],
     )
     assert.equal(isOver, false)
+  })
+
+  it('is awaited from a former leader for one timeout, even if the new leader is busy', async () => {
+    const bench = new Bench()
+    bench.forwarded = () => new Promise(() => {})
+    let error: unknown = null
+    bench.run('SET', [keyOn(1), 'v'], { timeoutMs: 5_000 }).catch(reason => (error = reason))
+    await bench.pass(1_000)
+    bench.candidates = ['node3', 'node2']
+    for (let ms = 0; ms < 7_000; ms += 500) {
+      if (ms === 5_000) assert.equal(error, null)
+      bench.router.shards.busy.note(1)
+      await bench.pass(500)
+    }
+    assert.ok(hasCode(error, 'DEADLINE'))
   })
 
   it('is not awaited after an election if the call was sent to a guessed leader', async () => {
