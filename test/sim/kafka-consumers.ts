@@ -68,7 +68,7 @@ export class KafkaConsumers {
       const member = this.members.get(client) ?? this.start(client)
       const draw = random.next()
       if (member.epoch === epochs.join || draw < 0.45) await this.heartbeat(client, member)
-      else if (draw < 0.6) this.release(member)
+      else if (draw < 0.6) release(member)
       else if (draw < 0.75) await this.commit(client, member)
       else if (draw < 0.94) await member.sent[random.below(member.sent.length)]?.(client)
       else await this.stop(client, member, draw < 0.985)
@@ -76,17 +76,12 @@ export class KafkaConsumers {
   }
 
   private start(client: Client, isStatic = client.name.charCodeAt(1) % 2 === 0): Member {
-    const member: Member = {
-      id: `${client.name}-${++this.serial}`,
-      instance: isStatic ? client.name : null,
-      sessionMs: sessionsMs[client.random.below(sessionsMs.length)]!,
-      assignor: client.random.next() < 0.2 ? 'range' : null,
-      epoch: epochs.join,
-      assigned: [],
-      owned: new Map(),
-      beatMs: Number.NaN,
-      sent: [],
-    }
+    const member = newMember(
+      `${client.name}-${++this.serial}`,
+      isStatic ? client.name : null,
+      sessionsMs[client.random.below(sessionsMs.length)]!,
+      client.random.next() < 0.2 ? 'range' : null,
+    )
     this.members.set(client, member)
     return member
   }
@@ -96,10 +91,6 @@ export class KafkaConsumers {
     member.owned.clear()
     const epoch = member.instance === null ? epochs.leave : epochs.leaveTemporarily
     if (leaves) await this.commands.write(client, 'RECONCILE', { ...requestOf(member), epoch })
-  }
-
-  private release({ owned, assigned }: Member): void {
-    for (const partition of owned.keys()) if (!assigned.includes(partition)) owned.delete(partition)
   }
 
   /** Sends what a node sends for a heartbeat that changes something, or for one that does not. */
@@ -187,11 +178,71 @@ export class KafkaConsumers {
       // A shard at its session limit accepts no new session.
       if (/^(SESSION_FULL|LEVEL_TOO_LOW)/.test(client.lastFailure)) return
       if (world.nowMs > untilMs) return this.violated(`a new member has only [${member.assigned}] at the end`)
-      this.release(member)
+      release(member)
       await this.heartbeat(client, member)
       await new Promise<void>(resolve => world.at(400, resolve))
     }
   }
+}
+
+/**
+ * A heartbeat and a commit from a member's first epoch arrive while it is losing partitions, and after it has lost them. Random
+ * members rarely keep a request for that long. Returns what went wrong, or null.
+ */
+export async function delayRequests(
+  run: (command: string, ...args: string[]) => Promise<{ readonly text: string }>,
+): Promise<string | null> {
+  const send = async <Result>(name: string, request: object): Promise<Result> =>
+    JSON.parse((await run(`GROUP.KAFKA.${name}`, 'late', JSON.stringify(request))).text)
+  const heartbeat = async (member: Member) => {
+    const { id, instance } = member
+    const { epoch } = await send<{ epoch: number }>('RECONCILE', requestOf(member))
+    const status = await send<MemberStatus>('MEMBER', { member: id, instance, epoch, showsAssignment: true })
+    member.epoch = status.epoch
+    member.assigned = status.assigned![0]?.partitions ?? []
+  }
+  const first = newMember('first', null, sessionsMs[1], null)
+  const second = newMember('second', null, sessionsMs[1], null)
+  await heartbeat(first)
+  const oldHeartbeat = requestOf(first)
+  const offsets = first.assigned.map(partition => ({ stream, partition, offset: 1, metadata: '' }))
+  const oldCommit = { member: first.id, instance: null, generation: first.epoch, offsets }
+  for (const partition of first.assigned) first.owned.set(partition, { since: first.epoch })
+  await heartbeat(second)
+  await heartbeat(first)
+  await send('RECONCILE', oldHeartbeat)
+  await heartbeat(second)
+  if (second.assigned.length > 0) return `the partitions [${second.assigned}] have two owners`
+  release(first)
+  await heartbeat(first)
+  await heartbeat(second)
+  if (second.assigned.length === 0) return 'the released partitions did not move'
+  const { kind } = await send<Outcome>('COMMIT', oldCommit)
+  return kind === 'rejected' ? null : 'a former owner has committed a partition'
+}
+
+function newMember(
+  id: string,
+  instance: string | null,
+  sessionMs: number,
+  assignor: Member['assignor'],
+): Member {
+  const epoch = epochs.join
+  return {
+    id,
+    instance,
+    sessionMs,
+    assignor,
+    epoch,
+    assigned: [],
+    owned: new Map(),
+    beatMs: Number.NaN,
+    sent: [],
+  }
+}
+
+function release({ owned, assigned }: Member): void {
+  for (const partition of owned.keys()) if (!assigned.includes(partition)) owned.delete(partition)
 }
 
 function remember({ sent }: Member, send: Member['sent'][number]): void {

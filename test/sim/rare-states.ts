@@ -9,13 +9,15 @@ import { Prng } from '../../src/base/lib/prng.ts'
 import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
 import type { Call } from '../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
-import { encodeChange } from '../../src/cluster/shard/replica/configuration.ts'
+import { encodeChange, isJoint } from '../../src/cluster/shard/replica/configuration.ts'
 import { limits } from '../../src/core/keyspace/limits.ts'
 import { decodeStored, encodeRecord } from '../../src/core/keyspace/streams/record.ts'
+import { none } from '../../src/core/raft/types.ts'
 import { stopThrottling } from './behind.ts'
-import { deadMs, replicaOf, settleMs, wait } from './by-hand.ts'
+import { deadMs, move, replicaOf, settleMs, wait } from './by-hand.ts'
 import { compressed, paddingHeaders } from './compression.ts'
 import { writeTail } from './fork.ts'
+import { delayRequests } from './kafka-consumers.ts'
 import { loseLastPage } from './lost-pages.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
@@ -47,6 +49,9 @@ const rareStates = {
   'all clocks step forward and stay there': stepClocks,
   'a node is down while it gets a learner': missOperation,
   'a node loses its directory while a move names its replica': wipeDuringMove,
+  'a leader inherits the move that demotes it': inheritDemotion,
+  "a consumer's requests arrive after its partitions were revoked": ({ cluster, leader }) =>
+    delayRequests((...words) => call(cluster, leader, callOf(...words))),
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -293,6 +298,33 @@ async function stallMove(scene: Scene): Promise<string | null> {
   const hasMoved = () =>
     replicaOf(spare)?.configuration.confState.voters.includes(replicaOf(spare)!.id) === true
   return (await wait(cluster, settleMs, hasMoved)) ? null : 'the move did not finish'
+}
+
+/** The voter that a joint configuration demotes takes over before that configuration ends, so it deposes itself. */
+async function inheritDemotion(scene: Scene): Promise<string | null> {
+  const { cluster } = scene
+  const { spare } = await addNode(scene)
+  const isLeader = (machine: SimMachine) => replicaOf(machine)?.isLeader === true
+  await wait(cluster, 3_000)
+  const leader = cluster.machines.find(isLeader)!
+  const heir = cluster.machines.find(each => each !== leader && each !== spare)!
+  const [leading, { id }] = [replicaOf(leader)!, replicaOf(heir)!]
+  const proposeChange = leading.proposeChange.bind(leading)
+  leading.proposeChange = change => {
+    const result = proposeChange(change)
+    // No proposal is accepted during a transfer, so the configuration stays joint.
+    if (change.changes.some(({ replica }) => replica === id)) leading.raft.raft.leadTransferee = id
+    return result
+  }
+  move(cluster, heir, spare)
+  await wait(cluster, settleMs, () => isJoint(replicaOf(heir)!.configuration))
+  leading.raft.raft.leadTransferee = none
+  leading.raft.transferLeader(id)
+  leader.node!.host.touch(leading)
+  if (!(await wait(cluster, 500, () => isLeader(heir)))) return 'the demoted voter did not take over'
+  await wait(cluster, settleMs, () => !isLeader(heir))
+  const isLed = await wait(cluster, 450, () => cluster.machines.some(isLeader))
+  return isLed ? null : 'the voters wait for an election timeout'
 }
 
 /** The leader's disk is slow to load its log, which is short enough for an empty replica to be near its end. */
