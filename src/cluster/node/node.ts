@@ -38,6 +38,8 @@ const pollIntervalMs = 50
 /** Time limits of a graceful stop: for leadership transfer, and in total, including the final checkpoints. */
 const handOverMsMax = 2_000
 const stopMsMax = 3_500
+/** A shard waits for all elections that run beside its own, so a stopping node hands over in waves of at least a few replicas. */
+const handOverWaves = { count: 10, replicasMin: 4, everyMs: 50 }
 
 /**
  * A node: starts and stops the components, and passes calls to them. Client protocols use it as `Service` and
@@ -136,15 +138,15 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     const startedMs = clock.now()
     this.observer.stopping()
     this.isReady = false
+    this.copies.stop()
+    this.host.elections.isStandingDown = true
+    this.heartbeats.announceStop()
+    await this.handOver(startedMs + handOverMsMax)
+    // Readers that were sent away earlier would find that this node still leads their shards.
     this.streams.tails.stop()
     this.watches.stop()
     this.movements.stop()
-    this.copies.stop()
     this.promptExpiry.stop()
-    this.host.elections.isStandingDown = true
-    this.heartbeats.announceStop()
-    // `handOver` returns 0 immediately if no follower can take over.
-    while (this.controller.handOver() > 0 && clock.now() < startedMs + handOverMsMax) await sleep(clock, 50)
     const drained = lastCalls()
     // Stop this only after the protocols have ended their own waits in the way that their clients expect.
     this.pops.stop()
@@ -154,6 +156,15 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     this.isStopping = true
     this.intervals.stop()
     await this.host.stop()
+  }
+
+  /** Returns at once if no follower can take over. */
+  private async handOver(untilMs: number): Promise<void> {
+    const { clock } = this.options
+    const { count, replicasMin, everyMs } = handOverWaves
+    const size = Math.max(replicasMin, [...this.host.all()].length / count)
+    for (let wave = 1; this.controller.handOver(wave * size) > 0 && clock.now() < untilMs; wave++)
+      await sleep(clock, everyMs)
   }
 
   protected fail(error: Error): void {

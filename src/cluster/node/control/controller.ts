@@ -567,15 +567,17 @@ export class Controller {
   /**
    * Transfers every leadership that another node can take. Returns the number of groups that are worth waiting for,
    * because they still have a possible successor, or because a successor or a caller is waiting for this node.
+   * Only the first `replicasMax` replicas start a transfer.
    */
-  handOver(): number {
+  handOver(replicasMax = Number.POSITIVE_INFINITY): number {
     const { host } = this.options
     let left = 0
-    for (const replica of host.all()) {
+    for (const [i, replica] of [...host.all()].entries()) {
       if (replica.configuration.confState.voters.length < 2) continue
       const usable = () => replica.otherVoters().filter(id => this.mayLead(replica.nodeOf(id) ?? ''))
       const hasSuccessor = replica.isLeader && usable().length > 0
       if (hasSuccessor || replica.hasPendingRequests || host.elections.isReclaiming(replica)) left++
+      if (i >= replicasMax) continue
       host.transfers.request(
         replica,
         () => usable().filter(id => replica.isCaughtUp(id, lagEntriesMax)),

@@ -36,8 +36,10 @@ export class HungDisk {
     const { journal } = this
     if (!journal.isWriting) return
     journal.ticks++
+    const { electionTicks } = this.options.raft
+    if (!journal.isHung || journal.ticks > electionTicks) return
     const isFirst = journal.ticks === journal.hungTicks
-    if (!isFirst && journal.ticks !== this.options.raft.electionTicks) return
+    const isLast = !isFirst && journal.ticks === electionTicks
     if (isFirst)
       this.options.log.warn('the disk is hung: a journal write has stalled, transferring leadership', {
         ticks: journal.ticks,
@@ -45,8 +47,9 @@ export class HungDisk {
     for (const replica of this.replicas.all()) {
       if (!replica.isLeader || replica.otherVoters().length === 0) continue
       const successors = () => replica.otherVoters().filter(id => replica.isCaughtUp(id, successorLagMax))
-      if (isFirst && successors().length > 0) this.transfers.request(replica, successors, true)
-      else replica.raft.stepDown()
+      if (isLast || (isFirst && successors().length === 0)) replica.raft.stepDown()
+      // The request is repeated, so that another follower takes over if the transfer to the first one is aborted.
+      else this.transfers.request(replica, successors, true)
       this.loop.dirty.add(replica)
     }
   }

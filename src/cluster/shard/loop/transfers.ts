@@ -139,7 +139,9 @@ export class Transfers {
     const startedMs = clock.now()
     const before = this.latest.get(replica)
     const doubledMs = before?.to === to && startedMs < before.startedMs + repeatMs ? 2 * before.patienceMs : 0
-    const expectedMs = patience.ms + patience.trips * tripMs + patience.syncs * this.journal.syncMs
+    // The successor's disk is presumably like this one, unless this one hangs.
+    const syncMs = this.journal.isHung ? 0 : this.journal.syncMs
+    const expectedMs = patience.ms + patience.trips * tripMs + patience.syncs * syncMs
     const patienceMs = Math.min(Math.max(expectedMs, doubledMs), 2 * raft.electionTicks * tickMs)
     const transfer = { to, startedMs, patienceMs, isAborted: false }
     this.requests.delete(replica)

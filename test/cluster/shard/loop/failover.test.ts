@@ -113,6 +113,18 @@ describe('a planned transfer', () => {
     assert.ok(await writes(followers[1]!, 300))
   })
 
+  it('from a hung disk goes to another successor if the first one is silent', async () => {
+    const { run, leader, followers, writes, after } = await boot(10, 5)
+    const { raft } = replicaOf(leader).raft
+    const first = () => followers.find(each => replicaOf(each).id === raft.leadTransferee)
+    after('MsgTimeoutNow', () => (first()!.clock.isPaused = true))
+    leader.disk.stall()
+    put(leader)
+    assert.ok(await run(700, () => first()?.clock.isPaused === true))
+    assert.ok(await run(200, () => followers.some(each => replicaOf(each).isLeader)))
+    assert.ok(await writes(followers.find(({ clock }) => !clock.isPaused)!, 25))
+  })
+
   it('reaches a successor with a slow disk in the end', async () => {
     const { run, leader, followers } = await boot(7)
     const slow = followers[0]!
@@ -122,6 +134,23 @@ describe('a planned transfer', () => {
       return run(500, () => replicaOf(slow).isLeader)
     }
     for (let attempts = 1; !(await request()); attempts++) assert.ok(attempts < 20)
+  })
+})
+
+describe('a stopping node', () => {
+  it('hands over its shards a few at a time, and all of them before it stops', async () => {
+    const cluster = new SimCluster(1, { shardCount: 16 })
+    assert.ok(await cluster.boot(3))
+    const { world, machines } = cluster
+    const { host } = machines[0]!.node!
+    const leads = () => [...host.all()].filter(({ isLeader }) => isLeader).length
+    await world.run(world.nowMs + 3_000)
+    const before = leads()
+    void machines[0]!.stop()
+    await world.run(world.nowMs + 40)
+    assert.ok(leads() >= before - 4 && before > 4)
+    assert.ok(await world.run(world.nowMs + 500, () => leads() === 0))
+    assert.equal(host.isStopped, false)
   })
 })
 
