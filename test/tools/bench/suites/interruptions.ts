@@ -17,6 +17,9 @@ const frozenMs = 3_000
 /** etcd holds a call that it has forwarded to a dead leader for seconds, so its client repeats a call after this long. */
 const etcdRepeatMs = 100
 const callMsMax = 10_000
+/** The least time for which a new cluster, and a node that has restarted, serve calls before the next fault. */
+const warmUpMs = { cluster: 8_000, node: 1_500 }
+const warmUpConnections = 3
 
 type Fault = 'stop' | 'crash' | 'freeze'
 
@@ -36,6 +39,36 @@ async function load({ nodes }: OwnCluster): Promise<void> {
   }
 }
 
+/**
+ * Keeps all nodes busy for `ms` once they respond, and until the cluster is ready. The small client alone makes too few calls
+ * for V8 to optimize a new process, and uncompiled nodes would use most of a small machine before any fault.
+ */
+async function warmUp(cluster: OwnCluster, ms: number): Promise<void> {
+  const options = { retryStrategy: () => 100, maxRetriesPerRequest: null }
+  const all = cluster.nodes.flatMap(({ address }) =>
+    Array.from({ length: warmUpConnections }, () =>
+      new Redis(`redis://${address}`, options).on('error', () => {}),
+    ),
+  )
+  const ready = cluster.ready()
+  let isOver = false
+  const keepBusy = async (redis: Redis) => {
+    for (let n = 0; !isOver; n++) {
+      const key = `stored:${n % storedKeys}`
+      await (n % 2 === 0 ? redis.get(key) : redis.set(key, 'value')).catch(() => sleep(callEveryMs))
+    }
+  }
+  try {
+    await Promise.race([ready, Promise.allSettled(all.map(redis => redis.ping()))])
+    for (const redis of all) void keepBusy(redis)
+    await Promise.all([ready, sleep(ms)])
+  } finally {
+    isOver = true
+    for (const redis of all) redis.disconnect()
+  }
+  await cluster.ready()
+}
+
 /** The rows, by name. etcd's victim is always its leader. */
 const events: Readonly<Record<string, { readonly fault: Fault; readonly isOfMetaLeader?: true }>> = {
   stop: { fault: 'stop' },
@@ -53,6 +86,7 @@ async function measureOurs(context: Context, cluster: OwnCluster): Promise<Map<s
     return cluster.ready()
   }
   await load(cluster)
+  await warmUp(cluster, warmUpMs.cluster)
   for (const [name, { fault, isOfMetaLeader = false }] of Object.entries(events)) {
     if (fault === 'freeze' && !isSmall) continue
     runs.set(name, [])
@@ -63,8 +97,10 @@ async function measureOurs(context: Context, cluster: OwnCluster): Promise<Map<s
       const run = await observeAt(address, () => inflict(fault, victim.process))
       context.print(`${name}: ${Math.round(run.worstMs)} ms, ${run.failed} failed`)
       runs.get(name)!.push(run)
-      if (fault === 'freeze') await cluster.ready()
-      else returns.push(await observeAt(address, () => restart(victim.id)))
+      // The other returns are not observed, so that their nodes warm up while they take their leaders back.
+      if (name === 'crash') returns.push(await observeAt(address, () => restart(victim.id)))
+      else if (fault !== 'freeze') cluster.restart(victim.id)
+      await (fault === 'freeze' ? cluster.ready() : warmUp(cluster, warmUpMs.node))
     }
   }
   runs.set('return', returns)
