@@ -126,7 +126,10 @@ export abstract class ClusterParts {
       timeMs: () => this.clusterClock.timeMs,
       level: () => this.controller.metadata?.level ?? 1,
       rows: key => this.controller.row(key),
-      hasLeader: () => this.host.group(metaGroup)?.leaderNode != null && this.view.hasQuorum(metaGroup),
+      hasLeader: () => {
+        const leader = this.host.group(metaGroup)?.leaderNode ?? null
+        return leader !== null && !this.reachability.isUnreachable(leader) && this.view.hasQuorum(metaGroup)
+      },
       send: reports => this.controller.execute('META.EVENTS', { reports }),
     })
     this.observer = new Observer({

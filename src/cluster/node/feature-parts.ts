@@ -107,6 +107,7 @@ export abstract class FeatureParts extends ClusterParts {
       hasQuorum: shard => this.view.hasQuorum(shard),
       // A stopping node refuses connections, but still responds on the open ones.
       isGone: node => context.isSilent(node) && this.detector.view.member(node)?.isStopping !== true,
+      hasRefused: node => this.reachability.hasRefused(node),
       leaderWaits: this.leaderWaits,
       catalog: (command, args, session) => this.fences.execute(command, args, session),
       pauses: this.pauses,

@@ -189,12 +189,13 @@ export class Heartbeats {
   }
 
   private announceLeads(): void {
-    const { host, detector, nodes } = this.options
+    const { host, detector, nodes, reachability } = this.options
     this.isAnnouncementDue = false
     if (host.isStopped) return
     nodes.logChanges(detector.update({ leads: this.leads() }))
     detector.view.beat()
-    this.sendToAll()
+    // A failed call costs more than a successful one, and the elections need the time.
+    this.sendTo(nodes.others.filter(each => !reachability.isUnreachable(each)))
   }
 
   /** Notifies all nodes that this one is stopping. The next gossip round would be too late for some of them. */

@@ -45,8 +45,12 @@ export class Reachability {
     this.peers.delete(node)
   }
 
+  hasRefused(node: string): boolean {
+    return this.peers.get(node)?.hasRefused === true
+  }
+
   isUnreachable(node: string): boolean {
-    return this.peers.get(node)?.hasRefused === true || this.isTimedOut(node)
+    return this.hasRefused(node) || this.isTimedOut(node)
   }
 
   /**

@@ -52,6 +52,8 @@ export interface ShardCallsOptions extends ShardContext, ReadSessionsOptions {
   readonly hasQuorum: (shard: number) => boolean
   /** Whether no response can be expected from the node. */
   readonly isGone: (node: string) => boolean
+  /** Whether the node has refused a connection since it was last heard from. */
+  readonly hasRefused: (node: string) => boolean
   readonly leaderWaits: LeaderWaits
   /** Overrides `replyLimits.bytesMax`. */
   readonly replyBytesMax?: number | undefined
@@ -522,7 +524,8 @@ export class ShardCalls {
     const candidates = this.options.candidates(shard)
     const likeliest = candidates[0] ?? null
     const term = this.options.leaderTerm(shard)
-    const known = term > 0 ? likeliest : null
+    // Without a replica, this node takes a crashed leader for the current one until its successor has announced itself.
+    const known = term > 0 && likeliest !== null && !this.options.hasRefused(likeliest) ? likeliest : null
     const node = this.expectsNews(located, search) ? known : search.next(candidates, term)
     if (!call.forward || node === null) {
       const address = likeliest === null ? null : this.options.clientAddressOf(likeliest)

@@ -138,6 +138,7 @@ class Bench {
       leaderTerm: () => this.leaderTerm,
       hasQuorum: () => this.hasQuorum,
       isGone: node => this.gone.includes(node),
+      hasRefused: () => false,
       leaderWaits: this.leaderWaits,
       catalog: () => Promise.reject(new Error('not here')),
       addressOf: node => (node === 'lost' ? null : `${node}:peers`),

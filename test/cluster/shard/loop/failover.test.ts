@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import type { MessageKind } from '../../../../src/core/raft/types.ts'
+import { keyIn } from '../../../sim/fork.ts'
 import { callOf, send } from '../../../sim/scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../../../sim/sim-cluster.ts'
 
@@ -70,6 +72,29 @@ describe('the survivors of a dead leader', () => {
     await run(20)
     network.faults.lossByKind = new Map()
     assert.ok(await writes(followers[0]!, 300))
+  })
+})
+
+describe('a node that has refused a connection', () => {
+  it('gets no call, event or announcement during the elections', async t => {
+    const cluster = new SimCluster(1, { shardCount: 4, replicationFactor: 3 })
+    assert.ok(await cluster.boot(5))
+    const { world, machines, network } = cluster
+    await world.run(world.nowMs + 3_500)
+    const victim = machines.find(({ node }) => node!.host.group(metaGroup)!.isLeader)!
+    const led = [...victim.node!.host.all()].find(({ isLeader, group }) => isLeader && group !== metaGroup)!
+    const called = machines.find(({ node }) => node!.host.group(led.group) === undefined)!
+    const spies = machines.flatMap(({ node }) =>
+      (['execute', 'request', 'heartbeat'] as const).map(name => t.mock.method(node!.options.peers, name)),
+    )
+    victim.crash()
+    network.resetConnections(victim.endpoint)
+    await world.run(world.nowMs + 3)
+    const sent = send(called, callOf('SET', keyIn(led.group, 4), 'v'))
+    await world.run(world.nowMs + 40)
+    assert.equal(sent.outcome, 'done')
+    const addresses = spies.flatMap(({ mock }) => mock.calls.map(call => call.arguments[0]))
+    assert.ok(addresses.length > 0 && !addresses.includes(victim.address))
   })
 })
 
