@@ -35,7 +35,7 @@ const parts: Parts = {
   openCopies: async directory => {
     const { LmdbStateStore } = await import('./storage/state/lmdb/lmdb-state.ts')
     // Lowers this process's priority in favor of nodes on the same machine.
-    ;(await import('./storage/state/lmdb/throttle.ts')).stepBack()
+    ;(await import('./base/system/priority.ts')).stepBack()
     return new LmdbStateStore({ directory, isTemporary: true })
   },
   loadBench: async () => (await import('./tools/bench/bench.ts')).runBench,

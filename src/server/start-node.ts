@@ -21,6 +21,7 @@ import { isUntrusted, tlsProblem } from '../base/net/tls/problem.ts'
 import { FileLoader } from '../base/system/file-loader.ts'
 import { isBtrfs, totalBytes } from '../base/system/free-bytes.ts'
 import { threadReads } from '../base/system/page-cache.ts'
+import { lowerHelperPriority } from '../base/system/priority.ts'
 import { busyLoadMin } from '../cluster/node/control/next-loads.ts'
 import { sizedBytesMin } from '../cluster/node/control/next-sizes.ts'
 import { Node } from '../cluster/node/node.ts'
@@ -82,9 +83,10 @@ interface Memory {
 /** The memory of this process. A node that rejoins its cluster starts again in the same process. */
 let ownMemory: Memory | null = null
 
-/** Starts the only node of this process, which may therefore control the process's memory. */
+/** Starts the only node of this process, which may therefore control the process's memory and threads. */
 export function startNodeProcess(settings: Settings, log: Logger): Promise<RunningNode> {
   if (ownMemory === null) {
+    lowerHelperPriority()
     const limitBytes = memoryLimitOf(settings.memoryBytes, cgroupMemoryBytes(), totalmem())
     log.info('memory limit', { bytes: Number.isFinite(limitBytes) ? limitBytes : 'none' })
     const plan = planMemory(limitBytes)

@@ -20,6 +20,7 @@ import { isError, RoundhouseError } from '../../../base/errors.ts'
 import { disposable, dispose } from '../../../base/lib/disposable.ts'
 import { systemRandom } from '../../../base/lib/prng.ts'
 import { freeBytes } from '../../../base/system/free-bytes.ts'
+import { stepBack } from '../../../base/system/priority.ts'
 import type { Part } from '../../../base/transfer/parts.ts'
 import type { CheckpointMeta } from '../../../cluster/shard/ports.ts'
 import type { Image } from '../../../core/keyspace/rows/image.ts'
@@ -66,7 +67,7 @@ import {
 import { BlockAppender } from './row-blocks.ts'
 import { RowUpdate } from './row-update.ts'
 import type { StagedFile, WorkerData, WorkerReply, WorkerRequest } from './state-worker-port.ts'
-import { stepBack, Throttle } from './throttle.ts'
+import { Throttle } from './throttle.ts'
 
 /**
  * The worker thread for slow state operations: write transactions and their syncs, copying checkpoints to snapshot

@@ -1,4 +1,3 @@
-import { constants, setPriority } from 'node:os'
 import { restMsAfter } from '../../../base/transfer/bulk-share.ts'
 
 /**
@@ -40,15 +39,5 @@ export class Throttle {
     if (ms > 0) Atomics.wait(this.shareCell, 0, percent, ms)
     this.start()
     return ms
-  }
-}
-
-/** Lowers this thread's priority if permitted. Linux only: elsewhere it would affect the whole process. */
-export function stepBack(): void {
-  if (process.platform !== 'linux') return
-  try {
-    setPriority(0, constants.priority.PRIORITY_BELOW_NORMAL)
-  } catch {
-    // A sandbox may forbid it.
   }
 }
