@@ -56,15 +56,17 @@ export class Resolver {
     if (this.pieces.size === 0) return []
     const beforeMs = clock.now() - overdueMs
     return [...host.all()].flatMap(({ group: shard, isLeader, locks }) => {
-      const keys = new Set<string>()
+      let claims = 0
       let oldest: { readonly seenMs: number; readonly primary: number } | null = null
       for (const [id, holder] of isLeader ? locks.holders.entries() : []) {
         const seenMs = this.pieces.get(`${shard} ${id}`)?.seenMs
         if (seenMs === undefined || seenMs > beforeMs) continue
-        for (const key of holder.locks.keys()) keys.add(key)
+        claims += holder.locks.size
         if (oldest === null || seenMs < oldest.seenMs) oldest = { seenMs, primary: holder.primaryShard }
       }
-      return oldest === null || keys.size === 0 ? [] : [{ shard, keys: keys.size, primary: oldest.primary }]
+      // Every gossip round asks, so it must not visit each key. One that several readers have locked can count more than once.
+      const keys = Math.min(claims, locks.keys.size)
+      return oldest === null || keys === 0 ? [] : [{ shard, keys, primary: oldest.primary }]
     })
   }
 
