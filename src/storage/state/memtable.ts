@@ -3,7 +3,7 @@
  *
  * The rows are bytes in one buffer (row-memory.ts), so the garbage collector has nothing to trace. A hash table of their numbers
  * serves point reads. There is one order per namespace (namespaces.ts), which catches up with the writes only when a range is
- * read, so sweeping the expiry index does not slow down writes to other namespaces.
+ * read or it is far behind, so sweeping the expiry index does not slow down writes to other namespaces.
  */
 import { randomInt } from 'node:crypto'
 import { BrokenInvariant } from '../../base/lib/assert.ts'
@@ -19,6 +19,8 @@ import { RowOrder } from './row-order.ts'
 
 /** The memory of a row besides its key and value: its head, its entry in the table, its slots and the buffer's free space. */
 export const rowOverheadBytes = 96
+
+export const orderLimits = { unorderedRowsMax: 16_384, incrementRows: 512 } as const
 
 /** In place of a namespace, for the rare range that spans several. */
 const allNamespaces = -1
@@ -58,6 +60,8 @@ export class Memtable {
   /** Pairs of a hash and a row's number plus one, with linear probing. At most half are used, and 0 is a free slot. */
   private slots = new Int32Array(16)
   private readonly orders = new Map<number, Ordered>()
+  /** Each row with a lower number is in the order of its namespace. */
+  private orderedRows = 0
 
   /** Returns a copy of the value, null for a tombstone, and undefined if the layer below must be checked. */
   get(key: string): Bytes | null | undefined {
@@ -173,6 +177,7 @@ export class Memtable {
     const { slots } = this
     const numbers = this.memory.renumber()
     for (let at = 1; at < slots.length; at += 2) if (slots[at] !== 0) slots[at] = numbers[slots[at]! - 1]! + 1
+    this.orderedRows = numbers[this.orderedRows]!
     for (const ordered of this.orders.values()) {
       ordered.order.renumber(numbers)
       ordered.rows = numbers[ordered.rows]!
@@ -216,19 +221,38 @@ export class Memtable {
     return this.orderOf(isInOne ? first : allNamespaces)
   }
 
-  private orderOf(namespace: number): RowOrder {
+  /** Returns the order of a namespace, with at least the rows whose numbers are below `end`. */
+  private orderOf(namespace: number, end = this.memory.count): RowOrder {
     const { memory } = this
     let ordered = this.orders.get(namespace)
     if (ordered === undefined) {
       ordered = { order: new RowOrder(), rows: 0 }
       this.orders.set(namespace, ordered)
     }
-    if (ordered.rows === memory.count) return ordered.order
-    const added = memory.rowsFrom(ordered.rows, namespace === allNamespaces ? null : namespace)
-    if (ordered.order.blocks.length === 0) ordered.order.fill(added.sort((a, b) => memory.compareRows(a, b)))
-    else for (const row of added) ordered.order.insert(row, this.comparisonWith(row))
-    ordered.rows = memory.count
+    if (ordered.rows >= end) return ordered.order
+    const added =
+      namespace === allNamespaces
+        ? memory.rowsIn(ordered.rows, end, null)
+        : memory.rowsIn(Math.max(ordered.rows, this.orderedRows), end, namespace)
+    added.sort((a, b) => memory.compareRows(a, b))
+    ordered.order.insertAll(added, row => this.comparisonWith(row))
+    ordered.rows = end
     return ordered.order
+  }
+
+  /** Orders the oldest rows if too many have no order yet, so that the next range does not have to order them all at once. */
+  limitUnordered(): void {
+    const { memory } = this
+    if (this.unorderedRows <= orderLimits.unorderedRowsMax) return
+    const end = this.orderedRows + orderLimits.incrementRows
+    const namespaces = new Set(memory.rowsIn(this.orderedRows, end, null).map(row => memory.namespaceOf(row)))
+    for (const namespace of namespaces) this.orderOf(namespace, end)
+    this.orderedRows = end
+  }
+
+  /** The number of rows that a range may have to order first. */
+  get unorderedRows(): number {
+    return this.memory.count - this.orderedRows
   }
 
   /** The keys of the oldest rows, with the lengths of their values. That of a tombstone is -1. */

@@ -82,10 +82,10 @@ export class RowMemory {
     return this.compare(a, this.bytes, this.keyAt(b), this.keyEnd(b))
   }
 
-  /** The rows from this number on, in one namespace or with null in all. */
-  rowsFrom(first: number, namespace: number | null): number[] {
+  /** The rows with the numbers in [first, end), in one namespace or with null in all. */
+  rowsIn(first: number, end: number, namespace: number | null): number[] {
     const rows: number[] = []
-    for (let row = first; row < this.count; row++)
+    for (let row = first; row < end; row++)
       if ((namespace === null || this.namespaceOf(row) === namespace) && !this.isRemoved(row)) rows.push(row)
     return rows
   }

@@ -44,27 +44,43 @@ export class RowOrder {
     return this.blocks[Math.floor(position / blockRowsMax)]?.[position % blockRowsMax]
   }
 
-  /** Adds sorted rows to an empty order, at less cost than inserting each. */
-  fill(rows: readonly number[]): void {
-    this.version++
-    for (let at = 0; at < rows.length; at += blockRowsMax) this.blocks.push(rows.slice(at, at + blockRowsMax))
+  /** Adds new rows, which are sorted. Neighbors among them often stay neighbors, and then need no search. */
+  insertAll(rows: readonly number[], comparisonWith: (row: number) => Comparison): void {
+    if (rows.length > 0) this.version++
+    let isBehindPrevious = false
+    for (const row of rows) {
+      const compare = comparisonWith(row)
+      if (isBehindPrevious && compare(this.blocks[this.block]![this.index]!) > 0) this.insertAtSeek(row)
+      else isBehindPrevious = this.insert(row, compare)
+    }
   }
 
-  /** `compare` looks for the key of the row, which must be new. */
-  insert(row: number, compare: Comparison): void {
+  /** `compare` looks for the key of the row, which must be new. Returns false if it becomes the last. */
+  private insert(row: number, compare: Comparison): boolean {
     const { blocks } = this
     const last = blocks[blocks.length - 1]
-    this.version++
     // Most keys start with a revision or a time, so they arrive in order.
     if (last === undefined || compare(last[last.length - 1]!) < 0) {
       if (last === undefined || last.length >= blockRowsMax) blocks.push([row])
       else last.push(row)
-      return
+      return false
     }
     this.seek(compare)
+    this.insertAtSeek(row)
+    return true
+  }
+
+  /** Inserts the row in front of the one that `seek` has found, and keeps `block` and `index` on that one. */
+  private insertAtSeek(row: number): void {
+    const { blocks } = this
     const rows = blocks[this.block]!
-    rows.splice(this.index, 0, row)
-    if (rows.length > blockRowsMax) blocks.splice(this.block + 1, 0, rows.splice(blockRowsMax / 2))
+    rows.splice(this.index++, 0, row)
+    if (rows.length <= blockRowsMax) return
+    const half = blockRowsMax / 2
+    blocks.splice(this.block + 1, 0, rows.splice(half))
+    if (this.index < half) return
+    this.block++
+    this.index -= half
   }
 
   /** `compare` looks for the key of a row that is in the order. */

@@ -359,6 +359,7 @@ class LayeredState implements ReplicaState {
       () => `a row's key has 1 to ${keyBytesMax} bytes, not ${key.length}`,
     )
     this.memtable.set(key, value)
+    this.memtable.limitUnordered()
     this.longRows.note(key, value)
     if (isHeaderRow(key)) this.keys.note(key, value && bytesOf(value, true))
   }

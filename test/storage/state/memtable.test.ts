@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Cursor, merged, noRows } from '../../../src/core/keyspace/rows/cursor.ts'
-import { Memtable, rowOverheadBytes } from '../../../src/storage/state/memtable.ts'
+import { Memtable, orderLimits, rowOverheadBytes } from '../../../src/storage/state/memtable.ts'
 import { unpackRows } from '../../../src/storage/state/row-codec.ts'
 
 type Model = Map<string, string | null>
@@ -111,6 +111,30 @@ describe('Memtable', () => {
     }
     assert.deepEqual(rowsOf(table.range('e', 'f')), sorted(model))
     for (const [key, text] of model) assert.equal(textOf(table.get(key)), text)
+  })
+
+  it('orders its oldest rows as it grows, so that a range has few left to order', () => {
+    const random = new Prng(1)
+    const table = new Memtable()
+    const model: Model = new Map()
+    const keys: string[] = []
+    for (let n = 0; n < 5 * orderLimits.unorderedRowsMax; n++) {
+      // Keys that ascend between earlier ones, random keys, and a namespace with long gaps.
+      const key = n % 3_000 === 0 ? `e${n}` : n % 3 === 0 ? `k${random.below(2 ** 30)}` : `f${n}`
+      table.set(key, fromLatin1(''))
+      table.limitUnordered()
+      model.set(key, '')
+      keys.push(key)
+      assert.ok(table.unorderedRows <= orderLimits.unorderedRowsMax)
+      if (n === 25_000) table.range('f', 'g')
+      // This removes so many rows that the rest get new numbers.
+      if (n === 40_000)
+        for (const each of keys.splice(1_000)) assert.equal(table.retract(each), model.delete(each))
+    }
+    assert.deepEqual(
+      [...'efk'].flatMap(prefix => rowsOf(table.range(prefix, `${prefix}\xff`))),
+      sorted(model),
+    )
   })
 
   it('never changes bytes that a reader has got', () => {
