@@ -1,4 +1,5 @@
 /** One connection of a Kafka client. The pipeline keeps its responses in the order of its requests. */
+
 import { setMaxListeners } from 'node:events'
 import { hasCode } from '../../base/errors.ts'
 import { Malformed } from '../../base/lib/byte-reader.ts'
@@ -11,6 +12,7 @@ import { advertisedAddress } from '../shared/advertised.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type ConcurrencyClass, exclusiveClass, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
+import type { ResponseParts } from '../shared/response-parts.ts'
 import type { Api, ClientConnection, RequestContext } from './api.ts'
 import { apis } from './apis.ts'
 import { BrokerView } from './brokers.ts'
@@ -101,7 +103,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     return apis.get(request.readInt16BE())?.concurrency ?? exclusiveClass
   }
 
-  start(request: Request, respond: (response: Buffer) => void): void {
+  start(request: Request, respond: (response: ResponseParts) => void): void {
     this.serve(request).then(respond, error => {
       // The protocol has no error response that is independent of the API, so Kafka also closes the connection.
       if (error instanceof Malformed) this.close(`invalid Kafka request: ${error.message}`)
@@ -143,7 +145,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     this.onClosed.abort()
   }
 
-  private async serve(frame: Request): Promise<Buffer> {
+  private async serve(frame: Request): Promise<ResponseParts> {
     if (frame instanceof Malformed) throw frame
     if (this.sasl.state === 'raw-token') {
       await this.sasl.authenticate(frame)
@@ -197,7 +199,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     return response === null ? noResponse : this.encoded(schema, header, response)
   }
 
-  private encoded(schema: ApiSchema, header: RequestHeader, response: unknown): Buffer | Promise<Buffer> {
+  private encoded(schema: ApiSchema, header: RequestHeader, response: unknown): Buffer[] | Promise<Buffer[]> {
     return turnBudgetOf(this.options.clock).run('a Kafka response', encodeResponse(schema, header, response))
   }
 

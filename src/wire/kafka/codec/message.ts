@@ -4,7 +4,9 @@
  *   request    size:4  key:2  version:2  correlation ID:4  client ID:2+n  [tagged fields]  body
  *   response   size:4  correlation ID:4  [tagged fields]  body
  */
+
 import type { Pausable } from '../../../base/lib/pausable.ts'
+import { sizeOf } from '../../shared/response-parts.ts'
 import type { KafkaReader } from './reader.ts'
 import {
   type AnyField,
@@ -90,13 +92,13 @@ export function* encodeResponse<Schema extends ApiSchema>(
   schema: Schema,
   { version, correlationId }: Pick<RequestHeader, 'version' | 'correlationId'>,
   response: ResponseOf<Schema>,
-): Pausable<Buffer> {
+): Pausable<Buffer[]> {
   const writer = new KafkaWriter()
   writer.int32(0)
   writer.int32(correlationId)
   if (hasFlexibleResponseHeader(schema, version)) writer.unsignedVarint(0)
   yield* writePausing(schema.response.codec, writer, response, formatOf(schema, version))
-  const frame = writer.finish()
-  frame.writeInt32BE(frame.length - 4)
+  const frame = writer.finishParts()
+  frame[0]!.writeInt32BE(sizeOf(frame) - 4)
   return frame
 }

@@ -1,3 +1,5 @@
+import { isWorthReference } from '../../shared/response-parts.ts'
+
 /** A byte string of at least this size is referenced until `finish`, so that it is copied only once. */
 const referencedBytesMin = 4 * 1024
 const firstBufferBytes = 256
@@ -67,6 +69,13 @@ export class KafkaWriter {
     if (this.parts.length === 0) return this.buffer.subarray(0, this.end)
     this.closePart()
     return Buffer.concat(this.parts)
+  }
+
+  /** Like `finish`, without copying large byte strings. Joining the records of a fetch would take several milliseconds. */
+  finishParts(): Buffer[] {
+    if (!this.parts.some(isWorthReference)) return [this.finish()]
+    this.closePart()
+    return this.parts.map(({ buffer, byteOffset, length }) => Buffer.from(buffer, byteOffset, length))
   }
 
   private reserve(bytes: number): void {
