@@ -30,6 +30,7 @@ import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
 import { chargeWrites } from './entry-cost.ts'
 import { EntryStages, EntryTimes } from './entry-times.ts'
 import { EntryWriter } from './entry-writer.ts'
+import { hasHeavyReads } from './heavy-reads.ts'
 import { reject, settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
 import { growsDatabase, type SizeLimits } from './size-limits.ts'
 
@@ -73,6 +74,8 @@ export class Writes {
   private readonly arena = new Arena()
   private queued: Write[] = []
   private readonly proposed = new ChurnMap<number, Proposed>()
+  /** The transactions that the leader runs by itself because they read a lot. */
+  private readonly heavy = new WeakSet<Write>()
   private readonly runs: LeaderRuns
   private readonly loading: LoadingWrites
   /** Too much is uncommitted. The writes try again when an entry has been applied, or at the next tick. */
@@ -142,7 +145,12 @@ export class Writes {
 
   private admit(write: Write): void {
     if (this.isStalled && isStep(write)) reject([write], stalledError(this.replica.group))
-    else this.queued.push(write)
+    else {
+      const { table, machine } = this.options
+      if (hasHeavyReads(write, table, this.replica.rules.read === 'go' ? machine : null))
+        this.heavy.add(write)
+      this.queued.push(write)
+    }
   }
 
   /** Proposes the queued writes that fit. Their bytes are subtracted from `budget`. */
@@ -170,7 +178,8 @@ export class Writes {
     const { queued } = this
     const { table } = this.options
     let count = 0
-    while (count < queued.length && !runsAtLeader(queued[count]!, table)) count++
+    while (count < queued.length && !runsAtLeader(queued[count]!, table) && !this.heavy.has(queued[count]!))
+      count++
     this.noteJobQueued(count < queued.length)
     if (count === queued.length) {
       this.queued = shortList()

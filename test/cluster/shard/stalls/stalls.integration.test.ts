@@ -15,6 +15,7 @@ import { startsInThread } from '../../../../src/cluster/shard/jobs/batch-runner.
 import { runsAtLeader } from '../../../../src/cluster/shard/jobs/computed-batch.ts'
 import { runShort } from '../../../../src/cluster/shard/jobs/short-runs.ts'
 import { ShortReads } from '../../../../src/cluster/shard/reads/short-reads.ts'
+import { hasHeavyReads } from '../../../../src/cluster/shard/writes/heavy-reads.ts'
 import { runJob } from '../../../../src/core/commands/effects/runner.ts'
 import { prepareOperation } from '../../../../src/core/commands/machine/envelope.ts'
 import { StateMachine } from '../../../../src/core/commands/machine/machine.ts'
@@ -66,13 +67,14 @@ function argumentsOf(line: string): Bytes[] {
 }
 
 /** Returns the number of rows that the call has read or changed on the main thread. */
-function rowsOnMainThread(stored: RowStore, line: string): number {
+function rowsOnMainThread(stored: RowStore, line: string, isInTransaction = false): number {
   const { command, args } = parseSpanningCall(line.split(' ')[0]!, argumentsOf(line).slice(1))
   const clock = new WorkClock()
   const rows = metered(stored, clock)
   const machine = new StateMachine(rows, commands)
   const options = { machine, clock, log: silentLogger, level: () => supportedLevel }
-  if (command.access === 'read') {
+  if (isInTransaction && (command.access === 'write' || command.mayBeAtomic === false)) return 0
+  if (command.access === 'read' && !isInTransaction) {
     const [step] = command.plan?.(args, 1, new Prng(1)).request ?? []
     const result = new ShortReads(0, options).run(command, step?.args ?? args, { wallNowMs: nowMs })
     if (result.kind === 'rejected') throw result.error
@@ -80,7 +82,10 @@ function rowsOnMainThread(stored: RowStore, line: string): number {
   }
   const operations = [prepareOperation(command, args, { wallMs: nowMs, random: new Prng(1) })]
   const level = supportedLevel
-  const isJob = runsAtLeader({ operations, level, session: null, deadline: 0, settle: () => {} }, commands)
+  const write = { operations, level, session: null, deadline: 0, settle: () => {} }
+  const isJob = runsAtLeader(write, commands) || hasHeavyReads(write, commands, machine)
+  if (clock.now() > rowsMax * msPerRow) return clock.now() / msPerRow
+  const triedMs = clock.now()
   if (isJob && startsInThread(operations)) return 0
   const job = {
     operations,
@@ -97,12 +102,12 @@ function rowsOnMainThread(stored: RowStore, line: string): number {
   // An entry handles the same rows as a job that nothing interrupts.
   const effects = isJob ? runShort(options, 0, run) : run({ check: () => {}, reserve: () => {} })
   if (effects instanceof Error) throw effects
-  if (effects === null) return clock.now() / msPerRow
+  if (effects === null) return (clock.now() - triedMs) / msPerRow
   const result = decodeResult(effects.result)
   if (result.kind === 'rejected' && largeCalls.includes(line)) throw result.error
   // Appends read nothing, so only their changes show their work.
   const changedRows = effects.changes.length < size * 500 ? effects.changes.length / bytesPerRow : 0
-  return Math.max(clock.now() / msPerRow, changedRows)
+  return Math.max((clock.now() - triedMs) / msPerRow, changedRows)
 }
 
 describe('a call on large data', () => {
@@ -111,12 +116,18 @@ describe('a call on large data', () => {
     rows = Data.of(size).rows[shardOfSlot(slotOf(argumentsOf(':hash')[0]!), 2)]!
   })
 
-  it('ends or moves to a thread within a few thousand rows', () => {
-    const stalls = [...new Set([...bounded, ...linear, ...largeCalls])].flatMap(line => {
-      const count = Math.round(rowsOnMainThread(rows, line))
+  const stallsOf = (isInTransaction: boolean) =>
+    [...new Set([...bounded, ...linear, ...largeCalls])].flatMap(line => {
+      const count = Math.round(rowsOnMainThread(rows, line, isInTransaction))
       return count > rowsMax ? [`${line}: ${count} rows`] : []
     })
-    assert.deepEqual(stalls, [])
+
+  it('ends or moves to a thread within a few thousand rows', () => {
+    assert.deepEqual(stallsOf(false), [])
+  })
+
+  it('does the same if it is a read in a transaction', () => {
+    assert.deepEqual(stallsOf(true), [])
   })
 
   it('is tried for every command, and with large arguments if it takes a list or a count', () => {
