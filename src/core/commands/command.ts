@@ -81,6 +81,8 @@ export interface Command {
   readonly elementsOf?: (args: readonly Bytes[]) => number
   /** For a write that has the effect of one call for each of its elements in turn (shared/element-slices.ts). */
   readonly elementList?: ElementList
+  /** For a write that finds its elements in the data: `run`, with a pause after each slice of them (shared/element-slices.ts). */
+  readonly slices?: (keyspace: Keyspace, args: readonly Bytes[]) => Pausable<Reply>
   /** For a command that draws from the collection at its first key: `run` in increments. See `drawing`. */
   readonly draws?: (keyspace: Keyspace, args: readonly Bytes[]) => Pausable<Reply>
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
@@ -176,7 +178,7 @@ const blank: Record<keyof Command, undefined> = {
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
   prepare: undefined, mayBeLarge: undefined, mayBeLargeOf: undefined, carriesElements: undefined, excerpt: undefined, draws: undefined,
-  lockOf: undefined, elementsOf: undefined, elementList: undefined,
+  lockOf: undefined, elementsOf: undefined, elementList: undefined, slices: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {

@@ -244,7 +244,7 @@ export class Memtable {
   limitUnordered(): void {
     const { memory } = this
     if (this.unorderedRows <= orderLimits.unorderedRowsMax) return
-    const end = this.orderedRows + orderLimits.incrementRows
+    const end = Math.min(memory.count, this.orderedRows + orderLimits.incrementRows)
     const namespaces = new Set(memory.rowsIn(this.orderedRows, end, null).map(row => memory.namespaceOf(row)))
     for (const namespace of namespaces) this.orderOf(namespace, end)
     this.orderedRows = end

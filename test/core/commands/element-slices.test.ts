@@ -6,10 +6,17 @@ import { Rehearsal } from '../../../src/core/commands/machine/rehearsal.ts'
 import { Outlasted } from '../../../src/core/commands/scripts/supervision.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { commit } from '../../../src/core/commands/transactions/commands.ts'
+import { isLargeRequest } from '../../../src/core/commands/transactions/large-requests.ts'
 import { encodeCommit } from '../../../src/core/commands/transactions/messages.ts'
-import { emptyPiece, encodeReplies, PieceRunner } from '../../../src/core/commands/transactions/piece.ts'
+import {
+  emptyPiece,
+  encodeReplies,
+  type PieceOperation,
+  PieceRunner,
+} from '../../../src/core/commands/transactions/piece.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
 import { Overlay } from '../../../src/core/keyspace/rows/overlay.ts'
+import { Locks } from '../../../src/core/keyspace/transactions/locks.ts'
 
 /** Each `#` becomes the number of an element. The numbers repeat, so that slices share members. */
 const many = (element: string, count = 1_300, from = 0) =>
@@ -33,6 +40,19 @@ function runAt(level: number, lines: readonly string[]) {
   return { replies, pauses }
 }
 
+const commitOf = (operation: PieceOperation, level: number) =>
+  encodeCommit({
+    id: '\x01'.repeat(16),
+    participants: new Map(),
+    piece: { ...emptyPiece, level, operations: [operation] },
+    mayWait: false,
+    isDry: false,
+    frees: false,
+    takes: false,
+    expected: emptyBytes,
+    note: emptyBytes,
+  })
+
 /** The last line reads what the others have written. */
 const cases: Record<string, string[]> = {
   sets: [`SADD k ${many('#')}`, `SREM k ${many('#', 1_300, 500)}`, 'SMEMBERS k'],
@@ -49,6 +69,25 @@ const cases: Record<string, string[]> = {
     `ZREM k ${many('#', 1_300, 700)}`,
     'ZRANGE k 0 -1 WITHSCORES',
   ],
+  'stored sets': [
+    `SADD a ${many('#')}`,
+    `SADD b ${many('#', 1_300, 10)}`,
+    'SUNIONSTORE a a b',
+    'SINTERSTORE b a b',
+    'SDIFFSTORE k b none',
+    'SMEMBERS k',
+  ],
+  'stored sorted sets': [
+    `ZADD a ${many('# m#')}`,
+    'ZUNIONSTORE b 2 a a WEIGHTS 1 -3',
+    'ZINTERSTORE a 2 a b',
+    'ZDIFFSTORE b 2 a none',
+    'ZRANGESTORE k b 3 -3',
+    'ZRANGE k 0 -1 WITHSCORES',
+  ],
+  'a range of ranks': [`ZADD k ${many('# #')}`, 'ZREMRANGEBYRANK k 5 -5', 'ZRANGE k 0 -1'],
+  'a range of scores': [`ZADD k ${many('# #')}`, 'ZREMRANGEBYSCORE k (9 +inf', 'ZRANGE k 0 -1'],
+  'a range of names': [`ZADD k ${many('0 #')}`, 'ZREMRANGEBYLEX k - (99', 'ZRANGE k 0 -1'],
   lists: [...['LPUSHX', 'LPUSH', 'RPUSH', 'RPUSHX'].map(name => `${name} k ${many('#')}`), 'LRANGE k 0 -1'],
   'a write whose last slice fails': [`ZADD k ${many('# #', 1_299)} nan x`, 'EXISTS k'],
 }
@@ -63,19 +102,20 @@ describe('a write of many elements in a piece', () => {
       assert.ok(whole.pauses.every(count => count === 0))
     })
 
+  it('is applied in increments if it finds its elements in the data, however small its request is', () => {
+    const isLarge = (command: string, level: number) => {
+      const args = commitOf({ command, args: [], position: 0 }, level)
+      return isLargeRequest({ command: commit.name, args }, new Locks())
+    }
+    for (const { name, slices } of commands.values()) {
+      assert.equal(isLarge(name, featureLevels.elementSlices), slices !== undefined, name)
+      assert.equal(isLarge(name, featureLevels.elementSlices - 1), false, name)
+    }
+  })
+
   it('ends a rehearsal of its COMMIT, which cannot pause', () => {
     const args = ['k', ...Array.from({ length: 5_000 }, (_, i) => String(i))].map(fromLatin1)
-    const request = encodeCommit({
-      id: '\x01'.repeat(16),
-      participants: new Map(),
-      piece: { ...emptyPiece, level: supportedLevel, operations: [{ command: 'SADD', args, position: 0 }] },
-      mayWait: false,
-      isDry: false,
-      frees: false,
-      takes: false,
-      expected: emptyBytes,
-      note: emptyBytes,
-    })
+    const request = commitOf({ command: 'SADD', args, position: 0 }, supportedLevel)
     const rows = new MemoryRows()
     const stage = { rows, revision: 1, nowMs: 1, gaps: new Overlay(rows) }
     const operations = [{ command: commit.name, args: request }]

@@ -4,11 +4,15 @@
  */
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
-import type { ElementList, Reply } from '../command.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { Command, ElementList, Reply } from '../command.ts'
 import { count } from './replies.ts'
 
 /** It decides which rows an entry writes, so changing it needs a feature level. */
-const sliceElements = 512
+export const sliceElements = 512
+
+/** The commands that have `Command.slices`. A piece shows by a flag that it has one of them, because its size does not. */
+export const slicedNames = /^(ZREMRANGEBY[A-Z]+|ZRANGESTORE|[SZ](UNION|INTER|DIFF)STORE)$/
 
 /** For `key element [element …]`, with a reply that counts elements. */
 export const countedElements: ElementList = { width: 1 }
@@ -43,6 +47,32 @@ function* runSlices(
     reply = isReplyLast === true ? runAt(at) : sumOf(reply, runAt(at))
   }
   return reply
+}
+
+interface Collection<Element> {
+  /** Overwrites the key, or deletes it if there are no elements. */
+  replace(key: Bytes, elements: readonly Element[]): number
+  extend(key: Bytes, elements: readonly Element[]): number
+}
+
+/** Defines a command that replaces its first key with distinct elements, and returns their number. */
+export function storing<Element>(
+  collectionOf: (keyspace: Keyspace) => Collection<Element>,
+  elementsOf: (keyspace: Keyspace, args: readonly Bytes[]) => readonly Element[],
+): Pick<Command, 'run' | 'slices'> {
+  return {
+    run: (keyspace, args) => count(collectionOf(keyspace).replace(args[0]!, elementsOf(keyspace, args))),
+    *slices(keyspace, args) {
+      const elements = elementsOf(keyspace, args)
+      const collection = collectionOf(keyspace)
+      let stored = collection.replace(args[0]!, elements.slice(0, sliceElements))
+      for (let at = sliceElements; at < elements.length; at += sliceElements) {
+        yield
+        stored += collection.extend(args[0]!, elements.slice(at, at + sliceElements))
+      }
+      return count(stored)
+    },
+  }
 }
 
 function sumOf(a: Reply, b: Reply): Reply {

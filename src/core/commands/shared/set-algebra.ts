@@ -1,5 +1,6 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Command, type Excerpt, read, write } from '../command.ts'
+import { storing } from './element-slices.ts'
 import { count, rowList } from './replies.ts'
 
 interface About {
@@ -60,10 +61,13 @@ export function storedSetAlgebra(name: string, { operation, description }: About
     since: 3,
     across: 'stored',
     ...excerptOf(operation),
-    run(keyspace, [destination, ...keys]) {
-      const members = keyspace.sets[operation](keys).names()
-      return count(keyspace.sets.replace(destination!, members))
-    },
+    ...storing<Bytes>(
+      ({ sets }) => ({
+        replace: (key, members) => sets.replace(key, members),
+        extend: (key, members) => sets.add(key, members),
+      }),
+      (keyspace, [, ...keys]) => keyspace.sets[operation](keys).names(),
+    ),
   })
 }
 

@@ -4,9 +4,10 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { readLimits } from '../../keyspace/limits.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Command, type CommonMembers, read, write } from '../command.ts'
+import { storing } from './element-slices.ts'
 import { rejectOptions, rejectSyntax } from './errors.ts'
 import { parseAmount } from './integer.ts'
-import { count, memberList } from './replies.ts'
+import { memberList } from './replies.ts'
 import { parseScore } from './score.ts'
 
 /**
@@ -232,10 +233,10 @@ export function storedZsetAlgebra(
     across: 'stored',
     check: args => void parseArgs(args),
     ...excerptOf(operation, args => ({ ...parseArgs(args), withScores: true })),
-    run(keyspace, args) {
-      const entries = combined(parseArgs(args), operation, key => sourceOf(keyspace, key))
-      return count(keyspace.sortedSets.replace(args[0]!, entries))
-    },
+    ...storing(
+      keyspace => keyspace.sortedSets,
+      (keyspace, args) => combined(parseArgs(args), operation, key => sourceOf(keyspace, key)),
+    ),
   })
 }
 

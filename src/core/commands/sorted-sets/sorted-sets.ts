@@ -9,7 +9,7 @@ import { type ListItem, read, write } from '../command.ts'
 import { removal, removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
 import { readLimit, readPop } from '../shared/counted-keys.ts'
-import { countedElements } from '../shared/element-slices.ts'
+import { countedElements, storing } from '../shared/element-slices.ts'
 import { rejectNotANumber } from '../shared/errors.ts'
 import { elementScan } from '../shared/paging.ts'
 import { popMembers, popMembersCommand } from '../shared/pop-members.ts'
@@ -201,12 +201,10 @@ const zrangestore = write({
     args: [args[0]!, args[1]!, fromLatin1('0'), fromLatin1('-1')],
   }),
   check: args => void parseZrangestore(args),
-  run(keyspace, args) {
-    const [destination, source] = args as [Bytes, Bytes]
-    return count(
-      keyspace.sortedSets.replace(destination, readRange(keyspace, source, parseZrangestore(args))),
-    )
-  },
+  ...storing(
+    keyspace => keyspace.sortedSets,
+    (keyspace, args) => readRange(keyspace, args[1]!, parseZrangestore(args)),
+  ),
 })
 
 const parseZrangestore = (args: readonly Bytes[]) => parseRange(args.slice(2), null, false)

@@ -1,5 +1,5 @@
 /**
- * A request with a large piece, or with a draw, could block each replica for seconds, so the state machine applies it in increments
+ * A request with a large piece, a draw or a long write could block each replica for seconds, so the state machine applies it in increments
  * (machine/machine.ts). Only the timing changes: it has the same result as without pauses, at every feature level.
  */
 
@@ -11,7 +11,7 @@ import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import type { Command, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { commit, finish, prepare } from './commands.ts'
-import { decodeCommit, decodeFinish, decodePrepare, hasDraws } from './messages.ts'
+import { decodeCommit, decodeFinish, decodePrepare, mayBeLong } from './messages.ts'
 import type { Participant } from './participant.ts'
 
 export function isLargeRequest({ command, args }: Operation, locks: Locks): boolean {
@@ -19,9 +19,9 @@ export function isLargeRequest({ command, args }: Operation, locks: Locks): bool
   if (!isFinish && command !== prepare.name && command !== commit.name) return false
   const request = args[0]
   if (request === undefined || request.length < transactionIdBytes) return false
-  if (!isFinish) return request.length >= transactionLimits.largePieceBytes || hasDraws(args)
+  if (!isFinish) return request.length >= transactionLimits.largePieceBytes || mayBeLong(args)
   const held = locks.holders.get(latin1Of(request, 0, transactionIdBytes))
-  return held !== undefined && (held.writeBytes >= transactionLimits.largePieceBytes || held.hasDraws)
+  return held !== undefined && (held.writeBytes >= transactionLimits.largePieceBytes || held.mayBeLong)
 }
 
 /** Does the work of a large request. Returns a stand-in for its command, which only reports the reply or the error. */

@@ -8,13 +8,14 @@ import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import {
-  hasDrawsAt,
+  flagDrawn,
   type KeyLocks,
   type Participants,
   readLocks,
   readParticipants,
   transactionArena,
   transactionIdBytes,
+  workFlagsAt,
   writeLocks,
   writeParticipants,
 } from '../../keyspace/transactions/rows.ts'
@@ -80,10 +81,14 @@ export function hasFlag([request]: readonly Bytes[], flag: keyof typeof flagBits
   return ((request?.[transactionIdBytes] ?? 0) & flagBits[flag]) !== 0
 }
 
+const workFlagsOf = ([request]: readonly Bytes[]) =>
+  request === undefined ? 0 : workFlagsAt(request, transactionIdBytes + 1)
+
 /** Whether the piece of an encoded request has draws. */
-export function hasDraws([request]: readonly Bytes[]): boolean {
-  return request !== undefined && hasDrawsAt(request, transactionIdBytes + 1)
-}
+export const hasDraws = (args: readonly Bytes[]): boolean => (workFlagsOf(args) & flagDrawn) !== 0
+
+/** Whether it may take long, however small it is. */
+export const mayBeLong = (args: readonly Bytes[]): boolean => workFlagsOf(args) !== 0
 
 function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest): ByteWriter {
   const writer = new ByteWriter()

@@ -14,14 +14,14 @@ import { WriteTooLarge } from '../../keyspace/rows/write-size.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
-import { flagDrawn, type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
+import { flagDrawn, flagSliced, type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { rejectedReply } from '../server/exec.ts'
 import { checkNoLimitError, errorReply } from '../server/limit-errors.ts'
-import { inSlices } from '../shared/element-slices.ts'
+import { inSlices, slicedNames } from '../shared/element-slices.ts'
 import { checkReplyElements, elementsOf } from '../shared/replies.ts'
 import type { ResolvedCall } from '../shared/resolved-call.ts'
 import { keysOf } from '../shared/scatter.ts'
@@ -37,7 +37,7 @@ import { partitionOf } from '../shared/stream-arguments.ts'
  *  each: varint position · sized command · varint count · each argument sized · [varint count · each drawn name sized]
  *
  *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial;
- *         bit 3: it has draws, and each operation has a list of names
+ *         bit 3: it has draws, and each operation has a list of names; bit 4 (from level 12): it has a command with `slices`
  * ```
  */
 export interface Piece {
@@ -95,7 +95,10 @@ export function writePiece(
   writer.varint(seed)
   const levelFlags = level > featureLevels.transactions ? flagLevel | (isTried === true ? flagTried : 0) : 0
   const hasNames = operations.some(({ drawn }) => drawn !== undefined)
-  writer.byte((isIndependent ? flagIndependent : 0) | levelFlags | (hasNames ? flagDrawn : 0))
+  const isSliced =
+    level >= featureLevels.elementSlices && operations.some(({ command }) => slicedNames.test(command))
+  const workFlags = (hasNames ? flagDrawn : 0) | (isSliced ? flagSliced : 0)
+  writer.byte((isIndependent ? flagIndependent : 0) | levelFlags | workFlags)
   if (levelFlags !== 0) writer.varint(level)
   if (level >= featureLevels.writeMemory) writer.varint(writeMebibytes)
   writer.varint(operations.length)
@@ -282,9 +285,10 @@ export class PieceRunner {
   /** Counts an operation that has run, and returns whether it is time for a pause. */
   endsIncrement({ command, args }: Operation): boolean {
     this.incrementArguments += args.length
-    // The arguments of a draw say nothing about its work.
-    const isAfterDraw = this.table.get(command)!.draws !== undefined
-    if (this.incrementArguments < transactionLimits.incrementItemsMax && !isAfterDraw) return false
+    // The arguments of these commands say nothing about their work.
+    const { draws, slices } = this.table.get(command)!
+    if (this.incrementArguments < transactionLimits.incrementItemsMax && (draws ?? slices) === undefined)
+      return false
     this.incrementArguments = 0
     return true
   }
@@ -384,14 +388,23 @@ export class PieceRunner {
   }
 
   private slicesOf(command: Command, args: readonly Bytes[], level: number): Pausable<Reply> | null {
-    if (command.elementList === undefined || level < featureLevels.elementSlices) return null
-    return inSlices(command.elementList, args, slice => {
-      // Releasing it drops the versions of rows that the next slices replace.
+    if (level < featureLevels.elementSlices) return null
+    const { elementList, slices, run } = command
+    const work =
+      slices?.(this.keyspace, args) ??
+      (elementList && inSlices(elementList, args, slice => run(this.keyspace, slice)))
+    return work == null ? null : this.releasing(work)
+  }
+
+  /** Releasing a savepoint after each slice drops the versions of rows that the next slices replace. */
+  private *releasing(work: Pausable<Reply>): Pausable<Reply> {
+    for (;;) {
       const savepoint = this.rows.savepoint()
-      const reply = command.run(this.keyspace, slice)
+      const next = work.next()
       this.rows.release(savepoint)
-      return reply
-    })
+      if (next.done === true) return next.value
+      yield
+    }
   }
 
   private access(key: string, isExclusive: boolean): void {

@@ -2,11 +2,12 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import type { RowStore } from '../rows/row-store.ts'
-import { decodePrepared, hasDrawsAt, type KeyLocks, type PreparedPiece, preparedIn } from './rows.ts'
+import { decodePrepared, type KeyLocks, type PreparedPiece, preparedIn, workFlagsAt } from './rows.ts'
 
 export type Holder = Omit<PreparedPiece, 'writes'> & {
   readonly writeBytes: number
-  readonly hasDraws: boolean
+  /** Applying its writes may take long, however few bytes they have. */
+  readonly mayBeLong: boolean
 }
 
 /** The only claim on a key. Most keys have one, and it costs a fraction of a Map. */
@@ -88,8 +89,8 @@ export class Locks {
   }
 
   private add(id: string, { primaryShard, revision, step, locks, writes }: PreparedPiece): void {
-    const hasDraws = hasDrawsAt(writes, 0)
-    this.holders.set(id, { primaryShard, revision, step, locks, writeBytes: writes.length, hasDraws })
+    const mayBeLong = workFlagsAt(writes, 0) !== 0
+    this.holders.set(id, { primaryShard, revision, step, locks, writeBytes: writes.length, mayBeLong })
     this.keys.add(id, locks)
   }
 

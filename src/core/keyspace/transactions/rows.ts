@@ -153,12 +153,13 @@ export function lastTransactedIn(rows: RowStore): number {
   return readCount(rows, systemRows.transacted)
 }
 
-/** The flag of a piece with draws. It follows two varints (commands/transactions/piece.ts). */
+/** The flags of a piece whose size says nothing about its work. They follow two varints (commands/transactions/piece.ts). */
 export const flagDrawn = 8
+export const flagSliced = 16
 
-/** Whether the encoded piece that starts at this position has draws. Its size then says nothing about its work. */
-export function hasDrawsAt(bytes: Bytes, start: number): boolean {
+/** Returns those flags of the encoded piece that starts at this position. */
+export function workFlagsAt(bytes: Bytes, start: number): number {
   let at = start
   for (let varints = 0; varints < 2 && at < bytes.length; at++) if (bytes[at]! < 0x80) varints++
-  return ((bytes[at] ?? 0) & flagDrawn) !== 0
+  return (bytes[at] ?? 0) & (flagDrawn | flagSliced)
 }

@@ -142,7 +142,11 @@ export class SortedSets {
   /** Overwrites the key, whatever its type, with these entries, or deletes it if there are none. Returns the size. */
   replace(key: Bytes, entries: readonly Entry[]): number {
     this.keys.clear(toLatin1(key))
-    if (entries.length === 0) return 0
+    return entries.length === 0 ? 0 : this.extend(key, entries)
+  }
+
+  /** Like `put`, for entries. */
+  extend(key: Bytes, entries: readonly Entry[]): number {
     return this.put(
       key,
       entries.map(({ score, member }) => [score, fromLatin1(member)] as const),
