@@ -31,5 +31,10 @@ export const batchAt = {
 export const batchMagic = 2
 export const batchAttributes = { compression: 7, appendTime: 8, transactional: 16, control: 32 } as const
 
-/** The records that are converted without a pause. */
+/** What is converted without a pause. */
 export const incrementRecords = 2_048
+const incrementBytes = 256 * 1024
+
+/** The number of records in an increment, if `count` of them have this size together. */
+export const recordsPerIncrement = (count: number, bytes: number): number =>
+  Math.min(incrementRecords, Math.ceil((count * incrementBytes) / bytes))

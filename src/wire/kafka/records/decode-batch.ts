@@ -22,7 +22,7 @@ import { type CompressedBatch, packCompressed } from '../../../core/keyspace/str
 import type { BatchSequence } from '../../../core/keyspace/streams/producers.ts'
 import { producerTimestampMsMax } from '../../../core/keyspace/streams/record-positions.ts'
 import { InvalidRecords, KafkaError, type RecordError } from '../errors.ts'
-import { batchAt, batchAttributes, batchMagic, incrementRecords } from './batch-format.ts'
+import { batchAt, batchAttributes, batchMagic, recordsPerIncrement } from './batch-format.ts'
 
 export type DecodedBatch = Pick<EncodedBatch, 'records' | 'hasKeys' | 'sequence'>
 
@@ -180,10 +180,11 @@ function* walkAll({ input, count, baseMs, rules }: Contents, out: Uint8Array | n
   let isInOrder = true
   const errors: RecordError[] = []
   let hasInvalidTime = false
+  const increment = recordsPerIncrement(count, input.length)
   let i = 0
   try {
     for (; i < count && errors.length < recordErrorsMax; i++) {
-      if (i > 0 && i % incrementRecords === 0) yield
+      if (i > 0 && i % increment === 0) yield
       walk.next()
       if (walk.size > rules.recordBytesMax)
         throw tooLarge(`record at index ${i}`, walk.size, rules.recordBytesMax)

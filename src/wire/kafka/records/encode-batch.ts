@@ -10,7 +10,13 @@ import { storedBatchAt } from '../../../core/keyspace/streams/compressed-batch.t
 import { timestampOf } from '../../../core/keyspace/streams/record.ts'
 import { RecordPositions } from '../../../core/keyspace/streams/record-positions.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
-import { batchAt, batchAttributes, batchMagic, incrementRecords } from './batch-format.ts'
+import {
+  batchAt,
+  batchAttributes,
+  batchMagic,
+  incrementRecords,
+  recordsPerIncrement,
+} from './batch-format.ts'
 
 export interface FetchedBatches {
   readonly batches: Buffer[]
@@ -159,9 +165,10 @@ function* recordsFrom(
     return highest
   }
   let highestMs = baseMs
-  for (let index = first; index < end; index += incrementRecords) {
+  const increment = recordsPerIncrement(count, storedBytes)
+  for (let index = first; index < end; index += increment) {
     if (index > first) yield
-    highestMs = Math.max(highestMs, baseMs + write(index, Math.min(end, index + incrementRecords)))
+    highestMs = Math.max(highestMs, baseMs + write(index, Math.min(end, index + increment)))
   }
   return {
     batch: buffer.subarray(0, writer.at),
