@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, isError, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels, supportedLevel } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
@@ -620,7 +620,9 @@ export class ShardCalls {
 const revisionOf = ({ revision }: CallResult) => revision
 
 function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
-  if (!isWithoutLeader(last)) return last
+  // A replica does not know for how long the call has waited.
+  const hasTimedOut = isError(last.error, 'NO_LEADER') && last.error.facts.waitedMs === 0
+  if (!isWithoutLeader(last) && !hasTimedOut) return last
   return notSent(new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(timeoutMs) }))
 }
 
