@@ -51,6 +51,7 @@ const noResponse = Buffer.alloc(0)
 export class RespClient implements PipelineProtocol<Request> {
   readonly connection: Connection
   readonly pipeline: Pipeline<Request>
+  readonly isDense = true
   readonly id: number
   readonly order = new CallOrder()
   /** Aborts when the connection is closed. */

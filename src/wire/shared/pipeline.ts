@@ -38,6 +38,8 @@ export const pipelineLimits = {
 
 /** What an input chunk costs besides its bytes. */
 const chunkOverheadBytes = 128
+/** An increment of parsing. Less input is parsed at once, even if the turn's budget is spent. */
+const parsedBytesMax = 16 * 1024
 /** Starting a smaller request cannot stall the node. */
 const largeRequestBytes = 64 * 1024
 const msPerResponseByte = 0.000_01
@@ -64,6 +66,8 @@ export const exclusiveClass: ConcurrencyClass = { group: 'exclusive', returnsDat
 export const localClass: ConcurrencyClass = { group: 'local', returnsData: false }
 
 export interface PipelineProtocol<Request> {
+  /** Whether one chunk of input can hold thousands of requests. It is then parsed in parts. */
+  readonly isDense?: boolean
   /** Passes each complete request to `Pipeline.enqueue`. Returns the bytes that it holds of an incomplete one. */
   parse(chunk: Buffer): number
   /** The known or estimated size of the incomplete request. Defaults to what has arrived. */
@@ -328,22 +332,31 @@ export class Pipeline<Request> implements Session {
     this.advance()
   }
 
-  /** Starts every request that may start, and parses more input when none is left. */
-  private advance(): void {
+  /** Starts every request that may start, and parses more input when none is left. `isDue`: its deferred turn has come. */
+  private advance(isDue = false): void {
     if (this.isAdvancing) return
     this.holdIfWaking()
     this.isAdvancing = true
-    if (!this.isDeferred && this.hasInput) this.takeInput()
+    if (!this.isDeferred && this.hasInput) this.takeInput(isDue)
     this.isAdvancing = false
     this.pace()
     this.endIfDone()
   }
 
   /** Parses and starts requests until one must wait, or until the turn's budget is spent. */
-  private takeInput(): void {
-    for (let started = 0; !this.isHeld && this.hasInput && this.isOpen; ) {
+  private takeInput(isDue: boolean): void {
+    for (
+      let started = 0, mustParse = isDue;
+      !this.isHeld && this.hasInput && this.isOpen;
+      mustParse = false
+    ) {
       const next = this.backlog.first
       if (next === undefined) {
+        // One turn can bring megabytes from a socket, and they need not complete a request.
+        if (!mustParse && (this.input.first?.length ?? 0) >= parsedBytesMax && this.budget.isSpent) {
+          this.defer()
+          return
+        }
         if (!this.parseNext()) return
       } else if (started > 0 && this.budget.isSpent) {
         this.defer()
@@ -364,7 +377,7 @@ export class Pipeline<Request> implements Session {
     this.isDeferred = true
     this.budget.later('a pipeline', () => {
       this.isDeferred = false
-      this.advance()
+      this.advance(true)
     })
   }
 
@@ -384,16 +397,22 @@ export class Pipeline<Request> implements Session {
     if (this.slots.length > pipelineLimits.requestsMax) return false
     // The end of a running request resumes parsing. A request with a reservation is read to its end, because others wait.
     if (this.running > 0 && this.source.state === 'idle' && this.connection.isThrottled) return false
-    const chunk = this.input.first
-    if (chunk === undefined) {
+    const first = this.input.first
+    if (first === undefined) {
       if (this.inputState !== 'ended') return false
       this.inputState = 'parsed'
       this.protocol.parseEnd?.()
       return true
     }
-    if (!this.mayParse(chunk)) return false
-    this.input.shift()
-    this.memory.add(-chunk.length - chunkOverheadBytes - this.incompleteBytes)
+    if (!this.mayParse(first)) return false
+    const isCut =
+      this.protocol.isDense === true &&
+      first.length > 2 * parsedBytesMax &&
+      this.incompleteBytes < parsedBytesMax
+    const chunk = isCut ? first.subarray(0, parsedBytesMax) : first
+    if (isCut) this.input.replace(first.subarray(parsedBytesMax))
+    else this.input.shift()
+    this.memory.add(-chunk.length - (isCut ? 0 : chunkOverheadBytes) - this.incompleteBytes)
     this.incompleteBytes = this.protocol.parse(chunk)
     this.memory.add(this.incompleteBytes)
     // A request that is being skipped holds nothing.
