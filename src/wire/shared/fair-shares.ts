@@ -6,7 +6,8 @@
  * divided among its busy connections. A connection with little in flight is *quiet* and never waits, not even for its own client.
  *
  * - The window is short only while quiet connections send calls, to any node. Otherwise it is long, because large batches cost less.
- * - It grows while the thread is mostly idle, so that an occasional pipeline takes no more round trips than it would alone.
+ * - While the thread is mostly idle, whoever comes first may exceed its part, so that an occasional pipeline takes no more round trips
+ *   than it would alone. That allowance is for the whole node.
  * - It grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
  * - The cost of a request is an estimate, which is scaled until all estimates add up to the time that the thread was busy.
  */
@@ -57,6 +58,8 @@ export class FairShares {
   quietAtMs = Number.NEGATIVE_INFINITY
   /** The estimates of the requests that have finished in this period. */
   finishedMs = 0
+  /** The estimates of all requests in flight. */
+  runningMs = 0
   /** The thread time that one millisecond of the estimates really takes. */
   scale = 1
   private readonly load: NodeLoad
@@ -73,6 +76,8 @@ export class FairShares {
   /** The part of the recent time in which the thread was idle. */
   private idleShare = 1
   private hasQuietPeers = false
+  /** The window with what an idle thread adds. */
+  private idleWindowMs = 0
   private lastId = 0
 
   constructor(clock: Clock, load = noLoad) {
@@ -98,14 +103,23 @@ export class FairShares {
     const clients = Math.max(this.busy.size, this.busyBefore.size)
     const connections = Math.max(own.size, this.busyBefore.get(client)?.size ?? 0)
     const isShared = this.hasQuietPeers || this.hasQuietClients
+    const { sharedMs, aloneMs, spareMs } = shareLimits
+    const waitMs = waitsPerCall * this.load.waitMs()
     // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
-    const sharedMs = shareLimits.sharedMs + shareLimits.spareMs * this.idleShare ** 4
-    const windowMs = (isShared ? sharedMs : shareLimits.aloneMs) + waitsPerCall * this.load.waitMs()
+    this.idleWindowMs = waitMs + (isShared ? sharedMs + spareMs * this.idleShare ** 4 : aloneMs)
+    // The connections of a pool that starts would get all of the window, then half of it, then a third, and so on.
+    const isGrowingPool = own.size > 1 && !this.busyBefore.has(client)
+    const windowMs = waitMs + (isShared || isGrowingPool ? sharedMs : aloneMs)
     // Each connection of a pool may have `quietMs` in flight. If that exceeds the pool's part, the other clients get as much.
     this.widest = Math.max(this.widest, own.size)
     const poolMs = Math.max(this.widest, this.widestBefore) * shareLimits.quietMs
-    const partMs = Math.max(windowMs / clients, Math.min(poolMs, shareLimits.aloneMs / clients))
+    const partMs = Math.max(windowMs / clients, Math.min(poolMs, aloneMs / clients))
     return partMs / this.scale / connections
+  }
+
+  /** Whether a connection may exceed its share. Valid after `shareOf`. */
+  get hasSpareTime(): boolean {
+    return this.runningMs * this.scale < this.idleWindowMs
   }
 
   private sample(nowMs: number): void {
@@ -128,6 +142,8 @@ export class FairShares {
       const measured = busyMs / this.finishedMs
       this.scale = (this.scale + Math.min(scaleBounds.max, Math.max(scaleBounds.min, measured))) / 2
     }
+    // What made an earlier load cheaper than its estimates says nothing about a new one.
+    if (!isRecent) this.scale = Math.max(1, this.scale)
     this.busyBefore = isRecent ? this.busy : new Map()
     this.busy = new Map()
     this.widestBefore = isRecent ? this.widest : 0
@@ -163,17 +179,19 @@ export class Flow {
       this.busyAtMs = nowMs
       this.shareMs = this.shares.shareOf(this.id, this.clientOf(), nowMs)
     }
-    return this.runningMs >= this.shareMs
+    return this.runningMs >= this.shareMs && !this.shares.hasSpareTime
   }
 
   started(costMs: number): void {
     this.running++
     this.runningMs += costMs
+    this.shares.runningMs += costMs
   }
 
   ended(costMs: number): void {
     const { shares } = this
     shares.finishedMs += costMs
+    shares.runningMs = Math.max(0, shares.runningMs - costMs)
     this.runningMs -= costMs
     if (--this.running > 0) return
     // Rounding errors must not add up.

@@ -125,6 +125,26 @@ describe('fair shares', () => {
     }
   })
 
+  for (const isShared of [true, false])
+    it(`admit little more than one window from a pool that starts ${isShared ? 'beside quiet clients' : 'alone'}`, () => {
+      const shares = new FairShares(new WorkClock(), {
+        waitMs: () => 0,
+        singleCallAtMs: () => Number.NEGATIVE_INFINITY,
+        hasQuietPeers: () => isShared,
+      })
+      // An earlier load was cheaper than its estimates.
+      shares.scale = 0.4
+      const connections = 50
+      for (let i = 0; i < connections; i++)
+        for (const flow = shares.open(() => 'pool'); !flow.isFull; ) flow.started(0.1)
+      const { sharedMs, spareMs, aloneMs, quietMs } = shareLimits
+      const windowMs = isShared ? sharedMs + spareMs : aloneMs
+      assert.ok(
+        shares.runningMs < windowMs + 2 * connections * quietMs,
+        `${shares.runningMs} ms are in flight`,
+      )
+    })
+
   it('keep the thread busy behind a link with delay', () => {
     const [bulk, quiet] = serve([deep, small], 60)
     assert.ok(bulk!.share > 0.95)
