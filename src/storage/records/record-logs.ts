@@ -55,8 +55,8 @@ export interface RecordContext {
 const unwrittenBytesMax = 256 * 1024
 /** The size of a buffered block, which is one allocation and one write. A single record may exceed the maximum. */
 const blockBytes = { min: 1024, max: 64 * 1024 }
-/** The most logs that a checkpoint writes and syncs concurrently, which bounds its descriptors. */
-const syncsAtOnceMax = 16
+/** The most logs that a checkpoint syncs concurrently. The journal needs one of the four threads that Node.js has for files. */
+const syncsAtOnceMax = 3
 const copyBytes = 1024 * 1024
 const root = 'streams'
 
