@@ -9,6 +9,7 @@
  * - While the thread is mostly idle, whoever comes first may exceed its part, so that an occasional pipeline takes no more round trips
  *   than it would alone. That allowance is for the whole node.
  * - It grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
+ * - Equal parts need not yield equal work, so a client that finishes less than the others gets a larger part, and they a smaller one.
  * - The cost of a request is an estimate, which is scaled until all estimates add up to the time that the thread was busy.
  */
 import type { Clock } from '../../base/lib/clock.ts'
@@ -30,6 +31,23 @@ export const shareLimits = {
 const waitsPerCall = 2
 /** The thread also works for other nodes and in the background, so its time says only so much about the estimates. */
 const scaleBounds = { min: 0.4, max: 2.5 } as const
+
+/** Quiet calls wait behind a part that has grown, and a client that finishes little may just have little to send. */
+const boostBounds = { min: 0.5, max: 4 } as const
+
+const within = ({ min, max }: { min: number; max: number }, value: number) =>
+  Math.min(max, Math.max(min, value))
+
+/** A client with a connection that was busy in this period or the one before. */
+interface BusyClient {
+  /** The IDs of those connections in this period, and their number in the one before. */
+  readonly connections: Set<number>
+  connectionsBefore: number
+  /** The estimates of its requests that have finished in this period. */
+  finishedMs: number
+  /** The factor of its part. */
+  boost: number
+}
 
 /** What the node knows about its calls. */
 export interface NodeLoad {
@@ -63,12 +81,9 @@ export class FairShares {
   /** The thread time that one millisecond of the estimates really takes. */
   scale = 1
   private readonly load: NodeLoad
-  /** The busy connections by client, in this period and the one before. */
-  private busy = new Map<string, Set<number>>()
-  private busyBefore = new Map<string, Set<number>>()
-  /** The most busy connections of one client, in the same two periods. */
+  private readonly clients = new Map<string, BusyClient>()
+  /** The most busy connections of one client. */
   private widest = 0
-  private widestBefore = 0
   private startMs = Number.NEGATIVE_INFINITY
   private idleMs = 0
   private sampledMs = Number.NEGATIVE_INFINITY
@@ -94,27 +109,36 @@ export class FairShares {
     return this.clock.now() - Math.max(this.quietAtMs, this.load.singleCallAtMs()) < 2 * shareLimits.periodMs
   }
 
-  /** Counts the connection as busy, and returns the sum of the estimates that it may have in flight. */
-  shareOf(id: number, client: string, nowMs: number): number {
+  /** Counts the connection as busy, and returns its client. */
+  noteBusy(id: number, name: string, nowMs: number): BusyClient {
     if (nowMs - this.startMs >= shareLimits.periodMs) this.startPeriod(nowMs)
     if (nowMs - this.sampledMs >= shareLimits.sampleMs) this.sample(nowMs)
-    const own = this.busy.get(client) ?? new Set()
-    this.busy.set(client, own.add(id))
-    const clients = Math.max(this.busy.size, this.busyBefore.size)
-    const connections = Math.max(own.size, this.busyBefore.get(client)?.size ?? 0)
+    const client = this.clients.get(name) ?? {
+      connections: new Set(),
+      connectionsBefore: 0,
+      finishedMs: 0,
+      boost: 1,
+    }
+    this.clients.set(name, client)
+    this.widest = Math.max(this.widest, client.connections.add(id).size)
+    return client
+  }
+
+  /** Returns the sum of the estimates that each busy connection of the client may have in flight. */
+  shareOf({ connections, connectionsBefore, boost }: BusyClient): number {
+    const clients = this.clients.size
     const isShared = this.hasQuietPeers || this.hasQuietClients
     const { sharedMs, aloneMs, spareMs } = shareLimits
     const waitMs = waitsPerCall * this.load.waitMs()
     // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
-    this.idleWindowMs = waitMs + (isShared ? sharedMs + spareMs * this.idleShare ** 4 : aloneMs)
+    this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
     // The connections of a pool that starts would get all of the window, then half of it, then a third, and so on.
-    const isGrowingPool = own.size > 1 && !this.busyBefore.has(client)
+    const isGrowingPool = connections.size > 1 && connectionsBefore === 0
     const windowMs = waitMs + (isShared || isGrowingPool ? sharedMs : aloneMs)
     // Each connection of a pool may have `quietMs` in flight. If that exceeds the pool's part, the other clients get as much.
-    this.widest = Math.max(this.widest, own.size)
-    const poolMs = Math.max(this.widest, this.widestBefore) * shareLimits.quietMs
+    const poolMs = this.widest * shareLimits.quietMs
     const partMs = Math.max(windowMs / clients, Math.min(poolMs, aloneMs / clients))
-    return partMs / this.scale / connections
+    return (boost * partMs) / this.scale / Math.max(connections.size, connectionsBefore)
   }
 
   /** Whether a connection may exceed its share. Valid after `shareOf`. */
@@ -140,17 +164,32 @@ export class FairShares {
     const isTelling = this.finishedMs > shareLimits.periodMs / 10 || busyMs > 0.9 * (nowMs - this.startMs)
     if (isRecent && idleMs !== undefined && isTelling) {
       const measured = busyMs / this.finishedMs
-      this.scale = (this.scale + Math.min(scaleBounds.max, Math.max(scaleBounds.min, measured))) / 2
+      this.scale = (this.scale + within(scaleBounds, measured)) / 2
     }
     // What made an earlier load cheaper than its estimates says nothing about a new one.
     if (!isRecent) this.scale = Math.max(1, this.scale)
-    this.busyBefore = isRecent ? this.busy : new Map()
-    this.busy = new Map()
-    this.widestBefore = isRecent ? this.widest : 0
-    this.widest = 0
+    this.reviewClients(isRecent)
     this.startMs = nowMs
     this.idleMs = idleMs ?? 0
     this.finishedMs = 0
+  }
+
+  private reviewClients(isRecent: boolean): void {
+    const { clients } = this
+    let totalMs = 0
+    for (const [name, { connections, finishedMs }] of clients)
+      if (isRecent && connections.size > 0) totalMs += finishedMs
+      else clients.delete(name)
+    this.widest = 0
+    for (const client of clients.values()) {
+      // The root damps the correction, because one period is a noisy measure.
+      const correction = client.finishedMs === 0 ? 1 : Math.sqrt(totalMs / clients.size / client.finishedMs)
+      client.boost = clients.size === 1 ? 1 : within(boostBounds, client.boost * correction)
+      client.connectionsBefore = client.connections.size
+      client.connections.clear()
+      client.finishedMs = 0
+      this.widest = Math.max(this.widest, client.connectionsBefore)
+    }
   }
 }
 
@@ -162,6 +201,7 @@ export class Flow {
   private running = 0
   private runningMs = 0
   private shareMs = 0
+  private client: BusyClient | null = null
   /** When it last had more than `quietMs` in flight, and computed its share. */
   private busyAtMs = Number.NEGATIVE_INFINITY
 
@@ -177,7 +217,8 @@ export class Flow {
     const nowMs = this.shares.clock.now()
     if (nowMs - this.busyAtMs >= 1) {
       this.busyAtMs = nowMs
-      this.shareMs = this.shares.shareOf(this.id, this.clientOf(), nowMs)
+      this.client = this.shares.noteBusy(this.id, this.clientOf(), nowMs)
+      this.shareMs = this.shares.shareOf(this.client)
     }
     return this.runningMs >= this.shareMs && !this.shares.hasSpareTime
   }
@@ -191,6 +232,7 @@ export class Flow {
   ended(costMs: number): void {
     const { shares } = this
     shares.finishedMs += costMs
+    if (this.client !== null) this.client.finishedMs += costMs
     shares.runningMs = Math.max(0, shares.runningMs - costMs)
     this.runningMs -= costMs
     if (--this.running > 0) return

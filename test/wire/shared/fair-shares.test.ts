@@ -12,6 +12,8 @@ interface Sender {
   readonly costMs: number
   /** The time that a request really takes. */
   readonly workMs?: number
+  /** How often a request passes the queue, as a forwarded one does that waits for an earlier batch. */
+  readonly passes?: number
   /** The time from a response to the next request. */
   readonly pauseMs?: number
 }
@@ -31,7 +33,11 @@ function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = false) {
     singleCallAtMs: () => Number.NEGATIVE_INFINITY,
     hasQuietPeers: () => hasQuietPeers,
   })
-  const queue = new Fifo<{ readonly connection: Connection; readonly startMs: number }>()
+  const queue = new Fifo<{
+    readonly connection: Connection
+    readonly startMs: number
+    readonly pass: number
+  }>()
   const results = new Map(senders.map(sender => [sender, { share: 0, worstMs: 0 }]))
   const connections = senders.flatMap(sender =>
     Array.from(
@@ -47,7 +53,7 @@ function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = false) {
       connection.running++
     ) {
       flow.started(sender.costMs)
-      queue.push({ connection, startMs: clock.now() })
+      queue.push({ connection, startMs: clock.now(), pass: 1 })
     }
   }
   const pausing = connections.filter(({ sender }) => sender.pauseMs !== undefined)
@@ -58,8 +64,12 @@ function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = false) {
       clock.idle(0.1)
       continue
     }
-    const { connection, startMs } = queue.shift()!
-    const { costMs, workMs = costMs, pauseMs = 0 } = connection.sender
+    const { connection, startMs, pass } = queue.shift()!
+    const { costMs, workMs = costMs, pauseMs = 0, passes = 1 } = connection.sender
+    if (pass < passes) {
+      queue.push({ connection, startMs, pass: pass + 1 })
+      continue
+    }
     clock.work(workMs)
     connection.flow.ended(costMs)
     connection.running--
@@ -109,6 +119,12 @@ describe('fair shares', () => {
     const pool = { client: 'pool', connections: 50, depth: 100, costMs: 0.1 }
     const [wide, single] = serve([pool, deep, small])
     assert.ok(Math.min(wide!.share, single!.share) > 0.4, `they got ${wide!.share} and ${single!.share}`)
+  })
+
+  it('give as much time to a client whose requests stay in flight for longer', () => {
+    const pool = { client: 'pool', connections: 50, depth: 100, costMs: 0.1 }
+    const [wide, slow] = serve([pool, { ...deep, passes: 3 }, small])
+    assert.ok(Math.min(wide!.share, slow!.share) > 0.4, `they got ${wide!.share} and ${slow!.share}`)
   })
 
   it('admit an occasional pipeline at once while the thread is idle', () => {
