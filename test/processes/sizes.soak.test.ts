@@ -80,6 +80,9 @@ describe('large operations', () => {
       })()
       try {
         await test({ t, connection, redis })
+        // A write across shards replies at its commit point. Applying it belongs to this test, and not to the next one.
+        const keys = times(8 * shardCount, i => `${i}`)
+        await eventually('all shards have applied their pieces', waitMs, () => redis.mget(keys))
       } finally {
         isRunning = false
         await writing
