@@ -6,7 +6,7 @@
  * divided among its busy connections. A connection with little in flight is *quiet* and never waits, not even for its own client.
  *
  * - The window is short only while quiet connections send calls, to any node. Otherwise it is long, because large batches cost less.
- * - While the thread is mostly idle, whoever comes first may exceed its part, so that an occasional pipeline takes no more round trips
+ * - While the thread is mostly idle, any connection may exceed its part, so that an occasional pipeline takes no more round trips
  *   than it would alone. That allowance is for the whole node.
  * - It grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
  * - Equal parts need not yield equal work, so a client that finishes less than the others gets a larger part, and they a smaller one.
