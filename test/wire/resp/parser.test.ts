@@ -48,6 +48,24 @@ describe('commands of a Redis client', () => {
     ])
   })
 
+  it('are the same inline, whichever part of a word is quoted', () => {
+    const plain = fc.stringMatching(/^[a-z0-9\\:\x80-\xff]{0,4}$/)
+    const word = fc
+      .tuple(plain, fc.option(fc.uint8Array({ maxLength: 4 })), fc.constantFrom(' ', '\t ', '\0'))
+      .filter(([start, rest]) => start !== '' || rest !== null)
+    const quoted = (bytes: Uint8Array) => `"${Buffer.from(bytes).toString('hex').replace(/../g, '\\x$&')}"`
+    fc.assert(
+      fc.property(fc.array(word, { minLength: 1, maxLength: 5 }), words => {
+        const line = words.map(([start, rest, space]) => start + (rest === null ? '' : quoted(rest)) + space)
+        const expected = words.map(([start, rest]) => start + Buffer.from(rest ?? []).toString('latin1'))
+        assert.deepEqual(parse(Buffer.from(`${line.join('')}\r\n`, 'latin1')), [expected])
+      }),
+      { numRuns: 300 },
+    )
+    for (const line of ['GET "a"b\n', 'GET a"b\n', "GET 'a''b'\n"])
+      assert.throws(() => parse(Buffer.from(line)), ProtocolError)
+  })
+
   it('discard an oversized argument, and parsing continues after it', () => {
     const large = Buffer.alloc(respLimits.bulkBytesMax + 1, 120)
     const bytes = Buffer.concat([encode([Buffer.from('SET'), large]), encode([Buffer.from('PING')])])
