@@ -42,7 +42,9 @@ export class SegmentFiles {
   private readonly free: File[] = []
   private nextFileNumber = 1
   private preparing: File | null = null
-  private whenPrepared: (() => void) | null = null
+  private removals = 0
+  /** Set while `close` waits for the spare or for removals. */
+  private whenIdle: (() => void) | null = null
 
   constructor(disk: Disk, directory: string, sizes: SegmentSizes, budgetBytes: number) {
     this.disk = disk
@@ -87,10 +89,14 @@ export class SegmentFiles {
     return this.inUse.find(segment => keyOf(segment.number) === key)
   }
 
+  private openNew(): File {
+    const name = prefix + String(this.nextFileNumber++).padStart(6, '0')
+    return this.disk.open(`${this.directory}/${name}`, { create: true })
+  }
+
   /** Creates a file with a durable name. It holds `segmentBytes` zeroes if `isFilled`, and is empty otherwise. */
   create(isFilled: boolean): File {
-    const name = prefix + String(this.nextFileNumber++).padStart(6, '0')
-    const file = this.disk.open(`${this.directory}/${name}`, { create: true })
+    const file = this.openNew()
     if (isFilled) {
       zeroFill(file, 0, this.segmentBytes)
       file.sync()
@@ -116,17 +122,23 @@ export class SegmentFiles {
       this.free.push(file)
       return
     }
-    file.close()
-    this.disk.unlink(file.path)
+    this.remove(file)
   }
 
-  /** Deletes up to `countMax` files that wait for reuse, keeping one as the spare. Returns whether no others are left. */
-  deleteFree(countMax: number): boolean {
-    for (const file of this.free.splice(1, countMax)) {
-      file.close()
-      this.disk.unlink(file.path)
-    }
-    return this.free.length <= 1
+  /** Freeing a large file can take 100 ms. A file that survives a crash or a failure is released again by the next start. */
+  private remove(file: File): void {
+    file.close()
+    this.removals++
+    this.disk.removeAsync(file.path, () => {
+      this.removals--
+      this.noteIdle()
+    })
+  }
+
+  /** Starts deleting the files that wait for reuse, keeping one as the spare. Returns whether all others are gone. */
+  deleteFree(): boolean {
+    for (const file of this.free.splice(1)) this.remove(file)
+    return this.removals === 0
   }
 
   /**
@@ -138,7 +150,7 @@ export class SegmentFiles {
     if (this.disk.freeBytes() < 2 * this.segmentBytes) return
     let file: File
     try {
-      file = this.create(false)
+      file = this.openNew()
     } catch (error) {
       if (!isNoSpace(error)) failed(error as Error)
       return
@@ -147,7 +159,7 @@ export class SegmentFiles {
     // Capture the size, since a new segment may change it meanwhile.
     const { segmentBytes } = this
     const step = (position: number) => {
-      if (position >= segmentBytes || this.whenPrepared !== null) {
+      if (position >= segmentBytes || this.whenIdle !== null) {
         this.endPrepare(file)
         return
       }
@@ -161,25 +173,38 @@ export class SegmentFiles {
         if (!isNoSpace(error)) failed(error)
       })
     }
-    step(0)
+    this.disk.syncDirectoryAsync(this.directory, error => {
+      if (error === null) {
+        step(0)
+        return
+      }
+      // The file is empty, so it is deleted and never holds a frame under a name that is not durable.
+      this.endPrepare(file)
+      if (!isNoSpace(error)) failed(error)
+    })
   }
 
-  /** Closes all files and stops preparing the spare. */
+  /** Closes all files and stops preparing the spare. It waits for removals, because the next journal could use such a file. */
   close(done: () => void): void {
-    const closeAll = () => {
+    this.whenIdle = () => {
       for (const segment of this.inUse) segment.file.close()
       for (const file of this.free) file.close()
       done()
     }
-    if (this.preparing === null) closeAll()
-    else this.whenPrepared = closeAll
+    this.noteIdle()
   }
 
   private endPrepare(file: File): void {
     this.preparing = null
     this.release(file)
-    this.whenPrepared?.()
-    this.whenPrepared = null
+    this.noteIdle()
+  }
+
+  private noteIdle(): void {
+    const { whenIdle } = this
+    if (this.preparing !== null || this.removals > 0) return
+    this.whenIdle = null
+    whenIdle?.()
   }
 }
 

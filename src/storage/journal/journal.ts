@@ -46,8 +46,6 @@ import { eraseFrame, rewriteFrame, type Segment, SegmentFiles } from './journal-
 
 /** The delay before retrying a write on a full disk. */
 export const noSpaceRetryMs = 200
-/** Files deleted by one call of `shrink`. Deleting blocks the main thread. */
-const shrinkFilesMax = 4
 /** A cold read fetches at most this much at a time. */
 const coldReadBytesMax = 1024 * 1024
 /** The maximum file size is a sixteenth of the budget, clamped to this range. Space is freed one file at a time. */
@@ -376,7 +374,7 @@ export class Journal {
     if (budgetBytes >= this.budgetBytes || this.isClosing || this.failure !== null) return true
     const { files } = this
     const isSmall = files.usedBytes * 2 < budgetBytes || files.inUse.length === 1
-    if (files.deleteFree(shrinkFilesMax) && isSmall) return true
+    if (files.deleteFree() && isSmall) return true
     this.shrinkBytes = budgetBytes
     // Compactions are recorded by the next frame, and an idle node writes none.
     if (this.pendingBounds.size > 0 && this.inFlight === null && !this.isWriting) this.issueOwn()
