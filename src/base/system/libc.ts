@@ -28,6 +28,8 @@ export interface Libc {
   /** Null unless the C library is glibc. */
   readonly mallocTrim: ((padding: number) => number) | null
   fallocate(descriptor: number, mode: number, offset: number, length: number): number
+  /** `sync_file_range`, on a thread of libuv's pool. */
+  syncFileRange(descriptor: number, offset: number, length: number, flags: number, done: () => void): void
   /** `_exit`, which waits for no other thread. */
   exit(status: number): void
   alarm(seconds: number): number
@@ -79,6 +81,9 @@ function load(): Libc | null {
     ioctl: own.func('int ioctl(int descriptor, unsigned long request, void *result)'),
     statvfs: own.func('int statvfs(const char *path, void *result)'),
     fallocate: own.func('int fallocate(int descriptor, int mode, int64_t offset, int64_t length)'),
+    syncFileRange: own.func(
+      'int sync_file_range(int descriptor, int64_t offset, int64_t length, unsigned int flags)',
+    ).async,
     exit: own.func('void _exit(int status)'),
     alarm: own.func('unsigned int alarm(unsigned int seconds)'),
     signal: own.func('intptr_t signal(int signal, intptr_t handler)'),

@@ -13,6 +13,7 @@ const MAP_SHARED = 1
 const FADV_RANDOM = 1
 const FADV_WILLNEED = 3
 const RUSAGE_THREAD = 1
+const SYNC_FILE_RANGE_WRITE = 2
 
 /** Linux ignores what a request has beyond the device's read-ahead size, which is at least this by default. */
 export const requestBytesMax = 128 * 1024
@@ -26,6 +27,24 @@ export function disableReadAhead(descriptor: number): void {
 export function requestExtent(descriptor: number, { position, length }: Extent): void {
   for (let done = 0; done < length; done += requestBytesMax)
     libc()?.fadvise(descriptor, position + done, Math.min(requestBytesMax, length - done), FADV_WILLNEED)
+}
+
+let isWritingBack = false
+
+/**
+ * Starts writing the extent's changed pages to the disk, and returns true. It returns false while an earlier request waits for the
+ * device's queue, so that it never takes more than one of the threads that also sync the journal.
+ *
+ * This makes nothing durable. It does not wait for the result either, so the next fdatasync still reports a failure.
+ */
+export function startWriteBack(descriptor: number, { position, length }: Extent): boolean {
+  const calls = libc()
+  if (calls === null || isWritingBack) return false
+  isWritingBack = true
+  calls.syncFileRange(descriptor, position, length, SYNC_FILE_RANGE_WRITE, () => {
+    isWritingBack = false
+  })
+  return true
 }
 
 /** Counts of the calling thread. They wrap around, so they are only good for noticing a change. */

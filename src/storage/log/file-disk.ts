@@ -38,18 +38,24 @@ import { join } from 'node:path'
 import { assert } from '../../base/lib/assert.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { freeBytes } from '../../base/system/free-bytes.ts'
+import { startWriteBack } from '../../base/system/page-cache.ts'
 import type { Disk, File } from './ports.ts'
 
 /** The most buffers that one writev accepts (IOV_MAX on Linux and macOS). */
 const buffersMax = 1024
 /**
- * The calling thread writes commits up to this size itself. Copying into the page cache takes a few microseconds, while
- * a round trip to the thread pool adds about a hundred to every waiting request. The write does not wait for
+ * The calling thread writes commits up to this size itself. Copying into the page cache takes less than a millisecond, while
+ * a round trip to the thread pool adds a turn of the event loop to every waiting request. The write does not wait for
  * write-back: a file has one commit at a time, so none of its pages is being written. It does block if the kernel must
  * reread an evicted page. That is slow but safe: nothing is acknowledged before the sync, and peers only see a paused
  * node.
  */
-const localBytesMax = 64 * 1024
+const localBytesMax = 2 * 1024 * 1024
+/**
+ * Appended bytes go to the disk in blocks of this size, long before their sync. The journal shares the disk, and its next sync would
+ * otherwise wait behind all that a checkpoint's sync writes at once.
+ */
+const writeBackBytes = 1024 * 1024
 /**
  * Zeroes are written one buffer per call. Linux caches a file in folios as large as the writes that created them, up to
  * 2 MiB, and ext4 visits every block of a folio whenever part of it is written or synced later.
@@ -157,6 +163,8 @@ class DiskFile implements File {
   private readonly descriptor: number
   private isCommitting = false
   private isClosed = false
+  /** The start of the written blocks whose write-back has not been started, or null before the first write. */
+  private dirtyFrom: number | null = null
 
   constructor(path: string, fullPath: string, descriptor: number) {
     this.path = path
@@ -188,6 +196,15 @@ class DiskFile implements File {
       const left = bytes.length - done
       done += this.naming(() => writeSync(this.descriptor, bytes, done, left, position + done))
     }
+    this.writeBack(position, position + bytes.length)
+  }
+
+  /** The block at the end is left out, because the next append would have to write it again. */
+  private writeBack(from: number, to: number): void {
+    const position = Math.min(this.dirtyFrom ?? from, from)
+    const end = to - (to % writeBackBytes)
+    const isStarted = end > position && startWriteBack(this.descriptor, { position, length: end - position })
+    this.dirtyFrom = isStarted ? end : position
   }
 
   truncate(size: number): void {

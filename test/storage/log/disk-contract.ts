@@ -72,6 +72,16 @@ export function diskContract(createDisk: () => Disk): void {
     file.close()
   })
 
+  it('keeps megabytes that are appended in small writes, or committed at once', async () => {
+    const file = createDisk().open('a', { create: true })
+    const chunks = Array.from({ length: 8 }, (_, i) => Buffer.alloc(300_000, i + 1))
+    const all = Buffer.concat(chunks)
+    for (const [i, chunk] of chunks.entries()) file.write(i * chunk.length, chunk)
+    await commit(file, all.length, chunks)
+    assert.ok(Buffer.concat([all, all]).equals(file.read(0, 3 * all.length)))
+    file.close()
+  })
+
   it('accepts an empty commit', async () => {
     const file = createDisk().open('a', { create: true })
     await commit(file, 0, [])
