@@ -1,10 +1,13 @@
 /** Measures this node's sizes and load. On the meta leader, it also collects the measurements of all nodes and records them. */
 
 import { featureLevels } from '../../../base/feature-levels.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
+import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { LoadsRequest, SizesRequest } from '../../../core/metadata/sizes.ts'
 import { loadPercent } from '../../../core/ring/loads.ts'
 import type { ReplicaState } from '../../shard/ports.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type SizeReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LoadMeter } from './load-meter.ts'
@@ -42,22 +45,39 @@ export interface SizeSurveyOptions
 const requestTimeoutMs = 2_000
 const storedBytesAgeMsMax = 5_000
 
+const holdsUserData = ({ group, halted }: Replica) => group !== metaGroup && halted === null
+
 export class SizeSurvey {
   static readonly intervalMs = surveyIntervalMs
   private readonly options: SizeSurveyOptions
   private history = new LoadHistory()
-  private stored = { bytes: 0, atMs: Number.NEGATIVE_INFINITY }
+  private readonly stored = { bytes: 0, atMs: Number.NEGATIVE_INFINITY }
 
   constructor(options: SizeSurveyOptions) {
     this.options = options
   }
 
-  /** The size of all local replicas, for gossip. */
+  /** The size of all local replicas, for gossip. It is the previous figure while a measurement is in progress. */
   storedBytes(): number {
-    const atMs = this.options.clock.now()
-    if (atMs - this.stored.atMs >= storedBytesAgeMsMax)
-      this.stored = { bytes: this.states().reduce((sum, [, state]) => sum + state.storedBytes, 0), atMs }
+    const { clock } = this.options
+    if (clock.now() - this.stored.atMs >= storedBytesAgeMsMax) {
+      this.stored.atMs = clock.now()
+      void turnBudgetOf(clock).run('measuring its replicas', this.measure())
+    }
     return this.stored.bytes
+  }
+
+  /** The size of a replica comes from samples of its rows, which take about a millisecond. */
+  private *measure(): Pausable<void> {
+    const { host } = this.options
+    let bytes = 0
+    for (const replica of host.all()) {
+      // The node may have closed its files during the pause.
+      if (host.isStopped) return
+      if (holdsUserData(replica)) bytes += replica.state.storedBytes
+      yield
+    }
+    this.stored.bytes = bytes
   }
 
   /** Balancing uses only what is in files, because the rest is an estimate that varies even if the data keeps its size. */
@@ -76,9 +96,7 @@ export class SizeSurvey {
   }
 
   private states(): [shard: number, state: ReplicaState][] {
-    return [...this.options.host.all()].flatMap(({ group, halted, state }) =>
-      group === metaGroup || halted !== null ? [] : [[group, state]],
-    )
+    return [...this.options.host.all()].filter(holdsUserData).map(({ group, state }) => [group, state])
   }
 
   /** Whether sizes are recorded or may have to be. */
