@@ -13,7 +13,8 @@ import { Fifo } from './fifo.ts'
 import type { Pausable } from './pausable.ts'
 
 export const turnLimits = {
-  ms: 10,
+  /** A small write needs three or four turns, and each may exceed the quota by a few increments. */
+  ms: 4,
   /** Ends a turn if the clock stands still, as the simulator's does. */
   incrementsMax: 100_000,
 } as const

@@ -50,9 +50,10 @@ type Queued = (Keyed | Single) & { readonly database: number }
 
 const queued: RedisValue = { kind: 'status', text: 'QUEUED' }
 const changed: RedisValue = { kind: 'null-array' }
-/** A longer transaction is checked and answered in steps of this many commands, so that the node keeps serving. */
+/** A longer transaction is checked and answered in increments, so that the node keeps serving. */
 const stepCommandsMax = 512
-const endsIncrement = (i: number) => i > 0 && i % stepCommandsMax === 0
+const incrementCommands = 128
+const endsIncrement = (i: number) => i >= stepCommandsMax && i % incrementCommands === 0
 const unchanged = (value: RedisValue) => value
 
 export class Transaction {

@@ -43,12 +43,12 @@ describe('the budget of a turn', () => {
   it('counts the code that follows a pause', async () => {
     const { clock, budget } = setUp()
     const running = (async () => {
-      for (let i = 0; i < 35; i++) {
+      for (let i = 0; i < 3 * turnLimits.ms + 1; i++) {
         await budget.pause('a transaction')
         clock.work(1)
       }
     })()
-    assert.deepEqual(await clock.runTurns(), [10, 10, 10, 5])
+    assert.deepEqual(await clock.runTurns(), [turnLimits.ms, turnLimits.ms, turnLimits.ms, 1])
     await running
   })
 
@@ -64,8 +64,9 @@ describe('the budget of a turn', () => {
     }
     clock.immediately(shards)
     const turns = await clock.runTurns()
-    assert.deepEqual(sharesMs.slice(1), [5, 5, 5, 5, 5])
-    assert.equal(Math.max(...turns.slice(1)), turnLimits.ms)
+    // The first two turns start before both kinds are known to wait.
+    assert.deepEqual(sharesMs.slice(3), Array(3).fill(turnLimits.ms / 2))
+    assert.equal(Math.round(Math.max(...turns.slice(3))), turnLimits.ms)
   })
 
   it('starts a new turn when the thread has been idle', () => {
