@@ -13,6 +13,7 @@
 import { dispose } from '../../base/lib/disposable.ts'
 import type { ServerCall } from '../../base/net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
+import type { Generation } from '../shared/busy-client.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import { costOfBytes, type Flow } from '../shared/fair-shares.ts'
 import type { Pace } from '../shared/pace.ts'
@@ -35,6 +36,7 @@ const fading = 7 / 8
 
 interface Slot {
   readonly requestBytes: number
+  readonly generation: Generation | null
   /** The bytes that it currently counts toward the window. */
   bytes: number
   response: Response | null
@@ -72,7 +74,7 @@ export class OrderedWindow<Request extends Sized> {
     this.limits = limits
     this.memory = memory
     this.pace = memory.newPace(limits.requestsMax)
-    this.flow = memory.openFlow()
+    this.flow = memory.openFlow(() => this.resumeIfAble())
     this.handle = handle
     this.expectedBytes = limits.responseBytes ?? firstResponseBytes
     stream.on('data', (request: Request) => this.accept(request))
@@ -101,14 +103,15 @@ export class OrderedWindow<Request extends Sized> {
   private accept(request: Request): void {
     if (this.isEnding || this.isOver) return
     const requestBytes = request.bytes
-    const slot: Slot = { requestBytes, bytes: Math.max(requestBytes, this.expectedBytes), response: null }
+    const generation = this.flow?.started(costOfBytes(requestBytes)) ?? null
+    const bytes = Math.max(requestBytes, this.expectedBytes)
+    const slot: Slot = { requestBytes, generation, bytes, response: null }
     this.slots.push(slot)
     this.bytes += slot.bytes
     this.memory.handOver()
     this.memory.add(requestBytes)
     this.memory.addRunning(requestBytes)
     this.memory.markRunning()
-    this.flow?.started(costOfBytes(requestBytes))
     const responded = this.handle(request)
     if (responded instanceof Promise) void responded.then(response => this.fill(slot, response))
     else this.fill(slot, responded)
@@ -123,7 +126,7 @@ export class OrderedWindow<Request extends Sized> {
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
     this.memory.ended()
-    this.flow?.ended(costOfBytes(slot.requestBytes))
+    this.flow?.ended(costOfBytes(slot.requestBytes), slot.generation)
     this.memory.addRunning(-slot.requestBytes)
     this.memory.addResponse(bytes)
     this.bytes -= slot.bytes
@@ -163,11 +166,14 @@ export class OrderedWindow<Request extends Sized> {
       this.next -= this.head
       this.head = 0
     }
-    if (this.isPaused && this.hasCapacity()) {
-      this.isPaused = false
-      this.stream.resume()
-    }
+    this.resumeIfAble()
     if (this.isEnding && this.requestsInFlight === 0) this.end()
+  }
+
+  private resumeIfAble(): void {
+    if (this.isOver || !this.isPaused || !this.hasCapacity()) return
+    this.isPaused = false
+    this.stream.resume()
   }
 
   private end(): void {
@@ -179,7 +185,7 @@ export class OrderedWindow<Request extends Sized> {
   private hasCapacity(): boolean {
     // Reading resumes when a response has been sent, so an empty window is never throttled.
     if (this.requestsInFlight > 0 && this.memory.isThrottled) return false
-    if (this.flow?.isFull === true) return false
+    if (this.flow?.isFull() === true) return false
     return !this.pace.isFull(this.requestsInFlight) && this.bytes < this.limits.bytesMax
   }
 }

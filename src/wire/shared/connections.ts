@@ -209,8 +209,9 @@ export class Connection {
   }
 
   /** Like `top`, it tells clients apart by their name, or else by their host. */
-  openFlow(): Flow {
-    return this.connections.shares.open(() => this.clientName || this.from.replace(/^::ffff:|:\d+$/g, ''))
+  openFlow(onTurn: () => void): Flow {
+    const clientOf = () => this.clientName || this.from.replace(/^::ffff:|:\d+$/g, '')
+    return this.connections.shares.open(clientOf, onTurn)
   }
 
   /** Opens the account of a new call. */
@@ -295,8 +296,8 @@ export class CallMemory {
   }
 
   /** Null for another node, which limits its own clients. */
-  openFlow(): Flow | null {
-    return this.connection?.accepted.isNode === false ? this.connection.openFlow() : null
+  openFlow(onTurn: () => void): Flow | null {
+    return this.connection?.accepted.isNode === false ? this.connection.openFlow(onTurn) : null
   }
 
   /** Opens the account of another call on the same connection. */

@@ -2,8 +2,8 @@
  * Limits the work that pipelining clients have in flight, because every other call waits behind it: for the thread, and in the log
  * of its shard. The rest of their requests wait in their sockets, where no timeout runs.
  *
- * The limit is the node's *window*, in milliseconds of thread time. Busy clients get equal parts of it, and each client's part is
- * divided among its busy connections. A connection with little in flight is *quiet* and never waits, not even for its own client.
+ * The limit is the node's *window*, in milliseconds of thread time. Busy clients get equal parts of it, and the connections of a
+ * client take turns (busy-client.ts). A connection with little to do is *quiet* and never waits, not even for its own client.
  *
  * - The window is short only while quiet connections send calls, to any node. Otherwise it is long, because large batches cost less.
  * - While the thread is mostly idle, any connection may exceed its part, so that an occasional pipeline takes no more round trips
@@ -13,17 +13,20 @@
  * - The cost of a request is an estimate, which is scaled until all estimates add up to the time that the thread was busy.
  */
 import type { Clock } from '../../base/lib/clock.ts'
+import { BusyClient, type Generation, type Waiter, type Window } from './busy-client.ts'
 
 export const shareLimits = {
   /** The window while there are quiet calls, and without them. */
   sharedMs: 6,
   aloneMs: 100,
   /** What an idle thread adds to the shared window, and how often its idle time is sampled. */
-  spareMs: 30,
+  spareMs: 14,
   sampleMs: 25,
-  /** A connection with less than this in flight may always start a request. Less would cost more in small batches than it saves. */
+  /** A connection with less than this in flight and behind its next request may always start that request. */
   quietMs: 0.4,
-  /** A connection stays busy, and a quiet call counts, for one to two periods. */
+  /** A generation of requests (busy-client.ts), without the wait for the disk and the network. */
+  generationMs: 40,
+  /** A client stays busy, and a quiet call counts, for one to two periods. */
   periodMs: 500,
 } as const
 
@@ -37,17 +40,6 @@ const boostBounds = { min: 0.5, max: 4 } as const
 
 const within = ({ min, max }: { min: number; max: number }, value: number) =>
   Math.min(max, Math.max(min, value))
-
-/** A client with a connection that was busy in this period or the one before. */
-interface BusyClient {
-  /** The IDs of those connections in this period, and their number in the one before. */
-  readonly connections: Set<number>
-  connectionsBefore: number
-  /** The estimates of its requests that have finished in this period. */
-  finishedMs: number
-  /** The factor of its part. */
-  boost: number
-}
 
 /** What the node knows about its calls. */
 export interface NodeLoad {
@@ -70,7 +62,7 @@ export function costOfBytes(bytes: number): number {
   return 0.03 + Math.min(bytes, 16 * 1024) * 0.000_1 + bytes * 0.000_01
 }
 
-export class FairShares {
+export class FairShares implements Window {
   readonly clock: Clock
   /** When a quiet connection last finished its requests. */
   quietAtMs = Number.NEGATIVE_INFINITY
@@ -80,10 +72,9 @@ export class FairShares {
   runningMs = 0
   /** The thread time that one millisecond of the estimates really takes. */
   scale = 1
+  generationMs: number = shareLimits.generationMs
   private readonly load: NodeLoad
   private readonly clients = new Map<string, BusyClient>()
-  /** The most busy connections of one client. */
-  private widest = 0
   private startMs = Number.NEGATIVE_INFINITY
   private idleMs = 0
   private sampledMs = Number.NEGATIVE_INFINITY
@@ -91,59 +82,46 @@ export class FairShares {
   /** The part of the recent time in which the thread was idle. */
   private idleShare = 1
   private hasQuietPeers = false
+  private windowMs = 0
   /** The window with what an idle thread adds. */
   private idleWindowMs = 0
-  private lastId = 0
 
   constructor(clock: Clock, load = noLoad) {
     this.clock = clock
     this.load = load
   }
 
-  /** `clientOf` returns the same name for all connections of a client. */
-  open(clientOf: () => string): Flow {
-    return new Flow(this, ++this.lastId, clientOf)
+  /** `clientOf` returns the same name for all connections of a client. `onTurn` is called when a full flow should try again. */
+  open(clientOf: () => string, onTurn: () => void): Flow {
+    return new Flow(this, clientOf, onTurn)
   }
 
   get hasQuietClients(): boolean {
     return this.clock.now() - Math.max(this.quietAtMs, this.load.singleCallAtMs()) < 2 * shareLimits.periodMs
   }
 
-  /** Counts the connection as busy, and returns its client. */
-  noteBusy(id: number, name: string, nowMs: number): BusyClient {
+  /** Counts the client as busy, and updates the window. */
+  noteBusy(name: string, nowMs: number): BusyClient {
     if (nowMs - this.startMs >= shareLimits.periodMs) this.startPeriod(nowMs)
     if (nowMs - this.sampledMs >= shareLimits.sampleMs) this.sample(nowMs)
-    const client = this.clients.get(name) ?? {
-      connections: new Set(),
-      connectionsBefore: 0,
-      finishedMs: 0,
-      boost: 1,
-    }
+    const isShared = this.hasQuietPeers || this.hasQuietClients
+    const { sharedMs, aloneMs, spareMs, generationMs } = shareLimits
+    const waitMs = waitsPerCall * this.load.waitMs()
+    this.windowMs = waitMs + (isShared ? sharedMs : aloneMs)
+    // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
+    this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
+    this.generationMs = this.windowMs + generationMs
+    const client = this.clients.get(name) ?? new BusyClient(this)
     this.clients.set(name, client)
-    this.widest = Math.max(this.widest, client.connections.add(id).size)
+    client.isActive = true
+    client.age(nowMs)
     return client
   }
 
-  /** Returns the sum of the estimates that each busy connection of the client may have in flight. */
-  shareOf({ connections, connectionsBefore, boost }: BusyClient): number {
-    const clients = this.clients.size
-    const isShared = this.hasQuietPeers || this.hasQuietClients
-    const { sharedMs, aloneMs, spareMs } = shareLimits
-    const waitMs = waitsPerCall * this.load.waitMs()
-    // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
-    this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
-    // The connections of a pool that starts would get all of the window, then half of it, then a third, and so on.
-    const isGrowingPool = connections.size > 1 && connectionsBefore === 0
-    const windowMs = waitMs + (isShared || isGrowingPool ? sharedMs : aloneMs)
-    // Each connection of a pool may have `quietMs` in flight. If that exceeds the pool's part, the other clients get as much.
-    const poolMs = this.widest * shareLimits.quietMs
-    const partMs = Math.max(windowMs / clients, Math.min(poolMs, aloneMs / clients))
-    return (boost * partMs) / this.scale / Math.max(connections.size, connectionsBefore)
-  }
-
-  /** Whether a connection may exceed its share. Valid after `shareOf`. */
-  get hasSpareTime(): boolean {
-    return this.runningMs * this.scale < this.idleWindowMs
+  admits({ boost }: BusyClient, runningMs: number): boolean {
+    const { scale } = this
+    const partMs = (boost * this.windowMs) / Math.max(1, this.clients.size)
+    return runningMs * scale < partMs || this.runningMs * scale < this.idleWindowMs
   }
 
   private sample(nowMs: number): void {
@@ -177,60 +155,72 @@ export class FairShares {
   private reviewClients(isRecent: boolean): void {
     const { clients } = this
     let totalMs = 0
-    for (const [name, { connections, finishedMs }] of clients)
-      if (isRecent && connections.size > 0) totalMs += finishedMs
+    for (const [name, { isActive, hasWaiters, finishedMs }] of clients)
+      if ((isRecent && isActive) || hasWaiters) totalMs += finishedMs
       else clients.delete(name)
-    this.widest = 0
     for (const client of clients.values()) {
       // The root damps the correction, because one period is a noisy measure.
       const correction = client.finishedMs === 0 ? 1 : Math.sqrt(totalMs / clients.size / client.finishedMs)
       client.boost = clients.size === 1 ? 1 : within(boostBounds, client.boost * correction)
-      client.connectionsBefore = client.connections.size
-      client.connections.clear()
+      client.isActive = false
       client.finishedMs = 0
-      this.widest = Math.max(this.widest, client.connectionsBefore)
     }
   }
 }
 
 /** The requests that one connection or stream has in flight. Costs are estimates in milliseconds. */
-export class Flow {
+export class Flow implements Waiter {
+  usedMs = 0
+  readonly onTurn: () => void
   private readonly shares: FairShares
-  private readonly id: number
   private readonly clientOf: () => string
   private running = 0
   private runningMs = 0
-  private shareMs = 0
+  /** Null until it is first busy. */
   private client: BusyClient | null = null
-  /** When it last had more than `quietMs` in flight, and computed its share. */
+  /** Whether its latest request had to ask its client. */
+  private isBusy = false
+  /** When it was last found to be busy. */
   private busyAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(shares: FairShares, id: number, clientOf: () => string) {
+  constructor(shares: FairShares, clientOf: () => string, onTurn: () => void) {
     this.shares = shares
-    this.id = id
     this.clientOf = clientOf
+    this.onTurn = onTurn
   }
 
-  /** Whether another request must wait until a running one has ended. */
-  get isFull(): boolean {
-    if (this.runningMs * this.shares.scale < shareLimits.quietMs) return false
-    const nowMs = this.shares.clock.now()
+  /** Whether the next request must wait until a running one has ended, or for `onTurn`. `behindMs`: the requests after it. */
+  isFull(behindMs = 0): boolean {
+    const { shares } = this
+    this.isBusy = (this.runningMs + behindMs) * shares.scale >= shareLimits.quietMs
+    if (!this.isBusy) return false
+    const nowMs = shares.clock.now()
     if (nowMs - this.busyAtMs >= 1) {
       this.busyAtMs = nowMs
-      this.client = this.shares.noteBusy(this.id, this.clientOf(), nowMs)
-      this.shareMs = this.shares.shareOf(this.client)
+      const client = shares.noteBusy(this.clientOf(), nowMs)
+      if (client !== this.client) this.usedMs = 0
+      this.client = client
     }
-    return this.runningMs >= this.shareMs && !this.shares.hasSpareTime
+    // Its own requests count however old they are.
+    return !shares.admits(this.client!, this.runningMs) || !this.client!.admits(this)
   }
 
-  started(costMs: number): void {
+  /** The result must be passed to `ended`. */
+  started(costMs: number): Generation | null {
+    const { client } = this
     this.running++
     this.runningMs += costMs
     this.shares.runningMs += costMs
+    if (client === null || !this.isBusy) return null
+    this.usedMs = Math.max(this.usedMs, client.usedMs) + costMs
+    client.generation.runningMs += costMs
+    return client.generation
   }
 
-  ended(costMs: number): void {
+  ended(costMs: number, generation: Generation | null): void {
     const { shares } = this
+    if (generation !== null) generation.runningMs -= costMs
+    this.client?.continueSoon()
     shares.finishedMs += costMs
     if (this.client !== null) this.client.finishedMs += costMs
     shares.runningMs = Math.max(0, shares.runningMs - costMs)

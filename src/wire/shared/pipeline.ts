@@ -172,7 +172,7 @@ export class Pipeline<Request> implements Session {
     this.memory = connection.startCall()
     this.source = this.memory.source
     this.source.onReady = () => this.advance()
-    this.flow = connection.openFlow()
+    this.flow = connection.openFlow(() => this.advance())
     this.runningLimit = new Pace(clock, pipelineLimits.requestsMax, pipelineLimits.requestsMax)
     this.costlyLimit = new Pace(clock, pipelineLimits.firstCostlyRequests, pipelineLimits.requestsMax)
     const { socket } = connection
@@ -440,14 +440,18 @@ export class Pipeline<Request> implements Session {
     if (this.running > 0 && (this.group === exclusiveClass.group || !mayOverlap)) return false
     if (this.bufferedBytes + this.runningReads * this.expectedBytes >= pipelineLimits.responseBytesMax)
       return false
-    // The end of a running request starts the next one, so every connection has at least one in flight.
+    // The end of a running request starts the next one, so these limits must leave at least one in flight.
     if (
       !isLocal &&
       this.running > 0 &&
-      (this.flow.isFull || this.runningLimit.isFull(this.running) || this.connection.isNodeFull)
+      (this.runningLimit.isFull(this.running) || this.connection.isNodeFull)
     )
       return false
     if (isCostly && this.costlyLimit.isFull(this.runningCostly)) return false
+    const isExclusive = group === exclusiveClass.group
+    // An exclusive request may only be waiting, as a blocking pop does.
+    const costMs = isLocal || isExclusive ? 0 : this.costOf(request, bytes, returnsData)
+    if (costMs > 0 && this.flow.isFull((this.backlog.length - 1) * costMs)) return false
     this.backlog.shift()
     const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
     this.slots.push(slot)
@@ -461,13 +465,10 @@ export class Pipeline<Request> implements Session {
     }
     if (returnsData) this.runningReads++
     this.memory.addRunning(bytes)
-    const isExclusive = group === exclusiveClass.group
     if (isExclusive) this.exclusiveBytes = bytes
-    // An exclusive request may only be waiting, as a blocking pop does.
-    const costMs = isLocal || isExclusive ? 0 : this.costOf(request, bytes, returnsData)
-    if (costMs > 0) this.flow.started(costMs)
+    const generation = costMs > 0 ? this.flow.started(costMs) : null
     this.protocol.start(request, response => {
-      if (costMs > 0) this.flow.ended(costMs)
+      if (costMs > 0) this.flow.ended(costMs, generation)
       if (isExclusive) this.noteWaiting()
       else this.memory.addRunning(-bytes)
       if (!isLocal) {

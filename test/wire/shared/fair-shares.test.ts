@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Fifo } from '../../../src/base/lib/fifo.ts'
+import type { Generation } from '../../../src/wire/shared/busy-client.ts'
 import { FairShares, type Flow, shareLimits } from '../../../src/wire/shared/fair-shares.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 import { WorkClock } from '../../support/work-clock.ts'
 
 interface Sender {
@@ -26,7 +28,7 @@ interface Connection {
 }
 
 /** One thread serves requests in order of arrival, after each has waited `waitMs` for the network. Measures the last of five seconds. */
-function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = false) {
+async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = false) {
   const clock = new WorkClock()
   const shares = new FairShares(clock, {
     waitMs: () => waitMs / 2,
@@ -37,41 +39,47 @@ function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = false) {
     readonly connection: Connection
     readonly startMs: number
     readonly pass: number
+    readonly generation: Generation | null
   }>()
   const results = new Map(senders.map(sender => [sender, { share: 0, worstMs: 0 }]))
   const connections = senders.flatMap(sender =>
-    Array.from(
-      { length: sender.connections ?? 1 },
-      (): Connection => ({ sender, flow: shares.open(() => sender.client), running: 0, dueMs: 0 }),
-    ),
+    Array.from({ length: sender.connections ?? 1 }, () => {
+      const flow = shares.open(
+        () => sender.client,
+        () => send(connection),
+      )
+      const connection: Connection = { sender, flow, running: 0, dueMs: 0 }
+      return connection
+    }),
   )
   const send = (connection: Connection) => {
     const { sender, flow } = connection
-    for (
-      ;
-      clock.now() >= connection.dueMs && connection.running < sender.depth && !flow.isFull;
-      connection.running++
-    ) {
-      flow.started(sender.costMs)
-      queue.push({ connection, startMs: clock.now(), pass: 1 })
+    const { depth, costMs } = sender
+    for (; clock.now() >= connection.dueMs && connection.running < depth; connection.running++) {
+      if (flow.isFull((depth - connection.running - 1) * costMs)) return
+      queue.push({ connection, startMs: clock.now(), pass: 1, generation: flow.started(costMs) })
     }
   }
   const pausing = connections.filter(({ sender }) => sender.pauseMs !== undefined)
   for (const connection of connections) send(connection)
-  while (clock.now() < 5_000) {
+  for (let turnMs = 0; clock.now() < 5_000; ) {
+    if (clock.now() - turnMs >= 2) {
+      turnMs = clock.now()
+      await clock.runTurns()
+    }
     for (const connection of pausing) send(connection)
     if (queue.first === undefined || queue.first.startMs + waitMs > clock.now()) {
       clock.idle(0.1)
       continue
     }
-    const { connection, startMs, pass } = queue.shift()!
+    const { connection, startMs, pass, generation } = queue.shift()!
     const { costMs, workMs = costMs, pauseMs = 0, passes = 1 } = connection.sender
     if (pass < passes) {
-      queue.push({ connection, startMs, pass: pass + 1 })
+      queue.push({ connection, startMs, pass: pass + 1, generation })
       continue
     }
     clock.work(workMs)
-    connection.flow.ended(costMs)
+    connection.flow.ended(costMs, generation)
     connection.running--
     connection.dueMs = clock.now() + pauseMs
     send(connection)
@@ -86,44 +94,52 @@ function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = false) {
 const deep: Sender = { client: 'loader', depth: 1_024, costMs: 0.1 }
 const small: Sender = { client: 'shop', depth: 1, costMs: 0.1, pauseMs: 5 }
 
+const pool: Sender = { client: 'pool', connections: 50, depth: 100, costMs: 0.1 }
+
+const open = (shares: FairShares, client: string, onTurn = () => {}) => shares.open(() => client, onTurn)
+
+/** Starts as much of a long pipeline as the flow admits, and returns the number of requests. */
+function fill(flow: Flow): number {
+  let count = 0
+  for (; !flow.isFull(100); count++) flow.started(0.1)
+  return count
+}
+
 describe('fair shares', () => {
-  it('let a bulk client that is alone send large batches', () => {
-    const [bulk] = serve([deep])
+  it('let a bulk client that is alone send large batches', async () => {
+    const [bulk] = await serve([deep])
     assert.ok(bulk!.share > 0.99 && bulk!.worstMs > 0.9 * shareLimits.aloneMs)
   })
 
   for (const client of ['shop', 'loader'])
-    it(`keep the wait of a quiet connection of the ${client} short`, () => {
-      const [bulk, quiet] = serve([deep, { ...small, client }])
+    it(`keep the wait of a quiet connection of the ${client} short`, async () => {
+      const [bulk, quiet] = await serve([deep, { ...small, client }])
       assert.ok(quiet!.worstMs < 1.2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
       assert.ok(bulk!.share > 0.95)
     })
 
-  it('keep little in flight for the quiet clients of another node', () => {
-    const [bulk] = serve([deep], 0, true)
+  it('keep little in flight for the quiet clients of another node', async () => {
+    const [bulk] = await serve([deep], 0, true)
     assert.ok(bulk!.share > 0.95 && bulk!.worstMs < 1.2 * shareLimits.sharedMs)
   })
 
-  it('correct an estimate that is too low', () => {
-    const [, quiet] = serve([{ ...deep, workMs: 0.2 }, small])
+  it('correct an estimate that is too low', async () => {
+    const [, quiet] = await serve([{ ...deep, workMs: 0.2 }, small])
     assert.ok(quiet!.worstMs < 1.2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
   })
 
-  it('give a pool of connections, a deep pipeline and costly requests the same time', () => {
-    const pool = { client: 'pool', connections: 50, depth: 100, costMs: 0.1 }
-    for (const { share } of serve([pool, deep, { client: 'sorter', depth: 300, costMs: 2 }]))
+  it('give a pool of connections, a deep pipeline and costly requests the same time', async () => {
+    for (const { share } of await serve([pool, deep, { client: 'sorter', depth: 300, costMs: 2 }]))
       assert.ok(share > 0.3, `a client got ${share} of the time`)
   })
 
-  it('give a deep pipeline as much time as a pool, also beside a quiet connection', () => {
-    const pool = { client: 'pool', connections: 50, depth: 100, costMs: 0.1 }
-    const [wide, single] = serve([pool, deep, small])
+  it('give a deep pipeline as much time as a pool, also beside a quiet connection', async () => {
+    const [wide, single] = await serve([pool, deep, small])
     assert.ok(Math.min(wide!.share, single!.share) > 0.4, `they got ${wide!.share} and ${single!.share}`)
   })
 
-  it('give as much time to a client whose requests stay in flight for longer', () => {
-    const pool = { client: 'pool', connections: 50, depth: 100, costMs: 0.1 }
-    const [wide, slow] = serve([pool, { ...deep, passes: 3 }, small])
+  it('give as much time to a client whose requests stay in flight for longer', async () => {
+    const [wide, slow] = await serve([pool, { ...deep, passes: 3 }, small])
     assert.ok(Math.min(wide!.share, slow!.share) > 0.4, `they got ${wide!.share} and ${slow!.share}`)
   })
 
@@ -134,15 +150,15 @@ describe('fair shares', () => {
       singleCallAtMs: () => clock.now(),
       hasQuietPeers: () => false,
     })
-    const flow = shares.open(() => 'shop')
-    for (let started = 0; started < 300; started++) {
-      assert.equal(flow.isFull, false)
+    const flow = open(shares, 'shop')
+    for (let started = 0; started < 190; started++) {
+      assert.equal(flow.isFull(), false)
       flow.started(0.1)
     }
   })
 
   for (const isShared of [true, false])
-    it(`admit little more than one window from a pool that starts ${isShared ? 'beside quiet clients' : 'alone'}`, () => {
+    it(`admit one window from a pool that starts ${isShared ? 'beside quiet clients' : 'alone'}`, () => {
       const shares = new FairShares(new WorkClock(), {
         waitMs: () => 0,
         singleCallAtMs: () => Number.NEGATIVE_INFINITY,
@@ -151,18 +167,49 @@ describe('fair shares', () => {
       // An earlier load was cheaper than its estimates.
       shares.scale = 0.4
       const connections = 50
-      for (let i = 0; i < connections; i++)
-        for (const flow = shares.open(() => 'pool'); !flow.isFull; ) flow.started(0.1)
-      const { sharedMs, spareMs, aloneMs, quietMs } = shareLimits
+      for (let i = 0; i < connections; i++) fill(open(shares, 'pool'))
+      const { sharedMs, spareMs, aloneMs } = shareLimits
       const windowMs = isShared ? sharedMs + spareMs : aloneMs
-      assert.ok(
-        shares.runningMs < windowMs + 2 * connections * quietMs,
-        `${shares.runningMs} ms are in flight`,
-      )
+      assert.ok(shares.runningMs < windowMs + 1, `${shares.runningMs} ms are in flight`)
     })
 
-  it('keep the thread busy behind a link with delay', () => {
-    const [bulk, quiet] = serve([deep, small], 60)
+  for (const client of ['shop', 'pool'])
+    it(`keep the wait of a quiet connection of the ${client} as short beside a pool`, async () => {
+      const [bulk, quiet] = await serve([pool, { ...small, client }])
+      assert.ok(quiet!.worstMs < 1.2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
+      assert.ok(bulk!.share > 0.95)
+    })
+
+  it('give the connections of one client equal time', async () => {
+    const [single, others] = await serve([{ ...deep, client: 'pool' }, { ...pool, connections: 3 }, small])
+    assert.ok(single!.share > 0.2 && others!.share > 0.7, `they got ${single!.share} and ${others!.share}`)
+  })
+
+  it('let an occasional pipeline pass the busy connections of its own client', async () => {
+    const [, occasional] = await serve([
+      pool,
+      { client: 'pool', depth: 10, costMs: 0.1, pauseMs: 100 },
+      small,
+    ])
+    // A turn after each of the other connections would leave it about a third of this.
+    assert.ok(occasional!.share > 0.007, `it got ${occasional!.share} of the time`)
+  })
+
+  it('do not hold up a connection behind requests of its client that never end', async () => {
+    const clock = new ManualClock()
+    const shares = new FairShares(clock)
+    const admitted = fill(open(shares, 'shop'))
+    let started = 0
+    const other: Flow = open(shares, 'shop', () => {
+      started += fill(other)
+    })
+    assert.equal(fill(other), 0)
+    await clock.pass(2 * shares.generationMs + 1)
+    assert.equal(started, admitted)
+  })
+
+  it('keep the thread busy behind a link with delay', async () => {
+    const [bulk, quiet] = await serve([deep, small], 60)
     assert.ok(bulk!.share > 0.95)
     assert.ok(quiet!.worstMs < 60 + 2 * shareLimits.sharedMs)
   })
