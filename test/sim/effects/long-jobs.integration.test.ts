@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { afterEach, before, describe, it, type TestContext } from 'node:test'
 import { RoundhouseError } from '../../../src/base/errors.ts'
+import { sleep } from '../../../src/base/lib/clock.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Call } from '../../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
@@ -9,6 +10,7 @@ import type { LongRunner } from '../../../src/cluster/shard/jobs/long-runner.ts'
 import { stallMs } from '../../../src/cluster/shard/jobs/stalls.ts'
 import type { Replica } from '../../../src/cluster/shard/replica/replica.ts'
 import { shortRunLimits } from '../../../src/core/commands/scripts/supervision.ts'
+import { readPiece } from '../../../src/core/commands/transactions/commands.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send } from '../scripted-calls.ts'
@@ -306,5 +308,39 @@ describe('a large transaction', () => {
     })
     assert.deepEqual([large.outcome, partialMax, inFlightMax, isSmallFirst], ['done', 1, 1, true])
     assert.equal(await promptly(callOf('EXISTS', ...keys)), '400')
+  })
+
+  it('does not make the calls that wait for its keys time out while its pieces take turns', async t => {
+    const usual = { ...transactionLimits }
+    t.after(() => Object.assign(transactionLimits, usual))
+    Object.assign(transactionLimits, { inFlightArgumentsMax: 100, largePieceBytes: 100 })
+    const { leader, keyOf, promptly } = slowShard(0)
+    const { steps } = leader.node!.router.transactions
+    const finish = steps.finish.bind(steps)
+    // Each piece is applied just before the coordinator would stop waiting for it, and together they outlast a call's timeout.
+    t.mock.method(steps, 'finish', async (...args: Parameters<typeof finish>) => {
+      await sleep(leader.clock, 1_900)
+      return finish(...args)
+    })
+    const pairs = Array.from({ length: 400 }, (_, i) => [`${keyOf(i % shardCount)}:${i}`, 'v'])
+    await promptly(callOf('MSET', ...pairs.flat()))
+    const [first, second, last] = pairs.map(([key]) => key!)
+    const sentSteps = t.mock.method(leader.node!.router.shards, 'call').mock
+    const waiting = cluster.machines.flatMap(machine => [
+      send(machine, callOf('STRLEN', last!)),
+      send(machine, callOf('EXISTS', first!, second!, last!)),
+    ])
+    await pass(5_000)
+    assert.deepEqual(new Set(waiting.map(({ outcome }) => outcome)), new Set(['pending']))
+    await pass(2_000)
+    assert.deepEqual(
+      waiting.map(({ outcome, text }) => `${outcome} ${text}`),
+      cluster.machines.flatMap(() => ['done 1', 'done 3']),
+    )
+    // EXISTS has read again after its wait, and has had its whole timeout for that.
+    const reads = sentSteps.calls
+      .map(each => each.arguments[1])
+      .filter(call => call.command === readPiece.name)
+    assert.ok(reads.length >= 6 && reads.every(({ timeoutMs }) => timeoutMs > 4_000), `${reads.length} reads`)
   })
 })

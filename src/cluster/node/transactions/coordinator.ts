@@ -107,6 +107,7 @@ export class Coordinator {
       const replies = await readSnapshot(this.steps, state, drawing === null ? pieces : await drawing)
       if (replies === null) {
         this.counters.lockingReads++
+        run.deadline = state.deadline
         return null
       }
       checkTotal(replies, readLimits.replyBytesMax)

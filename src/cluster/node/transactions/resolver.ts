@@ -93,11 +93,13 @@ export class Resolver {
     const pieces = new Map<string, PieceAge>()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
-      for (const [id, { primaryShard }] of replica.locks.holders.entries()) {
+      for (const [id, { primaryShard, writeBytes }] of replica.locks.holders.entries()) {
         const name = `${replica.group} ${id}`
         const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: -elapsedMs }
         age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
         pieces.set(name, age)
+        // The pieces of a large transaction take turns (width.ts), so the calls that wait for its locks are in a queue that moves.
+        if (this.renewed.has(id) && writeBytes >= transactionLimits.largePieceBytes) replica.noteBusy()
         if (replica.isLeader && age.silentMs >= transactionLimits.abandonedMs)
           void this.resolve(name, replica.group, primaryShard, id)
       }

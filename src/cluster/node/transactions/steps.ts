@@ -35,6 +35,7 @@ import { stalledError } from '../../shard/jobs/stalls.ts'
 import type { SizeCheckOptions } from '../eviction/size-check.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
+import { isPatient } from '../routing/busy-shards.ts'
 import { applied, type CallOutcome, notSent, unwrap } from '../routing/call-outcome.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -66,8 +67,8 @@ export interface Resolution extends Outcome {
 
 /** The transaction that a step belongs to. */
 export interface StepScope {
-  /** On the node's monotonic clock. */
-  readonly deadline: number
+  /** On the node's monotonic clock. The time that a step waits in a busy shard is added to it. */
+  deadline: number
   /** Returns the deadline of a call that has just made progress. It is in the past if the caller would rather fail. */
   readonly renewedDeadline?: (() => number) | undefined
   readonly trace?: Trace | undefined
@@ -112,14 +113,18 @@ export class Steps {
     shard: number,
     command: Command,
     args: readonly Bytes[],
-    { deadline, trace } = unscoped,
+    scope = unscoped,
     session: Session | null = null,
   ): Promise<CallOutcome> {
-    const timeoutMs = Math.max(1, deadline - this.options.clock.now())
+    const { clock, timeoutMsMax } = this.options
+    const timeoutMs = Math.max(1, scope.deadline - clock.now())
     this.inFlight++
-    const call = plainCall(command.name, args, timeoutMs, session, trace)
+    const call = plainCall(command.name, args, timeoutMs, session, scope.trace)
     return this.shards.call({ shard, command, args }, call).then(outcome => {
       this.inFlight--
+      // The step itself has not timed out there, and would otherwise leave the next one no time.
+      if (outcome.status === 'applied' && isPatient(timeoutMs, timeoutMsMax) && this.shards.busy.has(shard))
+        scope.deadline = Math.max(scope.deadline, clock.now() + timeoutMs)
       // An error from another node has no facts, and the scheduler needs the shard.
       const isStalled = outcome.status === 'notSent' && hasCode(outcome.error, 'STALLED')
       return isStalled ? notSent(stalledError(shard)) : outcome

@@ -30,6 +30,6 @@ export function widthOf(
 }
 
 /** Called when a piece is done. The pieces that wait for their turn must not use up the time of the call. */
-export function extendDeadline(scope: Pick<StepScope, 'renewedDeadline'> & { deadline: number }): void {
+export function extendDeadline(scope: StepScope): void {
   scope.deadline = Math.max(scope.deadline, scope.renewedDeadline?.() ?? 0)
 }

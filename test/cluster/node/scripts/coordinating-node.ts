@@ -58,6 +58,7 @@ export class CoordinatingNode extends ScriptedNode {
     const calls = {
       call: (part, call) => this.send(part, call).then(applied, failureOf),
       isPartitioned: _ => false,
+      busy: { has: _ => false },
     } as ShardCalls
     this.transactions = new Transactions(options as unknown as TransactionOptions, calls)
   }

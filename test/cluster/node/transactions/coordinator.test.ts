@@ -65,6 +65,7 @@ class TwoShards {
     const shards = {
       call: (part, call) => step(part, call).then(applied, failureOf),
       isPartitioned: _ => false,
+      busy: { has: _ => false },
     } as ShardCalls
     this.transactions = new Transactions(options as unknown as TransactionOptions, shards)
   }
