@@ -39,6 +39,8 @@ export const governorLimits = {
   scriptGarbageAbove: 1 / 16,
   /** Periodic collections take at most this fraction of the time. */
   collectingShare: 0.2,
+  /** A check that is this late follows a stall, and leaves a blocking collection to the next check. */
+  lateMs: 200,
   /** A node that uses less than this fraction of a core is idle. */
   idleCpuShare: 0.1,
   /** An idle node shrinks if it is this much larger than at rest. The interval doubles with each attempt. */
@@ -65,6 +67,8 @@ export class MemoryGovernor {
   /** The last time that the node was not idle. Infinity once it has been purged since. */
   private activeMs: number
   private nextWarningMs = 0
+  private checkedMs: number
+  private wasPostponed = false
   private scriptGarbageBytes = 0
   /** The private memory at the start, and then the lowest that was seen. */
   private restingBytes: number
@@ -78,7 +82,7 @@ export class MemoryGovernor {
     this.clock = clock
     this.log = log
     this.restingBytes = memory.privateBytes()
-    this.relievedMs = this.activeMs = clock.now()
+    this.relievedMs = this.activeMs = this.checkedMs = clock.now()
     this.lastIdleCheck = { atMs: clock.now(), cpuMs: memory.cpuMs() }
     this.check()
   }
@@ -99,6 +103,7 @@ export class MemoryGovernor {
     const isLimited = Number.isFinite(this.plan.limitBytes)
     if (isLimited) this.enforceLimit()
     if (this.clock.now() - this.lastIdleCheck.atMs >= idleCheckMs / 2) this.shrinkIfIdle()
+    this.checkedMs = this.clock.now()
     this.clock.after(isLimited ? limitedCheckMs : idleCheckMs, () => this.check())
   }
 
@@ -109,8 +114,10 @@ export class MemoryGovernor {
     // It grows by doubling.
     memory.allowYoungGenerationGrowth(2 * youngBytes <= plan.youngGenerationBytes)
     const startMs = clock.now()
+    // Heartbeats must go out between two stalls, which together could exceed the election timeout.
+    this.wasPostponed = !this.wasPostponed && startMs - this.checkedMs > governorLimits.lateMs
     if (memory.privateBytes() <= collectAbove * plan.limitBytes) this.relievedMs = startMs
-    else if (startMs >= this.nextCollectionMs) this.collect(youngBytes)
+    else if (startMs >= this.nextCollectionMs && !this.wasPostponed) this.collect(youngBytes)
     const bytes = memory.privateBytes()
     this.isUnderPressure = bytes > throttleAbove * plan.limitBytes
     if (!this.isUnderPressure || startMs < this.nextWarningMs) return

@@ -137,6 +137,16 @@ describe('the memory governor', () => {
     }
   })
 
+  it('does not block directly after a stall, but does after the second in a row', async () => {
+    const { clock, memory } = start(256 * mebibyte)
+    memory.garbage = 180
+    for (const forced of [0, 1]) {
+      clock.stall(500)
+      await clock.pass(0)
+      assert.equal(memory.forced, forced)
+    }
+  })
+
   it('collects the memory of large scripts before the next one runs', async t => {
     const { memory, governor } = start(256 * mebibyte)
     setEngineMemory({ programCacheBytes: mebibyte, onGarbage: bytes => governor.noteScriptGarbage(bytes) })

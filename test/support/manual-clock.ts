@@ -19,6 +19,11 @@ export class ManualClock implements Clock {
     return this.timers.size
   }
 
+  /** Moves the time without running any timer, as work on the thread does. */
+  stall(ms: number): void {
+    this.nowMs += ms
+  }
+
   async pass(ms: number): Promise<void> {
     const untilMs = this.nowMs + ms
     for (;;) {
