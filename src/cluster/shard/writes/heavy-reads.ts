@@ -8,12 +8,9 @@
 import type { CommandTable } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { StateMachine } from '../../../core/commands/machine/machine.ts'
-import { Outlasted, SupervisedRows } from '../../../core/commands/scripts/supervision.ts'
+import { BriefRun, Outlasted, SupervisedRows } from '../../../core/commands/scripts/supervision.ts'
 import { mayShareBatch, runsAtLeader } from '../jobs/computed-batch.ts'
 import type { Write } from './proposal.ts'
-
-/** About 2,000 rows or a megabyte. */
-const stepsMax = 256 * 1024
 
 /** `machine` is null while its rows cannot be read. A transaction that may read a lot then counts as one that does. */
 export function hasHeavyReads(write: Write, table: CommandTable, machine: StateMachine | null): boolean {
@@ -34,12 +31,7 @@ function outlasts(
   table: CommandTable,
   machine: StateMachine,
 ): boolean {
-  let steps = 0
-  const check = (more: number) => {
-    steps += more
-    if (steps > stepsMax) throw new Outlasted()
-  }
-  const options = { wallNowMs: null, database, meter: new SupervisedRows({ check, reserve() {} }) }
+  const options = { wallNowMs: null, database, meter: new SupervisedRows(new BriefRun()) }
   try {
     for (const { command, args } of reads) machine.read(table.get(command)!, args, options)
     return false

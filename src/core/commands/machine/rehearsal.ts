@@ -12,14 +12,11 @@ import { getReplaced, type RecordWriter, type RowStore } from '../../keyspace/ro
 import type { Command, CommandTable } from '../command.ts'
 import { ChangeReader, isGeoObjectRow, isKeyHeader } from '../effects/changes.ts'
 import { readHead, readWrites } from '../effects/entry.ts'
-import { Outlasted, type Supervisor, shortRunLimits } from '../scripts/supervision.ts'
+import { BriefRun } from '../scripts/supervision.ts'
 import { Participant } from '../transactions/participant.ts'
 import type { Envelope } from './envelope.ts'
 import { KeyEvents } from './key-events.ts'
 import { OperationRunner } from './operations.ts'
-
-/** A rehearsal ends after about 2,000 rows, or a millisecond or two of a script. */
-const stepsMax = 256 * 1024
 
 /** The state of the shard that a rehearsal starts from. */
 export interface Stage {
@@ -47,16 +44,7 @@ export class Rehearsal {
   private readonly events = new KeyEvents()
   private readonly participant: Participant
   private readonly operations: OperationRunner
-  private steps = 0
-  private readonly supervisor: Supervisor = {
-    check: steps => {
-      this.steps += steps
-      if (this.steps > stepsMax) throw new Outlasted()
-    },
-    reserve: bytes => {
-      if (bytes > shortRunLimits.memoryBytes) throw new Outlasted()
-    },
-  }
+  private readonly supervisor = new BriefRun()
 
   constructor(table: CommandTable) {
     const view = () => this.stage!.rows
@@ -116,7 +104,7 @@ export class Rehearsal {
 
   private supervised(database: number): Keyspace {
     const keyspace = this.keyspace.inDatabase(database)
-    this.steps = 0
+    this.supervisor.steps = 0
     this.operations.inner.supervise(keyspace, this.supervisor)
     return keyspace
   }

@@ -53,6 +53,23 @@ class ShortRun implements Supervisor {
   }
 }
 
+/** About 2,000 rows, a megabyte, or a millisecond or two of a script. */
+const briefStepsMax = 256 * 1024
+
+/** Supervises a run whose result is discarded, and which only serves to learn what the call will need. It reads no clock. */
+export class BriefRun implements Supervisor {
+  steps = 0
+
+  check(steps: number): void {
+    this.steps += steps
+    if (this.steps > briefStepsMax) throw new Outlasted()
+  }
+
+  reserve(bytes: number): void {
+    if (bytes > shortRunLimits.memoryBytes) throw new Outlasted()
+  }
+}
+
 /** A row counts as this many bytes more than it has, and four bytes take about one step. */
 const rowBytes = 512
 const bytesBetweenChecks = 256 * rowBytes
