@@ -4,7 +4,7 @@ import { indexIn } from '../../../base/lib/short-list.ts'
 import type { Reply } from '../command.ts'
 import { readNested, writeNested } from '../redis/nested.ts'
 import { replyPageLimits } from '../redis/value.ts'
-import { EncodedList, itemCountOf, readItems, writeItems } from '../shared/encoded-list.ts'
+import { EncodedList, itemBytesOf, itemCountOf, readItems, writeItems } from '../shared/encoded-list.ts'
 import { countOf } from '../shared/integer.ts'
 import { done } from '../shared/replies.ts'
 
@@ -48,6 +48,11 @@ export function writeReply(writer: ByteWriter, reply: Reply): void {
       writer.varint(itemCountOf(reply))
       writeItems(writer, reply)
   }
+}
+
+/** The keys and values of a list or a value, without their framing. It is 0 for other replies. */
+export function leastBytesOf(reply: Reply): number {
+  return reply.kind === 'list' ? itemBytesOf(reply) : reply.kind === 'value' ? reply.value.length : 0
 }
 
 export function readReply(reader: ByteReader): Reply {

@@ -5,7 +5,7 @@ import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, fromLatin1, quote, toUpperName } from '../../../base/lib/bytes.ts'
 import { type Reply, write } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
-import { readReply, writeReply } from '../machine/reply-codec.ts'
+import { leastBytesOf, readReply, writeReply } from '../machine/reply-codec.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import type { ResolvedCall } from '../shared/resolved-call.ts'
 
@@ -86,7 +86,8 @@ export function parsedAtomicArgs(key: Bytes, operations: readonly ParsedOperatio
 /** Builds the reply of an ATOMIC call. */
 export function atomicReply(replies: readonly Reply[]): Reply & { readonly kind: 'list' } {
   const items = replies.map(reply => {
-    const writer = new ByteWriter(32)
+    // Growing would copy a long reply twice more.
+    const writer = new ByteWriter(32 + Math.ceil(leastBytesOf(reply) * 1.01))
     writeReply(writer, reply)
     return { value: writer.finish() }
   })

@@ -4,7 +4,7 @@ import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { commandLimits, limits } from '../../keyspace/limits.ts'
 import type { Reply } from '../command.ts'
-import { readReply, writeReply } from '../machine/reply-codec.ts'
+import { leastBytesOf, readReply, writeReply } from '../machine/reply-codec.ts'
 import { done } from './replies.ts'
 
 /** The result of an entry: one reply per operation, or one error for all of them. */
@@ -42,8 +42,8 @@ export function encodeResult(result: EntryResult, bytesMax: number = limits.sess
   writer.varint(result.replies.length)
   let isRetained = true
   for (const reply of result.replies) {
-    // A long value would be copied only to be discarded.
-    const mayFit = reply.kind !== 'value' || reply.value.length <= bytesMax
+    // A long reply would be copied only to be discarded.
+    const mayFit = leastBytesOf(reply) <= bytesMax
     if (mayFit) writeReply(writer, reply)
     isRetained = mayFit && writer.written <= bytesMax
     // The remaining replies would be discarded, so they are not encoded.
