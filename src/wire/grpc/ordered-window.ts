@@ -13,7 +13,6 @@
 import { dispose } from '../../base/lib/disposable.ts'
 import type { ServerCall } from '../../base/net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
-import type { Generation } from '../shared/busy-client.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import { costOfBytes, type Flow } from '../shared/fair-shares.ts'
 import type { Pace } from '../shared/pace.ts'
@@ -36,7 +35,6 @@ const fading = 7 / 8
 
 interface Slot {
   readonly requestBytes: number
-  readonly generation: Generation | null
   /** The bytes that it currently counts toward the window. */
   bytes: number
   response: Response | null
@@ -103,15 +101,14 @@ export class OrderedWindow<Request extends Sized> {
   private accept(request: Request): void {
     if (this.isEnding || this.isOver) return
     const requestBytes = request.bytes
-    const generation = this.flow?.started(costOfBytes(requestBytes)) ?? null
-    const bytes = Math.max(requestBytes, this.expectedBytes)
-    const slot: Slot = { requestBytes, generation, bytes, response: null }
+    const slot: Slot = { requestBytes, bytes: Math.max(requestBytes, this.expectedBytes), response: null }
     this.slots.push(slot)
     this.bytes += slot.bytes
     this.memory.handOver()
     this.memory.add(requestBytes)
     this.memory.addRunning(requestBytes)
     this.memory.markRunning()
+    this.flow?.started(costOfBytes(requestBytes))
     const responded = this.handle(request)
     if (responded instanceof Promise) void responded.then(response => this.fill(slot, response))
     else this.fill(slot, responded)
@@ -126,7 +123,7 @@ export class OrderedWindow<Request extends Sized> {
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
     this.memory.ended()
-    this.flow?.ended(costOfBytes(slot.requestBytes), slot.generation)
+    this.flow?.ended(costOfBytes(slot.requestBytes))
     this.memory.addRunning(-slot.requestBytes)
     this.memory.addResponse(bytes)
     this.bytes -= slot.bytes

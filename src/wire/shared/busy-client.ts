@@ -1,22 +1,15 @@
 /**
- * The connections of one client that pipeline requests. They use the client's part of the window (fair-shares.ts) in turns, the one
- * that has used least first. Dividing the part among them instead would leave each connection of a pool with tiny batches.
+ * The connections of one client that pipeline requests. Those with long pipelines use the client's part of the window (fair-shares.ts)
+ * in turns, in order of arrival. Dividing the part among them instead would leave each connection of a pool with tiny batches.
  *
- * A request counts toward the part for one to two generations. After that it probably waits for a lock or a leader and not for the
- * thread, and it must not hold up the client's other connections.
+ * Requests that wait for a lock or a leader must not hold up the client's other connections. If no turn has started for a while, the
+ * client is therefore *stalled*: its connections take no turns, and each gets an equal share, until those requests have ended.
  */
 import type { Clock } from '../../base/lib/clock.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 
-/** The estimates of the requests in flight that have started in one interval. */
-export interface Generation {
-  runningMs: number
-}
-
 /** A connection that may wait for its turn. */
 export interface Waiter {
-  /** The estimates of all requests that it has started, on the scale of `BusyClient.usedMs`. */
-  readonly usedMs: number
   /** It should start what it can. */
   readonly onTurn: () => void
 }
@@ -24,7 +17,8 @@ export interface Waiter {
 /** The node's side. */
 export interface Window {
   readonly clock: Clock
-  readonly generationMs: number
+  /** A client is stalled after one to two such intervals without a turn. */
+  readonly stallMs: number
   /** Whether the client may add to this much work in flight. */
   admits(client: BusyClient, runningMs: number): boolean
 }
@@ -36,15 +30,15 @@ export class BusyClient {
   finishedMs = 0
   /** The factor of its part. */
   boost = 1
-  /** What the connection with the latest turn had used. No connection counts as having used less, so none can save up turns. */
-  usedMs = 0
-  generation: Generation = { runningMs: 0 }
-  private previous: Generation = { runningMs: 0 }
-  private generationStartMs = Number.NEGATIVE_INFINITY
+  /** The estimates of the requests in flight that were admitted into its part. */
+  runningMs = 0
+  /** While it is stalled, the number of connections that were waiting. Otherwise 0. */
+  stalledCount = 0
   private readonly window: Window
   private readonly waiters = new Set<Waiter>()
   /** The connection whose turn it is. */
   private current: Waiter | null = null
+  private turns = 0
   private isTurnDue = false
   private isTimerSet = false
 
@@ -54,6 +48,10 @@ export class BusyClient {
 
   get hasWaiters(): boolean {
     return this.waiters.size > 0
+  }
+
+  get hasCapacity(): boolean {
+    return this.window.admits(this, this.runningMs)
   }
 
   /** Returns whether the connection may start a request. If not, its `onTurn` is called later. */
@@ -66,59 +64,46 @@ export class BusyClient {
     }
     if (this.current === waiter) this.current = null
     waiters.add(waiter)
-    this.continueAfterGeneration()
+    this.watchForStall()
     if (!isNext) this.continueSoon()
     return false
   }
 
-  /** Called when the part may have capacity again. */
-  continueSoon(): void {
+  ended(costMs: number): void {
+    this.runningMs -= costMs
+    if (this.stalledCount > 0 && this.hasCapacity) this.stalledCount = 0
+    this.continueSoon()
+  }
+
+  private continueSoon(): void {
     if (this.isTurnDue || !this.hasWaiters) return
     this.isTurnDue = true
     turnBudgetOf(this.window.clock).later('a pipeline', () => {
       this.isTurnDue = false
-      this.nextTurn()
+      const [next] = this.waiters
+      if (next === undefined || (this.stalledCount === 0 && !this.hasCapacity)) return
+      this.startTurn(next)
+      next.onTurn()
+      this.continueSoon()
     })
-  }
-
-  /** Starts a new generation if it is time. */
-  age(nowMs: number): void {
-    const generations = (nowMs - this.generationStartMs) / this.window.generationMs
-    if (generations < 1) return
-    this.previous = generations < 2 ? this.generation : { runningMs: 0 }
-    this.generation = { runningMs: 0 }
-    this.generationStartMs = nowMs
-  }
-
-  private get hasCapacity(): boolean {
-    return this.window.admits(this, this.generation.runningMs + this.previous.runningMs)
-  }
-
-  private nextTurn(): void {
-    if (!this.hasWaiters || !this.hasCapacity) return
-    let next: Waiter | null = null
-    for (const waiter of this.waiters) if (next === null || waiter.usedMs < next.usedMs) next = waiter
-    this.startTurn(next!)
-    next!.onTurn()
-    this.continueSoon()
   }
 
   private startTurn(waiter: Waiter): void {
     this.waiters.delete(waiter)
     this.current = waiter
-    this.usedMs = Math.max(this.usedMs, waiter.usedMs)
+    this.turns++
   }
 
   /** A waiter may have nothing in flight, and the requests of the others may never end. */
-  private continueAfterGeneration(): void {
+  private watchForStall(): void {
     if (this.isTimerSet || !this.hasWaiters) return
     this.isTimerSet = true
-    const { clock, generationMs } = this.window
-    clock.after(generationMs, () => {
+    const { turns, window } = this
+    window.clock.after(window.stallMs, () => {
       this.isTimerSet = false
-      this.age(clock.now())
+      if (this.turns === turns) this.stalledCount = Math.max(this.stalledCount, this.waiters.size)
       this.continueSoon()
-      this.continueAfterGeneration()
+      this.watchForStall()
     })
   }
 }

@@ -13,7 +13,7 @@
  * - The cost of a request is an estimate, which is scaled until all estimates add up to the time that the thread was busy.
  */
 import type { Clock } from '../../base/lib/clock.ts'
-import { BusyClient, type Generation, type Waiter, type Window } from './busy-client.ts'
+import { BusyClient, type Waiter, type Window } from './busy-client.ts'
 
 export const shareLimits = {
   /** The window while there are quiet calls, and without them. */
@@ -22,10 +22,12 @@ export const shareLimits = {
   /** What an idle thread adds to the shared window, and how often its idle time is sampled. */
   spareMs: 14,
   sampleMs: 25,
-  /** A connection with less than this in flight and behind its next request may always start that request. */
+  /** A connection with less than this in flight may start a request, unless its pipeline is long. */
   quietMs: 0.4,
-  /** A generation of requests (busy-client.ts), without the wait for the disk and the network. */
-  generationMs: 40,
+  /** A pipeline is long if this much is in flight or queued. A shorter one probably serves a user, and waits for no other connection. */
+  longMs: 2.5,
+  /** What `Window.stallMs` adds to the window. */
+  stallMs: 80,
   /** A client stays busy, and a quiet call counts, for one to two periods. */
   periodMs: 500,
 } as const
@@ -72,7 +74,7 @@ export class FairShares implements Window {
   runningMs = 0
   /** The thread time that one millisecond of the estimates really takes. */
   scale = 1
-  generationMs: number = shareLimits.generationMs
+  stallMs: number = shareLimits.stallMs
   private readonly load: NodeLoad
   private readonly clients = new Map<string, BusyClient>()
   private startMs = Number.NEGATIVE_INFINITY
@@ -105,16 +107,15 @@ export class FairShares implements Window {
     if (nowMs - this.startMs >= shareLimits.periodMs) this.startPeriod(nowMs)
     if (nowMs - this.sampledMs >= shareLimits.sampleMs) this.sample(nowMs)
     const isShared = this.hasQuietPeers || this.hasQuietClients
-    const { sharedMs, aloneMs, spareMs, generationMs } = shareLimits
+    const { sharedMs, aloneMs, spareMs, stallMs } = shareLimits
     const waitMs = waitsPerCall * this.load.waitMs()
     this.windowMs = waitMs + (isShared ? sharedMs : aloneMs)
     // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
     this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
-    this.generationMs = this.windowMs + generationMs
+    this.stallMs = this.windowMs + stallMs
     const client = this.clients.get(name) ?? new BusyClient(this)
     this.clients.set(name, client)
     client.isActive = true
-    client.age(nowMs)
     return client
   }
 
@@ -170,7 +171,6 @@ export class FairShares implements Window {
 
 /** The requests that one connection or stream has in flight. Costs are estimates in milliseconds. */
 export class Flow implements Waiter {
-  usedMs = 0
   readonly onTurn: () => void
   private readonly shares: FairShares
   private readonly clientOf: () => string
@@ -178,8 +178,9 @@ export class Flow implements Waiter {
   private runningMs = 0
   /** Null until it is first busy. */
   private client: BusyClient | null = null
-  /** Whether its latest request had to ask its client. */
-  private isBusy = false
+  /** How much of `runningMs` counts toward its client's part, and whether the next request will. */
+  private countedMs = 0
+  private isCounted = false
   /** When it was last found to be busy. */
   private busyAtMs = Number.NEGATIVE_INFINITY
 
@@ -191,44 +192,55 @@ export class Flow implements Waiter {
 
   /** Whether the next request must wait until a running one has ended, or for `onTurn`. `behindMs`: the requests after it. */
   isFull(behindMs = 0): boolean {
-    const { shares } = this
-    this.isBusy = (this.runningMs + behindMs) * shares.scale >= shareLimits.quietMs
-    if (!this.isBusy) return false
-    const nowMs = shares.clock.now()
-    if (nowMs - this.busyAtMs >= 1) {
-      this.busyAtMs = nowMs
-      const client = shares.noteBusy(this.clientOf(), nowMs)
-      if (client !== this.client) this.usedMs = 0
-      this.client = client
-    }
-    // Its own requests count however old they are.
-    return !shares.admits(this.client!, this.runningMs) || !this.client!.admits(this)
+    const { shares, runningMs } = this
+    // The bound does not depend on the scale, or a pipeline would change sides with the load.
+    const isLong = runningMs + behindMs >= shareLimits.longMs
+    const hasLittle = runningMs * shares.scale < shareLimits.quietMs
+    this.isCounted = false
+    if (hasLittle && !isLong) return false
+    const client = this.busyClient()
+    if (client.stalledCount > 0) return !hasLittle && !shares.admits(client, runningMs * client.stalledCount)
+    this.isCounted = isLong ? client.admits(this) : client.hasCapacity
+    return !this.isCounted
   }
 
-  /** The result must be passed to `ended`. */
-  started(costMs: number): Generation | null {
-    const { client } = this
+  started(costMs: number): void {
     this.running++
     this.runningMs += costMs
     this.shares.runningMs += costMs
-    if (client === null || !this.isBusy) return null
-    this.usedMs = Math.max(this.usedMs, client.usedMs) + costMs
-    client.generation.runningMs += costMs
-    return client.generation
+    if (!this.isCounted) return
+    this.countedMs += costMs
+    this.client!.runningMs += costMs
   }
 
-  ended(costMs: number, generation: Generation | null): void {
-    const { shares } = this
-    if (generation !== null) generation.runningMs -= costMs
-    this.client?.continueSoon()
+  ended(costMs: number): void {
+    const { shares, client } = this
     shares.finishedMs += costMs
-    if (this.client !== null) this.client.finishedMs += costMs
     shares.runningMs = Math.max(0, shares.runningMs - costMs)
     this.runningMs -= costMs
-    if (--this.running > 0) return
+    this.running--
+    if (client !== null) client.finishedMs += costMs
     // Rounding errors must not add up.
-    this.runningMs = 0
+    if (this.running === 0) this.runningMs = 0
+    this.uncount(this.running === 0 ? this.countedMs : Math.min(costMs, this.countedMs))
+    if (this.running > 0) return
     const nowMs = shares.clock.now()
     if (nowMs - this.busyAtMs >= 2 * shareLimits.periodMs) shares.quietAtMs = nowMs
+  }
+
+  private busyClient(): BusyClient {
+    const { shares } = this
+    const nowMs = shares.clock.now()
+    if (nowMs - this.busyAtMs < 1) return this.client!
+    this.busyAtMs = nowMs
+    const client = shares.noteBusy(this.clientOf(), nowMs)
+    if (client !== this.client) this.uncount(this.countedMs)
+    this.client = client
+    return client
+  }
+
+  private uncount(ms: number): void {
+    this.countedMs -= ms
+    this.client?.ended(ms)
   }
 }

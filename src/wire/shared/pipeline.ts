@@ -451,7 +451,8 @@ export class Pipeline<Request> implements Session {
     const isExclusive = group === exclusiveClass.group
     // An exclusive request may only be waiting, as a blocking pop does.
     const costMs = isLocal || isExclusive ? 0 : this.costOf(request, bytes, returnsData)
-    if (costMs > 0 && this.flow.isFull((this.backlog.length - 1) * costMs)) return false
+    const behindMs = this.input.length > 0 ? Number.POSITIVE_INFINITY : (this.backlog.length - 1) * costMs
+    if (costMs > 0 && this.flow.isFull(behindMs)) return false
     this.backlog.shift()
     const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
     this.slots.push(slot)
@@ -466,9 +467,9 @@ export class Pipeline<Request> implements Session {
     if (returnsData) this.runningReads++
     this.memory.addRunning(bytes)
     if (isExclusive) this.exclusiveBytes = bytes
-    const generation = costMs > 0 ? this.flow.started(costMs) : null
+    if (costMs > 0) this.flow.started(costMs)
     this.protocol.start(request, response => {
-      if (costMs > 0) this.flow.ended(costMs, generation)
+      if (costMs > 0) this.flow.ended(costMs)
       if (isExclusive) this.noteWaiting()
       else this.memory.addRunning(-bytes)
       if (!isLocal) {

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Fifo } from '../../../src/base/lib/fifo.ts'
-import type { Generation } from '../../../src/wire/shared/busy-client.ts'
 import { FairShares, type Flow, shareLimits } from '../../../src/wire/shared/fair-shares.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { WorkClock } from '../../support/work-clock.ts'
@@ -39,7 +38,6 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
     readonly connection: Connection
     readonly startMs: number
     readonly pass: number
-    readonly generation: Generation | null
   }>()
   const results = new Map(senders.map(sender => [sender, { share: 0, worstMs: 0 }]))
   const connections = senders.flatMap(sender =>
@@ -57,7 +55,8 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
     const { depth, costMs } = sender
     for (; clock.now() >= connection.dueMs && connection.running < depth; connection.running++) {
       if (flow.isFull((depth - connection.running - 1) * costMs)) return
-      queue.push({ connection, startMs: clock.now(), pass: 1, generation: flow.started(costMs) })
+      flow.started(costMs)
+      queue.push({ connection, startMs: clock.now(), pass: 1 })
     }
   }
   const pausing = connections.filter(({ sender }) => sender.pauseMs !== undefined)
@@ -72,14 +71,14 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
       clock.idle(0.1)
       continue
     }
-    const { connection, startMs, pass, generation } = queue.shift()!
+    const { connection, startMs, pass } = queue.shift()!
     const { costMs, workMs = costMs, pauseMs = 0, passes = 1 } = connection.sender
     if (pass < passes) {
-      queue.push({ connection, startMs, pass: pass + 1, generation })
+      queue.push({ connection, startMs, pass: pass + 1 })
       continue
     }
     clock.work(workMs)
-    connection.flow.ended(costMs, generation)
+    connection.flow.ended(costMs)
     connection.running--
     connection.dueMs = clock.now() + pauseMs
     send(connection)
@@ -185,7 +184,7 @@ describe('fair shares', () => {
     assert.ok(single!.share > 0.2 && others!.share > 0.7, `they got ${single!.share} and ${others!.share}`)
   })
 
-  it('let an occasional pipeline pass the busy connections of its own client', async () => {
+  it('let a short pipeline pass the busy connections of its own client', async () => {
     const [, occasional] = await serve([
       pool,
       { client: 'pool', depth: 10, costMs: 0.1, pauseMs: 100 },
@@ -195,17 +194,50 @@ describe('fair shares', () => {
     assert.ok(occasional!.share > 0.007, `it got ${occasional!.share} of the time`)
   })
 
-  it('do not hold up a connection behind requests of its client that never end', async () => {
+  it('serve waiting connections in order of arrival, however many new ones follow', async () => {
     const clock = new ManualClock()
     const shares = new FairShares(clock)
-    const admitted = fill(open(shares, 'shop'))
-    let started = 0
-    const other: Flow = open(shares, 'shop', () => {
-      started += fill(other)
-    })
-    assert.equal(fill(other), 0)
-    await clock.pass(2 * shares.generationMs + 1)
-    assert.equal(started, admitted)
+    let holder = open(shares, 'shop')
+    let count = fill(holder)
+    const served: number[] = []
+    const arrive = (number: number) => {
+      const flow: Flow = open(shares, 'shop', () => {
+        served.push(number)
+        holder = flow
+        count = fill(flow)
+      })
+      assert.equal(fill(flow), 0)
+    }
+    for (let i = 0; i < 10; i += 2) {
+      arrive(i)
+      arrive(i + 1)
+      for (; count > 0; count--) holder.ended(0.1)
+      await clock.pass(1)
+    }
+    // A connection that has had its turn queues again, behind those that have arrived by then.
+    assert.deepEqual(served, [0, 1, 0, 2, 3])
+  })
+
+  it('hold up no connection behind requests of its client that never end, and take turns again after them', async () => {
+    const clock = new ManualClock()
+    const shares = new FairShares(clock)
+    const stuck = open(shares, 'shop')
+    const admitted = fill(stuck)
+    const counts = Array.from({ length: 50 }, () => 0)
+    for (const i of counts.keys()) {
+      const flow: Flow = open(shares, 'shop', () => {
+        counts[i]! += fill(flow)
+      })
+      assert.equal(fill(flow), 0)
+    }
+    await clock.pass(2 * shares.stallMs + 1)
+    assert.ok(
+      counts.every(count => count > 0 && count <= admitted / counts.length + 1),
+      `${counts}`,
+    )
+    for (let i = 0; i < admitted; i++) stuck.ended(0.1)
+    assert.ok(fill(stuck) >= admitted - 1)
+    assert.equal(fill(open(shares, 'shop')), 0)
   })
 
   it('keep the thread busy behind a link with delay', async () => {
