@@ -19,6 +19,8 @@ export const shareLimits = {
   /** The window while there are quiet calls, and without them. */
   sharedMs: 6,
   aloneMs: 100,
+  /** The window of several busy clients. With a larger one, a single connection could not fill its part (`requestsMax`). */
+  contendedMs: 36,
   /** What an idle thread adds to the shared window, and how often its idle time is sampled. */
   spareMs: 14,
   sampleMs: 25,
@@ -107,9 +109,9 @@ export class FairShares implements Window {
     if (nowMs - this.startMs >= shareLimits.periodMs) this.startPeriod(nowMs)
     if (nowMs - this.sampledMs >= shareLimits.sampleMs) this.sample(nowMs)
     const isShared = this.hasQuietPeers || this.hasQuietClients
-    const { sharedMs, aloneMs, spareMs, stallMs } = shareLimits
+    const { sharedMs, aloneMs, contendedMs, spareMs, stallMs } = shareLimits
     const waitMs = waitsPerCall * this.load.waitMs()
-    this.windowMs = waitMs + (isShared ? sharedMs : aloneMs)
+    this.windowMs = waitMs + (isShared ? sharedMs : this.clients.size > 1 ? contendedMs : aloneMs)
     // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
     this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
     this.stallMs = this.windowMs + stallMs

@@ -132,6 +132,15 @@ describe('fair shares', () => {
       assert.ok(share > 0.3, `a client got ${share} of the time`)
   })
 
+  it('give as much time to one connection, with its limit on cheap requests in flight, as to a pool', async () => {
+    const cheap = { costMs: 0.03, workMs: 0.02 }
+    const [wide, single] = await serve([
+      { ...pool, ...cheap },
+      { ...deep, ...cheap },
+    ])
+    assert.ok(Math.min(wide!.share, single!.share) > 0.45, `they got ${wide!.share} and ${single!.share}`)
+  })
+
   it('give a deep pipeline as much time as a pool, also beside a quiet connection', async () => {
     const [wide, single] = await serve([pool, deep, small])
     assert.ok(Math.min(wide!.share, single!.share) > 0.4, `they got ${wide!.share} and ${single!.share}`)
