@@ -13,6 +13,7 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { Durations } from '../../../base/lib/durations.ts'
 import { Prng } from '../../../base/lib/prng.ts'
+import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { CommandTable } from '../../../core/commands/command.ts'
 import { decodeEntry, isEffectsEntry, prepareOperation } from '../../../core/commands/machine/envelope.ts'
 import { isLargeWrite } from '../../../core/commands/machine/large-writes.ts'
@@ -53,6 +54,7 @@ export class Prefetcher {
   readonly durations = new Durations()
   private readonly options: PrefetcherOptions
   private readonly clock: Clock
+  private readonly budget: TurnBudget
   private readonly rehearsals = new Map<CommandTable, Rehearsal>()
   private readonly random = new Prng(0)
   private hasWaited = false
@@ -61,6 +63,7 @@ export class Prefetcher {
   constructor(options: PrefetcherOptions) {
     this.options = options
     this.clock = options.clock
+    this.budget = turnBudgetOf(options.clock)
   }
 
   /** The system groups are small and in constant use. */
@@ -130,7 +133,9 @@ export class Prefetcher {
       })
       return rows.load(loaded)
     }
-    const loaded = () => {
+    // The loads of many calls can end together, and a rehearsal takes up to several milliseconds.
+    const loaded = () => (this.budget.isSpent ? this.budget.later('a call on cold data', resume) : resume())
+    const resume = () => {
       if (++rounds < loadRoundsMax && round()) return
       this.durations.observe(kind, this.clock.now() - startedMs)
       done(isLong)

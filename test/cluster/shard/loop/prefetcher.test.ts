@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { RoundhouseError } from '../../../../src/base/errors.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
+import { TurnBudget } from '../../../../src/base/lib/turn-budget.ts'
 import { loadRoundsMax } from '../../../../src/cluster/shard/loop/prefetcher.ts'
 import { replayMsMax } from '../../../../src/cluster/shard/loop/recovery.ts'
 import { LoadingEntries } from '../../../../src/cluster/shard/writes/cold-writes.ts'
@@ -69,6 +70,19 @@ describe('a replica whose rows are not in memory', () => {
     assert.deepEqual([cold, write], [[], []])
     resume()
     assert.deepEqual([await outcomeOf(cold), await outcomeOf(write)], ['k1', '3'])
+  })
+
+  it('repeats no rehearsal in a turn that has no time left', async t => {
+    const { host, read, outcomeOf, disk, resume } = await coldLeader()
+    disk.isHeld = true
+    const reads = names.slice(1).map(name => read(op('GET', name)))
+    await host.run(100)
+    const rehearsals = t.mock.method(Rehearsal.prototype, 'read').mock
+    const isSpent = t.mock.getter(TurnBudget.prototype, 'isSpent', () => true).mock
+    resume()
+    isSpent.restore()
+    assert.equal(rehearsals.callCount(), 0)
+    for (const [i, each] of reads.entries()) assert.equal(await outcomeOf(each), names[i + 1])
   })
 
   it('keeps a write on cached rows behind an earlier one that waits', async () => {
