@@ -187,7 +187,7 @@ export class Observer {
     this.cutOffMs = nowMs
     if (this.quorumLostMs !== null) return
     const voters = votersOf(metadata, metaGroup)
-    const missing = voters.filter(each => this.down.has(each) || !detector.isResponsive(each, 2))
+    const missing = voters.filter(each => this.down.has(each) || !detector.isResponsive(each, 2)).sort()
     this.quorumLostMs = nowMs
     const message = `${node.nodeId} lost the quorum of the meta shard`
     this.note({ kind: 'quorum_lost', message, cause: `it cannot reach ${missing.join(', ')}` }, missing)
