@@ -473,10 +473,12 @@ export class Host implements Loop {
     budget.setWaiting('background', (applier.isBehind || background.hasIncrements) && !background.isSpent)
   }
 
-  /** Batches leave half of the time to entries and reads. The shards that they do not reach go first in the next turn. */
-  private runBatches(due: Replica[], shareUntilMs: number): void {
+  /**
+   * Batches may use the whole share, because each costs its shard a round trip, however short it is. The shards that they do not
+   * reach go first in the next turn.
+   */
+  private runBatches(due: Replica[], untilMs: number): void {
     const { clock } = this.options
-    const untilMs = (clock.now() + shareUntilMs) / 2
     for (const replica of due.sort((a, b) => a.writes.batchStartedMs - b.writes.batchStartedMs)) {
       replica.runBatch(untilMs, this.catchUp.budgetOf(replica))
       if (clock.now() >= untilMs) return
