@@ -3,8 +3,8 @@
  * libraries are bundled, because gRPC depends on a package that has an install script and that the client never loads.
  */
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { dirname, join, resolve } from 'node:path'
+import { esbuild } from './esbuild.mjs'
 
 const root = resolve(import.meta.dirname, '..')
 const read = (...path) => readFileSync(resolve(root, ...path), 'utf8')
@@ -34,8 +34,6 @@ export async function buildClient(dist, folder) {
 
 /** Returns the paths of the files that the bundle contains. */
 async function bundle(outfile) {
-  // Uses the esbuild that tsx depends on, so there is no second version to maintain.
-  const esbuild = createRequire(createRequire(import.meta.url).resolve('tsx'))('esbuild')
   // gRPC loads .proto files only for channelz and ORCA, which the client does not use.
   const noProtoLoader = build => build.onLoad({ filter: /@grpc.proto-loader/ }, () => ({ contents: '' }))
   const { metafile } = await esbuild.build({

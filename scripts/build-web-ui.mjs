@@ -1,13 +1,10 @@
 /** Bundles src/tools/web into dist/web, or into the given folder: index.html and its assets, whose names contain a content hash. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { basename, join, resolve } from 'node:path'
+import { esbuild } from './esbuild.mjs'
 
 const root = resolve(import.meta.dirname, '..')
 const folder = resolve(process.argv[2] ?? join(root, 'dist', 'web'))
-const require = createRequire(import.meta.url)
-// Uses the esbuild that tsx depends on, so there is no second version to maintain.
-const esbuild = createRequire(require.resolve('tsx'))('esbuild')
 
 const { outputFiles, metafile } = await esbuild.build({
   entryPoints: ['src/tools/web/main.tsx', 'src/tools/web/style.css', 'src/tools/web/icon.svg'],

@@ -42,6 +42,7 @@ async function packages({ out }) {
   const output = ['--outDir', dist, '--tsBuildInfoFile', join(work, 'build'), '--singleThreaded']
   run(process.execPath, [...compiler, ...output])
   chmodSync(join(dist, 'main.js'), 0o755)
+  run(process.execPath, ['scripts/bundle-script-thread.mjs', dist])
   run(process.execPath, ['scripts/build-web-ui.mjs', join(dist, 'web')])
   await buildClient(dist, client)
   mkdirSync(out, { recursive: true })
