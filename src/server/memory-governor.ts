@@ -35,6 +35,12 @@ export const governorLimits = {
   /** Fractions of the limit: above the first, garbage is collected. If memory stays above the second, callers slow down. */
   collectAbove: 0.72,
   throttleAbove: 0.8,
+  /**
+   * A blocking collection of a large heap can outlast an election timeout. It therefore also waits until less than this is free,
+   * or this fraction of the limit if that is more.
+   */
+  reserveBytes: 96 * 1024 * 1024,
+  reserveShare: 1 / 16,
   /** Discarded script memory is collected once it exceeds this fraction of the limit. */
   scriptGarbageAbove: 1 / 16,
   /** Periodic collections take at most this fraction of the time. */
@@ -60,8 +66,9 @@ export class MemoryGovernor {
   private readonly clock: Clock
   private readonly log: Logger
   private nextCollectionMs = 0
-  /** Infinity while an incremental collection runs. It never delays a blocking one. */
+  /** Incremental collections follow each other at once while callers slow down. They never delay a blocking one. */
   private nextIncrementalMs = 0
+  private isCollecting = false
   /** The last time that memory was below `collectAbove`, or was purged. */
   private relievedMs: number
   /** The last time that the node was not idle. Infinity once it has been purged since. */
@@ -130,20 +137,24 @@ export class MemoryGovernor {
 
   private collect(youngBytes: number): void {
     const { memory, clock, plan } = this
-    const { throttleAbove, collectingShare, limitedPurgeMs } = governorLimits
+    const { throttleAbove, reserveBytes, reserveShare, collectingShare, limitedPurgeMs } = governorLimits
     const startMs = clock.now()
     const nextMs = () => startMs + (clock.now() - startMs) / collectingShare
     const isHeld = memory.holdsFreedPages && startMs - this.relievedMs >= limitedPurgeMs
+    const isShort = memory.privateBytes() > throttleAbove * plan.limitBytes
+    const isInReserve =
+      plan.limitBytes - memory.privateBytes() < Math.max(reserveBytes, reserveShare * plan.limitBytes)
     // The young generation can outgrow its size between two checks.
     if (isHeld || youngBytes > plan.youngGenerationBytes) {
       this.relievedMs = startMs
       memory.purge()
-    } else if (memory.privateBytes() > throttleAbove * plan.limitBytes) {
+    } else if (isShort && isInReserve) {
       memory.collectNow()
       this.nextCollectionMs = nextMs()
-    } else if (startMs >= this.nextIncrementalMs) {
-      this.nextIncrementalMs = Number.POSITIVE_INFINITY
+    } else if (!this.isCollecting && (isShort || startMs >= this.nextIncrementalMs)) {
+      this.isCollecting = true
       void memory.collect().then(() => {
+        this.isCollecting = false
         this.nextIncrementalMs = nextMs()
       })
     }

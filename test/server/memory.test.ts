@@ -137,6 +137,19 @@ describe('the memory governor', () => {
     }
   })
 
+  it('slows clients down instead of blocking while a large limit has space left', async () => {
+    const { clock, memory } = start(1024 * mebibyte)
+    for (const [garbage, forced] of [
+      [850, 0],
+      [850, 0],
+      [900, 1],
+    ] as const) {
+      memory.garbage = garbage
+      await clock.pass(50)
+      assert.deepEqual([memory.garbage, memory.forced], [0, forced])
+    }
+  })
+
   it('does not block directly after a stall, but does after the second in a row', async () => {
     const { clock, memory } = start(256 * mebibyte)
     memory.garbage = 180
