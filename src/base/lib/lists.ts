@@ -11,3 +11,14 @@ export function groupBy<Item, Key>(items: Iterable<Item>, keyOf: (item: Item) =>
 }
 
 export const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0)
+
+/** Yields the items in arrays of at most `size`. It takes each item only when its array is due. */
+export function* partsOf<Item>(items: Iterable<Item>, size: number): Generator<Item[]> {
+  let part: Item[] = []
+  for (const item of items) {
+    if (part.push(item) < size) continue
+    yield part
+    part = []
+  }
+  if (part.length > 0) yield part
+}

@@ -416,10 +416,11 @@ export class StateMachine {
     const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
     // Running the piece may have used up an increment.
     yield
-    yield* this.rows.commitIncrementally((row, value) => {
+    const commit = this.rows.commitIncrementally((row, value) => {
       this.noteRow(row, value)
       this.watched.add(row, value, this.events.of(row))
     }, transactionLimits.incrementItemsMax)
+    yield* this.locks.noteIncrementally(commit)
     this.watched.record(revision, nowMs)
     this.clockMs = nowMs
     this.endEntry(index, 0)

@@ -18,7 +18,7 @@ import {
   type KeyLocks,
   outcomeIn,
   transactionArena,
-  writesIn,
+  withoutLocks,
 } from '../../keyspace/transactions/rows.ts'
 import { expiresWithin, Removals } from '../../keyspace/transactions/versions.ts'
 import type { CommandTable, Reply } from '../command.ts'
@@ -253,7 +253,7 @@ export class Participant {
 
   /** Returns the writes of a prepared piece that has some. */
   private storedPiece(id: string): Piece {
-    return readPiece(new ByteReader(writesIn(this.rows.get(prefixes.prepared + id)!)))
+    return readPiece(new ByteReader(withoutLocks(this.rows.get(prefixes.prepared + id)!).writes))
   }
 
   private hasApplied(write: NonNullable<Prepare['unless']>): boolean {

@@ -24,6 +24,8 @@ export const transactionIdBytes = 16
 /** Maps each key to whether its lock is exclusive. */
 export type KeyLocks = ReadonlyMap<string, boolean>
 
+export type Lock = readonly [key: string, isExclusive: boolean]
+
 export const noLocks: KeyLocks = new Map()
 
 /** Holds the requests, prepared pieces and dry runs of all shards, which become garbage within milliseconds. */
@@ -76,15 +78,25 @@ export function decodePrepared(bytes: Bytes): PreparedPiece {
   }
 }
 
-/** Returns the `writes` of an encoded piece. */
-export function writesIn(prepared: Bytes): Bytes {
+/** Decodes all of a piece but its locks. */
+export function withoutLocks(prepared: Bytes): Omit<PreparedPiece, 'locks'> {
   const reader = new ByteReader(prepared)
-  for (let field = 0; field < 3; field++) reader.varint()
+  const [primaryShard, revision, step] = [reader.varint(), reader.varint(), reader.varint()]
   for (let left = reader.count(); left > 0; left--) {
     reader.byte()
     reader.skip(reader.varint())
   }
-  return reader.sized()
+  return { primaryShard, revision, step, writes: reader.sized() }
+}
+
+/** Decodes the locks of a piece one by one. */
+export function* locksIn(prepared: Bytes): Generator<Lock> {
+  const reader = new ByteReader(prepared)
+  for (let field = 0; field < 3; field++) reader.varint()
+  for (let left = reader.count(); left > 0; left--) {
+    const isExclusive = reader.byte() !== 0
+    yield [reader.latin1(reader.varint()), isExclusive]
+  }
 }
 
 export function writeLocks(writer: ByteWriter, locks: KeyLocks): void {
