@@ -428,7 +428,6 @@ async function bind(
     pauses: node.pauses,
     load: {
       waitMs: () => node.host.delays.shortestWaitMs,
-      singleCallAtMs: () => router.singleCallAtMs,
       hasQuietPeers: () => node.nodes.hasQuietPeers,
     },
     restoreHold: () => restoreHold(node.controller.metadata),

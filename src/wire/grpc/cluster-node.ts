@@ -374,7 +374,7 @@ class UnaryCall implements Call, CallReceiver {
     this.hops = requested.hops
     this.shard = requested.shard
     this.timeoutMs = timeoutMs
-    this.trace = new Trace('grpc', arrival.from, arrival.principal.user)
+    this.trace = new Trace('grpc', arrival.from, arrival.principal.user, '', arrival.memory.costs)
     this.arrival = arrival
   }
 

@@ -35,6 +35,7 @@ const fading = 7 / 8
 
 interface Slot {
   readonly requestBytes: number
+  readonly costMs: number
   /** The bytes that it currently counts toward the window. */
   bytes: number
   response: Response | null
@@ -101,14 +102,20 @@ export class OrderedWindow<Request extends Sized> {
   private accept(request: Request): void {
     if (this.isEnding || this.isOver) return
     const requestBytes = request.bytes
-    const slot: Slot = { requestBytes, bytes: Math.max(requestBytes, this.expectedBytes), response: null }
+    const costMs = Math.max(costOfBytes(requestBytes), this.memory.costs?.expectedMs(0) ?? 0)
+    const slot: Slot = {
+      requestBytes,
+      costMs,
+      bytes: Math.max(requestBytes, this.expectedBytes),
+      response: null,
+    }
     this.slots.push(slot)
     this.bytes += slot.bytes
     this.memory.handOver()
     this.memory.add(requestBytes)
     this.memory.addRunning(requestBytes)
     this.memory.markRunning()
-    this.flow?.started(costOfBytes(requestBytes))
+    this.flow?.started(costMs)
     const responded = this.handle(request)
     if (responded instanceof Promise) void responded.then(response => this.fill(slot, response))
     else this.fill(slot, responded)
@@ -123,7 +130,7 @@ export class OrderedWindow<Request extends Sized> {
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
     this.memory.ended()
-    this.flow?.ended(costOfBytes(slot.requestBytes))
+    this.flow?.ended(slot.costMs)
     this.memory.addRunning(-slot.requestBytes)
     this.memory.addResponse(bytes)
     this.bytes -= slot.bytes

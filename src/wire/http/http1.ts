@@ -93,11 +93,13 @@ export class Http1Protocol implements Protocol {
     const { memory } = exchange
     response.once('close', () => exchange.closed())
     const run = () => {
+      session.pace()
       void this.service.respond(exchange).then(response => exchange.respond(response))
     }
     memory.admit(this.messageTimeoutMs, run, error =>
       exchange.respond(keepingEventSource(exchange, failure(error))),
     )
+    session.pace()
   }
 }
 
@@ -117,10 +119,10 @@ class Http1Session implements Session {
     })
   }
 
-  /** Stops reading while pipelined requests hold too much. All but the last are complete, so they end. */
+  /** Stops reading while pipelined requests hold too much or wait to start. All but the last are complete, so they end. */
   pace(): void {
     const wasPaused = this.isPaused
-    this.isPaused = this.exchanges.size > 1 && this.connection.isCrowded
+    this.isPaused = this.exchanges.size > 1 && (this.connection.isCrowded || this.connection.waiting.size > 0)
     if (this.isPaused && !wasPaused) this.connection.noteDelayed()
     if (this.isPaused) this.connection.socket.pause()
     else if (wasPaused) this.connection.socket.resume()
@@ -175,7 +177,6 @@ class Http1Exchange implements IncomingRequest {
     this.connection = session.connection
     this.memory = session.connection.startCall()
     session.exchanges.add(this)
-    session.pace()
   }
 
   get query(): URLSearchParams {

@@ -63,6 +63,8 @@ export const traceOf = (request: HttpRequest) =>
     request.header(viewHeader) === undefined ? 'http' : null,
     request.connection.from,
     request.principal.user,
+    '',
+    request.connection.costs,
   )
 
 /** The header of routes that write. */

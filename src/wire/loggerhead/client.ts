@@ -8,7 +8,13 @@ import type { Service } from '../../cluster/node/service.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { type ConcurrencyClass, exclusiveClass, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
+import {
+  type ConcurrencyClass,
+  exclusiveClass,
+  exclusiveWorkClass,
+  Pipeline,
+  type PipelineProtocol,
+} from '../shared/pipeline.ts'
 import { LineSplitter, lineBytesMax } from './lines.ts'
 import { invalidQuery, type PortKind, type Query, readQuery } from './queries.ts'
 import { errorLine, lineOf, sendLines } from './responses.ts'
@@ -85,7 +91,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
   }
 
   concurrencyOf({ kind }: Request): ConcurrencyClass {
-    return kind === 'area' || kind === 'subscription' ? exclusiveClass : objectClass
+    return kind === 'area' ? exclusiveWorkClass : kind === 'subscription' ? exclusiveClass : objectClass
   }
 
   start(request: Request, respond: (response: Buffer) => void): void {
@@ -162,7 +168,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
       args,
       messageTimeoutMs,
       null,
-      new Trace('loggerhead', this.connection.from, this.user),
+      new Trace('loggerhead', this.connection.from, this.user, '', this.connection.costs),
     )
     if (this.port === 'read') return service.execute({ ...call, signal: this.abort.signal })
     const { time } = this.sessions

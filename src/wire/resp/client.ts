@@ -44,8 +44,8 @@ type Request =
   | { readonly kind: 'too-large'; readonly error: Error }
   | { readonly kind: 'malformed'; readonly reason: string }
 
-/** In milliseconds of thread time. */
-const prices = { call: 0.02, unit: 0.002, byte: 0.000_004 } as const
+/** In milliseconds of thread time. Until a connection's first script has ended, nothing is known about their cost. */
+const prices = { call: 0.02, unit: 0.002, byte: 0.000_004, unknownScript: 0.8 } as const
 const noResponse = Buffer.alloc(0)
 
 export class RespClient implements PipelineProtocol<Request> {
@@ -78,6 +78,7 @@ export class RespClient implements PipelineProtocol<Request> {
   lastCommandMs: number
   /** The trace of the latest command. One that overlaps with later commands must take it before it first waits. */
   trace = new Trace()
+  private hasRunScript = false
   transaction: TransactionPort<RespClient> | null = null
   watched: ReadonlyMap<string, number> = new Map()
   /** Whether the latest blocking command had a timeout. */
@@ -238,8 +239,13 @@ export class RespClient implements PipelineProtocol<Request> {
     const { known, args, bytes } = request
     const isExec = this.transaction !== null && request.name === 'EXEC'
     const units = isExec ? this.transaction!.units : unitsOf(known?.command, args)
-    // A call without a bound, such as XREADGROUP without COUNT, usually finds little. Its reply shows if it does not.
-    return prices.call + (Number.isFinite(units) ? units : 0) * prices.unit + bytes * prices.byte
+    const isUnknown = !this.hasRunScript && known?.command?.keys === 'script'
+    // A call without a bound, such as XREADGROUP without COUNT, usually finds little. Its cost shows if it does not.
+    const workMs = (Number.isFinite(units) ? units : 0) * prices.unit + bytes * prices.byte
+    return this.connection.costs.expectedMs(
+      (isUnknown ? prices.unknownScript : prices.call) + workMs,
+      request.name,
+    )
   }
 
   concurrencyOf(request: Request): ConcurrencyClass {
@@ -383,6 +389,8 @@ export class RespClient implements PipelineProtocol<Request> {
     }
     stat.calls++
     if (startedMs === null) return
+    this.connection.costs.note(trace.delayingUs, name)
+    this.hasRunScript ||= known.command?.keys === 'script'
     const nowMs = dispatcher.options.clock.now()
     stat.addDuration((nowMs - startedMs) * 1_000)
     if (!slowLog.isSlow(startedMs, nowMs)) return

@@ -17,7 +17,7 @@ import { usesDatabase } from '../../core/commands/shared/databases.ts'
 import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
 import { isScan } from '../../core/commands/shared/numeric-cursors.ts'
 import { keysOf } from '../../core/commands/shared/scatter.ts'
-import { type ConcurrencyClass, exclusiveClass, localClass } from '../shared/pipeline.ts'
+import { type ConcurrencyClass, exclusiveClass, exclusiveWorkClass, localClass } from '../shared/pipeline.ts'
 import type { RespClient } from './client.ts'
 import { withKnownPosition } from './cursors.ts'
 import type { RedisRequest } from './ports.ts'
@@ -26,12 +26,12 @@ const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }
 const writeClass: ConcurrencyClass = { group: 'keys', returnsData: false }
 /** The group of the scripts that could still use a key of another shard, where a later command would overtake them. */
 const scripts = 'scripts'
-const script = { returnsData: true, isCostly: true }
+const script = { returnsData: true }
 const scriptClasses: Readonly<Record<ScriptMode, ConcurrencyClass>> = {
   'one-shard': { group: 'keys', otherGroup: scripts, ...script },
   'one-shard-so-far': { group: scripts, ...script },
   across: { group: 'scripts across shards', ...script },
-  alone: exclusiveClass,
+  alone: exclusiveWorkClass,
 }
 
 /** Inside MULTI these run at once instead of being queued. */
@@ -57,20 +57,21 @@ export function concurrencyOf({ name, known, args }: RedisRequest, client: RespC
   const { transaction, database } = client
   if (transaction !== null) {
     if (!neverQueued.has(name)) return localClass
-    if (name === 'EXEC' && transaction.isOneEntry)
-      return transaction.hasScripts ? scriptClasses['one-shard'] : readClass
+    if (name === 'EXEC' && !transaction.isOneEntry) return exclusiveWorkClass
+    if (name === 'EXEC') return transaction.hasScripts ? scriptClasses['one-shard'] : readClass
   }
-  if (needsPauses(args)) return exclusiveClass
+  const mayWait = known?.isOwn === true || isBlockingRead(name, args)
+  if (needsPauses(args)) return mayWait ? exclusiveClass : exclusiveWorkClass
   const fixed = fixedClasses.get(name)
   if (fixed !== undefined) return fixed
   // StackExchange.Redis selects its database again after every transaction.
   if (name === 'SELECT' && args.length === 1 && parseSafeInteger(args[0]!) === database) return localClass
-  if (known?.isOwn === true || isBlockingRead(name, args)) return exclusiveClass
+  if (mayWait) return exclusiveClass
   const command = known?.command
   if (command === undefined || command.keys === 'none') return localClass
   if (command.keys === 'script') return scriptClassOf(command, args, client)
-  if (!reachesShardsAtOnce(command, args, database)) return exclusiveClass
-  if (isScan(name) && withKnownPosition(client, name, args) === null) return exclusiveClass
+  if (!reachesShardsAtOnce(command, args, database)) return exclusiveWorkClass
+  if (isScan(name) && withKnownPosition(client, name, args) === null) return exclusiveWorkClass
   return command.access === 'read' || command.takes === true || command.isReplyLong === true
     ? readClass
     : writeClass
@@ -83,7 +84,7 @@ function scriptClassOf(
 ): ConcurrencyClass {
   if (database !== 0) return scriptClasses['one-shard']
   // A script without keys finds its shard only by running.
-  if (keysOf(command, args).length === 0) return exclusiveClass
+  if (keysOf(command, args).length === 0) return exclusiveWorkClass
   return scriptClasses[dispatcher.options.node.scripts.modeOf(command, args)]
 }
 

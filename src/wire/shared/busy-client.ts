@@ -1,5 +1,5 @@
 /**
- * The connections of one client that pipeline requests. Those with long pipelines use the client's part of the window (fair-shares.ts)
+ * The connections of one client that are busy. Those with long pipelines or heavy calls use the client's part of the window (fair-shares.ts)
  * in turns, in order of arrival. Dividing the part among them instead would leave each connection of a pool with tiny batches.
  *
  * Requests that wait for a lock or a leader must not hold up the client's other connections. If no turn has started for a while, the
@@ -18,7 +18,7 @@ export interface Waiter {
 export interface Window {
   readonly clock: Clock
   /** A client is stalled after one to two such intervals without a turn. */
-  readonly stallMs: number
+  stallMsOf(client: BusyClient): number
   /** Whether the client may add to this much work in flight. */
   admits(client: BusyClient, runningMs: number): boolean
 }
@@ -99,7 +99,7 @@ export class BusyClient {
     if (this.isTimerSet || !this.hasWaiters) return
     this.isTimerSet = true
     const { turns, window } = this
-    window.clock.after(window.stallMs, () => {
+    window.clock.after(window.stallMsOf(this), () => {
       this.isTimerSet = false
       if (this.turns === turns) this.stalledCount = Math.max(this.stalledCount, this.waiters.size)
       this.continueSoon()

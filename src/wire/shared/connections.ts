@@ -37,13 +37,15 @@ import { type ReplyBudget, replyLimits } from '../../cluster/node/routing/reply-
 import type { Credentials } from '../auth/authenticator.ts'
 import type { Need, Principal } from '../auth/principal.ts'
 import type { AddressChooser, AddressKind } from './advertised.ts'
+import { CallCosts } from './call-costs.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
-import { FairShares, type Flow, type NodeLoad } from './fair-shares.ts'
+import { costOfBytes, FairShares, type Flow, type NodeLoad } from './fair-shares.ts'
 import type { ConnectionLimits } from './options.ts'
 import { Pace } from './pace.ts'
 import { type PacedRead, ReadBudget, ReservedReads } from './read-budget.ts'
 import { budgetLimits, RequestBudget, RequestSource, Share } from './request-budget.ts'
 import { type FlowControl, SlowReaders } from './slow-readers.ts'
+import { type Cohort, UnaryFlow } from './unary-flow.ts'
 
 /** The approximate fixed cost of an open call: its stream, headers and timers. */
 export const callBytes = 8 * 1024
@@ -56,9 +58,12 @@ const crowdedBytesMin = 64 * 1024
 const tlsPieceBytesMin = 16 * 1024
 const throttledRetryMs = 10
 const recheckMsMin = 100
+/** What the headers and the stream of a unary call add to its cost. */
+const unaryCallMs = 0.05
 
-/** A call that waits until there is space for its response. */
+/** A call that waits until there is space for its response, and for its client's share. */
 interface Waiting {
+  readonly costMs: number
   readonly start: () => void
   cancelTimer: () => void
 }
@@ -101,10 +106,12 @@ export class Connection {
   readonly accepted: AcceptedSocket
   readonly share = new Share(reason => this.connections.forceClose(this, reason))
   readonly reserved = new ReservedReads()
+  readonly costs = new CallCosts()
   readonly pacedRead: PacedRead = (bytesWanted, signal, read) =>
     this.connections.reads.read(this, bytesWanted, signal, read)
   private readonly connections: Connections
   private chosenKind: AddressKind | null = null
+  private ownUnaryFlow: UnaryFlow | null = null
 
   constructor(socket: Socket, accepted: AcceptedSocket, credentials: Credentials, connections: Connections) {
     this.socket = socket
@@ -214,6 +221,15 @@ export class Connection {
     return this.connections.shares.open(clientOf, onTurn)
   }
 
+  get unaryFlow(): UnaryFlow {
+    const { connections } = this
+    this.ownUnaryFlow ??= new UnaryFlow(
+      this.openFlow(() => connections.startWaiting(this)),
+      connections.shares,
+    )
+    return this.ownUnaryFlow
+  }
+
   /** Opens the account of a new call. */
   startCall(): CallMemory {
     return new CallMemory(this.connections, this)
@@ -230,6 +246,9 @@ export class CallMemory {
   private unreadBytes = 0
   private expectedBytes = 0
   private waiting: Waiting | null = null
+  /** Set while the call counts toward its client's share. */
+  private cohort: Cohort | null = null
+  private costMs = 0
   /** Requests that have started and not finished. */
   private running = 0
   private isClosed = false
@@ -262,6 +281,10 @@ export class CallMemory {
     return this.connection?.isThrottled === true
   }
 
+  get costs(): CallCosts | null {
+    return this.connection?.costs ?? null
+  }
+
   /** This call's part in the request budget. Most calls are small and never need one. */
   get source(): RequestSource {
     const { connection, connections } = this
@@ -292,7 +315,7 @@ export class CallMemory {
 
   /** Returns a limit for the requests of a streaming call. */
   newPace(limitMax: number): Pace {
-    return new Pace(this.connections.clock, limitMax, limitMax)
+    return new Pace(this.connections.clock, limitMax)
   }
 
   /** Null for another node, which limits its own clients. */
@@ -355,8 +378,8 @@ export class CallMemory {
   }
 
   /**
-   * Runs `start` once there is space for the response, or `reject` if unread responses take it up for `timeoutMs`. Neither
-   * runs if the caller leaves first. After `start`, the handler must call `responded`.
+   * Runs `start` once the client's share and the space for the response allow it, or `reject` if unread responses take that space up
+   * for `timeoutMs`. Neither runs if the caller leaves first. After `start`, the handler must call `responded`.
    */
   admit(timeoutMs: number, start: () => void, reject: (error: RoundhouseError) => void): void {
     const { connection } = this
@@ -377,13 +400,15 @@ export class CallMemory {
       return
     }
     this.budgetRequest()
+    this.costMs = connection.costs.expectedMs(unaryCallMs + costOfBytes(this.requestBytes))
     const run = () => {
       this.waiting = null
+      this.cohort = connection.unaryFlow.started(this.costMs)
       this.expectedBytes = connection.responseBytes
       connection.expectedBytes += this.expectedBytes
       start()
     }
-    this.waiting = this.connections.admit(connection, timeoutMs, run, reject)
+    this.waiting = this.connections.admit(connection, this.costMs, timeoutMs, run, reject)
   }
 
   /**
@@ -411,6 +436,7 @@ export class CallMemory {
     const { connection } = this
     if (connection === null || this.isClosed) return
     this.ownSource?.close()
+    this.leaveShare(connection)
     this.unreadBytes += bytes
     connection.unreadBytes += bytes
     if (this.expectedBytes > 0) {
@@ -423,6 +449,11 @@ export class CallMemory {
     this.connections.serve(connection)
   }
 
+  private leaveShare(connection: Connection): void {
+    if (this.cohort !== null) connection.unaryFlow.ended(this.cohort, this.costMs, connection.costs.hasCalled)
+    this.cohort = null
+  }
+
   /** Releases everything, because the response has been sent or the caller is gone. */
   close(): void {
     const { connection } = this
@@ -431,6 +462,7 @@ export class CallMemory {
     this.addResponse(-this.responseBytes)
     this.add(-this.bytes)
     this.ownSource?.close()
+    this.leaveShare(connection)
     this.isClosed = true
     connection.calls--
     connection.lingering += this.running
@@ -591,11 +623,16 @@ export class Connections {
   /** Returns null if the call started at once. */
   admit(
     connection: Connection,
+    costMs: number,
     timeoutMs: number,
     start: () => void,
     reject: (error: RoundhouseError) => void,
   ): Waiting | null {
-    if (connection.waiting.size === 0 && this.hasCapacity(connection)) {
+    if (
+      connection.waiting.size === 0 &&
+      this.hasCapacity(connection) &&
+      !connection.unaryFlow.isFull(costMs, 0)
+    ) {
       start()
       return null
     }
@@ -612,7 +649,7 @@ export class Connections {
       const what = 'bytes of unread responses on this connection'
       reject(new RoundhouseError('OVERLOADED', { what, max }))
     }
-    const waiting: Waiting = { start, cancelTimer: this.clock.after(timeoutMs, expire) }
+    const waiting: Waiting = { costMs, start, cancelTimer: this.clock.after(timeoutMs, expire) }
     connection.waiting.add(waiting)
     this.retryLater(connection)
     return waiting
@@ -627,7 +664,7 @@ export class Connections {
     connection.isServing = true
     setImmediate(() => {
       connection.isServing = false
-      this.startWaiting(connection, false)
+      this.startWaiting(connection)
     })
   }
 
@@ -641,13 +678,14 @@ export class Connections {
     })
   }
 
-  private startWaiting(connection: Connection, mayStartOne: boolean): void {
+  startWaiting(connection: Connection, mayStartOne = false): void {
     let ignoresThrottle = mayStartOne
     for (const waiting of connection.waiting) {
       if (!this.hasCapacity(connection, ignoresThrottle)) {
         this.retryLater(connection)
         return
       }
+      if (connection.unaryFlow.isFull(waiting.costMs, connection.waiting.size - 1)) return
       ignoresThrottle = false
       connection.waiting.delete(waiting)
       waiting.cancelTimer()

@@ -1,5 +1,5 @@
 /**
- * Limits the work that pipelining clients have in flight, because every other call waits behind it: for the thread, and in the log
+ * Limits the work that busy clients have in flight, because every other call waits behind it: for the thread, and in the log
  * of its shard. The rest of their requests wait in their sockets, where no timeout runs.
  *
  * The limit is the node's *window*, in milliseconds of thread time. Busy clients get equal parts of it, and the connections of a
@@ -10,7 +10,8 @@
  *   than it would alone. That allowance is for the whole node.
  * - It grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
  * - Equal parts need not yield equal work, so a client that finishes less than the others gets a larger part, and they a smaller one.
- * - The cost of a request is an estimate, which is scaled until all estimates add up to the time that the thread was busy.
+ * - The cost of a request is an estimate from its size and from its predecessors (call-costs.ts). It is scaled until all estimates
+ *   add up to the time that the thread was busy.
  */
 import type { Clock } from '../../base/lib/clock.ts'
 import { BusyClient, type Waiter, type Window } from './busy-client.ts'
@@ -28,8 +29,13 @@ export const shareLimits = {
   quietMs: 0.4,
   /** A pipeline is long if this much is in flight or queued. A shorter one probably serves a user, and waits for no other connection. */
   longMs: 2.5,
-  /** What `Window.stallMs` adds to the window. */
+  /** Single requests of this cost are *heavy*. They take turns too, unless their connection pauses between them. */
+  heavyMs: 0.5,
+  /** What `stallMs` adds to the window. */
   stallMs: 80,
+  /** A request that exceeds the window may take this many times the excess without being stalled, and at most this much longer. */
+  slowdown: 20,
+  heavyStallMsMax: 1_000,
   /** A client stays busy, and a quiet call counts, for one to two periods. */
   periodMs: 500,
 } as const
@@ -49,15 +55,12 @@ const within = ({ min, max }: { min: number; max: number }, value: number) =>
 export interface NodeLoad {
   /** The shortest recent wait for the disk and the other replicas. */
   waitMs(): number
-  /** When the latest call of a client started that belongs to no pipeline. */
-  singleCallAtMs(): number
   /** Whether another node has quiet clients. Their calls meet this node's pipelines at the leaders and followers of every shard. */
   hasQuietPeers(): boolean
 }
 
 const noLoad: NodeLoad = {
   waitMs: () => 0,
-  singleCallAtMs: () => Number.NEGATIVE_INFINITY,
   hasQuietPeers: () => false,
 }
 
@@ -76,6 +79,7 @@ export class FairShares implements Window {
   runningMs = 0
   /** The thread time that one millisecond of the estimates really takes. */
   scale = 1
+  /** A request that takes longer probably waits for a lock or a leader. */
   stallMs: number = shareLimits.stallMs
   private readonly load: NodeLoad
   private readonly clients = new Map<string, BusyClient>()
@@ -101,7 +105,7 @@ export class FairShares implements Window {
   }
 
   get hasQuietClients(): boolean {
-    return this.clock.now() - Math.max(this.quietAtMs, this.load.singleCallAtMs()) < 2 * shareLimits.periodMs
+    return this.clock.now() - this.quietAtMs < 2 * shareLimits.periodMs
   }
 
   /** Counts the client as busy, and updates the window. */
@@ -125,6 +129,13 @@ export class FairShares implements Window {
     const { scale } = this
     const partMs = (boost * this.windowMs) / Math.max(1, this.clients.size)
     return runningMs * scale < partMs || this.runningMs * scale < this.idleWindowMs
+  }
+
+  stallMsOf({ runningMs }: BusyClient): number {
+    const { slowdown, heavyStallMsMax } = shareLimits
+    return (
+      this.stallMs + Math.min(heavyStallMsMax, slowdown * Math.max(0, runningMs * this.scale - this.windowMs))
+    )
   }
 
   private sample(nowMs: number): void {
@@ -185,6 +196,11 @@ export class Flow implements Waiter {
   private isCounted = false
   /** When it was last found to be busy. */
   private busyAtMs = Number.NEGATIVE_INFINITY
+  /** When its current heavy request arrived, or null. */
+  private heavySinceMs: number | null = null
+  /** A heavy request before this time follows back to back: the pause since the last one, if any, is shorter than that one took. */
+  private restedAtMs = Number.POSITIVE_INFINITY
+  private hasPipelined = false
 
   constructor(shares: FairShares, clientOf: () => string, onTurn: () => void) {
     this.shares = shares
@@ -193,12 +209,14 @@ export class Flow implements Waiter {
   }
 
   /** Whether the next request must wait until a running one has ended, or for `onTurn`. `behindMs`: the requests after it. */
-  isFull(behindMs = 0): boolean {
+  isFull(costMs = 0, behindMs = 0): boolean {
     const { shares, runningMs } = this
     // The bound does not depend on the scale, or a pipeline would change sides with the load.
-    const isLong = runningMs + behindMs >= shareLimits.longMs
+    const isLong =
+      runningMs + behindMs >= shareLimits.longMs || (costMs >= shareLimits.heavyMs && this.isBackToBack())
     const hasLittle = runningMs * shares.scale < shareLimits.quietMs
     this.isCounted = false
+    this.hasPipelined ||= runningMs + behindMs > 0
     if (hasLittle && !isLong) return false
     const client = this.busyClient()
     if (client.stalledCount > 0) return !hasLittle && !shares.admits(client, runningMs * client.stalledCount)
@@ -216,18 +234,38 @@ export class Flow implements Waiter {
   }
 
   ended(costMs: number): void {
-    const { shares, client } = this
-    shares.finishedMs += costMs
+    this.shares.finishedMs += costMs
+    if (this.client !== null) this.client.finishedMs += costMs
+    this.forget(costMs, 1)
+    if (this.running === 0) this.noteQuiet()
+  }
+
+  /** Stops counting requests. They may still be running. */
+  forget(costMs: number, count: number): void {
+    const { shares } = this
     shares.runningMs = Math.max(0, shares.runningMs - costMs)
     this.runningMs -= costMs
-    this.running--
-    if (client !== null) client.finishedMs += costMs
+    this.running -= count
     // Rounding errors must not add up.
     if (this.running === 0) this.runningMs = 0
     this.uncount(this.running === 0 ? this.countedMs : Math.min(costMs, this.countedMs))
-    if (this.running > 0) return
-    const nowMs = shares.clock.now()
-    if (nowMs - this.busyAtMs >= 2 * shareLimits.periodMs) shares.quietAtMs = nowMs
+    if (this.running > 0 || this.heavySinceMs === null) return
+    // One heavy call does not make a connection busy. Many connections make only one call.
+    if (this.restedAtMs === Number.POSITIVE_INFINITY && !this.hasPipelined)
+      this.busyAtMs = Number.NEGATIVE_INFINITY
+    this.restedAtMs = 2 * shares.clock.now() - this.heavySinceMs
+    this.heavySinceMs = null
+  }
+
+  /** Called when its requests have finished. It is a quiet connection unless it has been busy lately. */
+  noteQuiet(): void {
+    const nowMs = this.shares.clock.now()
+    if (nowMs - this.busyAtMs >= 2 * shareLimits.periodMs) this.shares.quietAtMs = nowMs
+  }
+
+  private isBackToBack(): boolean {
+    this.heavySinceMs ??= this.shares.clock.now()
+    return this.heavySinceMs < this.restedAtMs
   }
 
   private busyClient(): BusyClient {
@@ -235,7 +273,8 @@ export class Flow implements Waiter {
     const nowMs = shares.clock.now()
     if (nowMs - this.busyAtMs < 1) return this.client!
     this.busyAtMs = nowMs
-    const client = shares.noteBusy(this.clientOf(), nowMs)
+    // A heavy call can take seconds, and a round of pipelines too, so neither kind waits for the other.
+    const client = shares.noteBusy(this.hasPipelined ? this.clientOf() : `${this.clientOf()} heavy`, nowMs)
     if (client !== this.client) this.uncount(this.countedMs)
     this.client = client
     return client

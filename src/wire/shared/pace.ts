@@ -2,18 +2,17 @@ import type { Clock } from '../../base/lib/clock.ts'
 
 /** How long the requests that one client has in flight should take together. */
 export const paceTargetMs = 250
-/** The limit grows by at most this factor at a time, and stays above this fraction of its first value. */
+/** The limit grows by at most this factor at a time, and stays above this fraction of its highest value. */
 const growthMax = 4
 const shrinkMax = 16
 
 /**
  * Limits the requests that one client has in flight to those that the cluster finishes in `paceTargetMs`. Its other requests
- * wait in the socket, where no timeout runs, and a request of another client waits about that long at most.
+ * wait in the socket, where no timeout runs. This matters when the disk is the bottleneck, because fair-shares.ts counts only thread time.
  *
  * It measures only while the limit is reached, by timing as many completions as there are requests in flight.
  */
 export class Pace {
-  private readonly firstLimit: number
   private readonly limitMax: number
   private readonly clock: Clock
   private limit: number
@@ -21,10 +20,9 @@ export class Pace {
   private left = 0
   private sinceMs = 0
 
-  constructor(clock: Clock, firstLimit: number, limitMax: number) {
+  constructor(clock: Clock, limitMax: number) {
     this.clock = clock
-    this.limit = this.firstLimit = firstLimit
-    this.limitMax = limitMax
+    this.limit = this.limitMax = limitMax
   }
 
   /** Whether another request must wait. */
@@ -41,7 +39,7 @@ export class Pace {
   ended(): void {
     if (this.left === 0 || --this.left > 0) return
     const factor = Math.min(growthMax, paceTargetMs / (this.clock.now() - this.sinceMs))
-    const limitMin = Math.ceil(this.firstLimit / shrinkMax)
+    const limitMin = Math.ceil(this.limitMax / shrinkMax)
     this.limit = Math.max(limitMin, Math.min(this.limitMax, Math.floor(this.measured * factor)))
   }
 }

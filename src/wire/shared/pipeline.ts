@@ -25,7 +25,6 @@ import { sharedBytesMin } from './shared-messages.ts'
 export const pipelineLimits = {
   /** Started requests whose responses are not written yet. Beyond it, no further input is parsed. */
   requestsMax: 1_024,
-  firstCostlyRequests: 64,
   /** Responses that are buffered or expected. Beyond it, no further request starts. */
   responseBytesMax: 8 * 1024 * 1024,
   /** The assumed size of a response that returns data, until real ones have been seen. */
@@ -58,11 +57,12 @@ export interface ConcurrencyClass {
   readonly otherGroup?: string
   /** Whether the response can be large. */
   readonly returnsData: boolean
-  /** Whether the request may take long, so that only `firstCostlyRequests` run at once until their cost is known (pace.ts). */
-  readonly isCostly?: boolean
+  /** An exclusive request counts toward its client's share only with this, because it may only be waiting, as a blocking pop does. */
+  readonly isWork?: boolean
 }
 
 export const exclusiveClass: ConcurrencyClass = { group: 'exclusive', returnsData: false }
+export const exclusiveWorkClass: ConcurrencyClass = { ...exclusiveClass, isWork: true }
 export const localClass: ConcurrencyClass = { group: 'local', returnsData: false }
 
 export interface PipelineProtocol<Request> {
@@ -132,8 +132,6 @@ export class Pipeline<Request> implements Session {
   private readonly flow: Flow
   /** Like `expectedBytes`, but 0 at first. */
   private seenBytes = 0
-  private runningCostly = 0
-  private readonly costlyLimit: Pace
   private runningReads = 0
   /** What the running exclusive request holds of the request budget. */
   private exclusiveBytes = 0
@@ -173,8 +171,7 @@ export class Pipeline<Request> implements Session {
     this.source = this.memory.source
     this.source.onReady = () => this.advance()
     this.flow = connection.openFlow(() => this.advance())
-    this.runningLimit = new Pace(clock, pipelineLimits.requestsMax, pipelineLimits.requestsMax)
-    this.costlyLimit = new Pace(clock, pipelineLimits.firstCostlyRequests, pipelineLimits.requestsMax)
+    this.runningLimit = new Pace(clock, pipelineLimits.requestsMax)
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
     socket.on('end', () => {
@@ -433,7 +430,7 @@ export class Pipeline<Request> implements Session {
 
   private startNext(): boolean {
     const { request, bytes } = this.backlog.first!
-    const { group, otherGroup, returnsData, isCostly = false } = this.protocol.concurrencyOf(request)
+    const { group, otherGroup, returnsData, isWork } = this.protocol.concurrencyOf(request)
     const isLocal = group === localClass.group
     const mayOverlap =
       isLocal || group === this.group || group === this.otherGroup || otherGroup === this.group
@@ -447,17 +444,18 @@ export class Pipeline<Request> implements Session {
       (this.runningLimit.isFull(this.running) || this.connection.isNodeFull)
     )
       return false
-    if (isCostly && this.costlyLimit.isFull(this.runningCostly)) return false
     const isExclusive = group === exclusiveClass.group
-    // An exclusive request may only be waiting, as a blocking pop does.
-    const costMs = isLocal || isExclusive ? 0 : this.costOf(request, bytes, returnsData)
-    const behindMs = this.input.length > 0 ? Number.POSITIVE_INFINITY : (this.backlog.length - 1) * costMs
-    if (costMs > 0 && this.flow.isFull(behindMs)) return false
+    const costMs = isLocal || (isExclusive && isWork !== true) ? 0 : this.costOf(request, bytes, returnsData)
+    const behindMs = isExclusive
+      ? 0
+      : this.input.length > 0
+        ? Number.POSITIVE_INFINITY
+        : (this.backlog.length - 1) * costMs
+    if (costMs > 0 && this.flow.isFull(costMs, behindMs)) return false
     this.backlog.shift()
     const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
     this.slots.push(slot)
     if (!isLocal) {
-      if (isCostly) this.runningCostly++
       if (this.running === 0 || otherGroup === undefined) {
         this.group = group
         this.otherGroup = otherGroup
@@ -476,10 +474,6 @@ export class Pipeline<Request> implements Session {
         this.running--
         this.runningLimit.ended()
       }
-      if (isCostly) {
-        this.runningCostly--
-        this.costlyLimit.ended()
-      }
       if (returnsData) {
         this.runningReads--
         const responseBytes = sizeOf(response)
@@ -493,7 +487,9 @@ export class Pipeline<Request> implements Session {
 
   private costOf(request: Request, bytes: number, returnsData: boolean): number {
     const responseMs = returnsData ? this.seenBytes * msPerResponseByte : 0
-    return responseMs + (this.protocol.costOf?.(request) ?? costOfBytes(bytes))
+    return (
+      responseMs + (this.protocol.costOf?.(request) ?? this.connection.costs.expectedMs(costOfBytes(bytes)))
+    )
   }
 
   private fill(slot: Slot, response: ResponseParts): void {

@@ -31,7 +31,6 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
   const clock = new WorkClock()
   const shares = new FairShares(clock, {
     waitMs: () => waitMs / 2,
-    singleCallAtMs: () => Number.NEGATIVE_INFINITY,
     hasQuietPeers: () => hasQuietPeers,
   })
   const queue = new Fifo<{
@@ -54,7 +53,7 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
     const { sender, flow } = connection
     const { depth, costMs } = sender
     for (; clock.now() >= connection.dueMs && connection.running < depth; connection.running++) {
-      if (flow.isFull((depth - connection.running - 1) * costMs)) return
+      if (flow.isFull(costMs, (depth - connection.running - 1) * costMs)) return
       flow.started(costMs)
       queue.push({ connection, startMs: clock.now(), pass: 1 })
     }
@@ -100,7 +99,7 @@ const open = (shares: FairShares, client: string, onTurn = () => {}) => shares.o
 /** Starts as much of a long pipeline as the flow admits, and returns the number of requests. */
 function fill(flow: Flow): number {
   let count = 0
-  for (; !flow.isFull(100); count++) flow.started(0.1)
+  for (; !flow.isFull(0.1, 100); count++) flow.started(0.1)
   return count
 }
 
@@ -155,8 +154,7 @@ describe('fair shares', () => {
     const clock = new WorkClock()
     const shares = new FairShares(clock, {
       waitMs: () => 0,
-      singleCallAtMs: () => clock.now(),
-      hasQuietPeers: () => false,
+      hasQuietPeers: () => true,
     })
     const flow = open(shares, 'shop')
     for (let started = 0; started < 190; started++) {
@@ -169,7 +167,6 @@ describe('fair shares', () => {
     it(`admit one window from a pool that starts ${isShared ? 'beside quiet clients' : 'alone'}`, () => {
       const shares = new FairShares(new WorkClock(), {
         waitMs: () => 0,
-        singleCallAtMs: () => Number.NEGATIVE_INFINITY,
         hasQuietPeers: () => isShared,
       })
       // An earlier load was cheaper than its estimates.
@@ -191,6 +188,21 @@ describe('fair shares', () => {
   it('give the connections of one client equal time', async () => {
     const [single, others] = await serve([{ ...deep, client: 'pool' }, { ...pool, connections: 3 }, small])
     assert.ok(single!.share > 0.2 && others!.share > 0.7, `they got ${single!.share} and ${others!.share}`)
+  })
+
+  for (const client of ['shop', 'sorter'])
+    it(`keep the wait of a quiet connection of the ${client} short beside many heavy single calls`, async () => {
+      const sorter = { client: 'sorter', connections: 50, depth: 1, costMs: 2 }
+      const [heavy, quiet] = await serve([sorter, { ...small, client }])
+      assert.ok(quiet!.worstMs < 2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
+      assert.ok(heavy!.share > 0.95)
+    })
+
+  it('let an occasional heavy call pass the heavy calls of its own client', async () => {
+    const sorter = { client: 'shop', connections: 50, depth: 1, costMs: 2 }
+    const [, occasional] = await serve([sorter, { ...sorter, connections: 1, pauseMs: 200 }, small])
+    // A turn after each of the other connections would leave it a third less.
+    assert.ok(occasional!.share > 0.0075, `it got ${occasional!.share} of the time`)
   })
 
   it('let a short pipeline pass the busy connections of its own client', async () => {

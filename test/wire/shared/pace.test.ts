@@ -8,7 +8,7 @@ function bursts(count: number, msOf: (requests: number, burst: number) => number
   const clock = new ManualClock()
   let nowMs = 0
   clock.now = () => nowMs
-  const pace = new Pace(clock, 64, 1_024)
+  const pace = new Pace(clock, 1_024)
   return Array.from({ length: count }, (_, burst) => {
     let inFlight = 0
     while (!pace.isFull(inFlight)) inFlight++
@@ -19,24 +19,24 @@ function bursts(count: number, msOf: (requests: number, burst: number) => number
 }
 
 describe('the requests that a client may have in flight', () => {
-  it('grow to the maximum if only the round trip takes time', () => {
+  it('stay at the maximum if only the round trip takes time', () => {
     assert.deepEqual(
       bursts(4, () => 50),
-      [64, 256, 1_024, 1_024],
+      [1_024, 1_024, 1_024, 1_024],
     )
   })
 
   it('settle at what finishes in the target time', () => {
     assert.deepEqual(
-      bursts(3, requests => (requests * paceTargetMs) / 8),
-      [64, 8, 8],
+      bursts(3, requests => (requests * paceTargetMs) / 128),
+      [1_024, 128, 128],
     )
   })
 
   it('stay above a minimum during a stall, and recover after it', () => {
     assert.deepEqual(
       bursts(5, (_, burst) => (burst < 2 ? 60_000 : 0)),
-      [64, 4, 4, 16, 64],
+      [1_024, 64, 64, 256, 1_024],
     )
   })
 })

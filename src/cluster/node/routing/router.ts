@@ -93,8 +93,6 @@ export class Router {
   readonly failuresByCommand = new Map<string, number>()
   /** Key accesses per slot since the counters were last reset. */
   readonly slotCalls = new Uint32Array(slotCount)
-  /** When the latest call of this node's clients started that belongs to no pipeline or stream. */
-  singleCallAtMs = Number.NEGATIVE_INFINITY
   private inFlight = 0
   private inFlightBytes = 0
   /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
@@ -236,13 +234,6 @@ export class Router {
     this.inFlight++
     this.inFlightBytes += bytes
     const startedMs = this.options.clock.now()
-    if (
-      call.hops === 0 &&
-      call.order === undefined &&
-      call.trace !== undefined &&
-      command.redis !== undefined
-    )
-      this.singleCallAtMs = startedMs
     return { command, call, bytes, startedMs, receiver, outcome: null }
   }
 

@@ -1,6 +1,7 @@
 /**
  * The latest slow calls of this node's clients, in memory. A call is logged by the node that its client called. A leader that
- * serves it for that node adds a report to its response. The same hooks pass every client's call to the sampler of `top`.
+ * serves it for that node adds a report to its response. The same hooks pass every client's call to the sampler of `top`, and its cost
+ * to its connection.
  */
 import { partsOf } from '../../../base/api/slow-calls.ts'
 import { hasCode } from '../../../base/errors.ts'
@@ -28,6 +29,9 @@ export const slowLogLimits = {
 
 /** A call may need several rounds of replication, so a wait matters once it takes this share of the threshold. */
 const floorShare = 1 / 5
+
+/** A leader reports the cost of a forwarded call from this amount on, and always while `top` runs. */
+const reportedUsMin = 500
 
 export interface SlowLogOptions {
   readonly nodeId: string
@@ -120,12 +124,14 @@ export class SlowLog {
     if (call.hops > 0) {
       const { delays, level } = this.options
       const isFast = toMs - fromMs < delays.floorMs
-      if ((isFast && !this.sampler.isActive) || level() < featureLevels.slowLogReports) return outcome
+      const hasCost = this.sampler.isActive || trace.delayingUs >= reportedUsMin
+      if ((isFast && !hasCost) || level() < featureLevels.slowLogReports) return outcome
       const report = isFast ? [] : reportOf(this.timelineOf(trace, fromMs, toMs))
-      if (this.sampler.isActive) report.push(trace.takeCostUs())
+      if (hasCost) report.push(this.sampler.isActive ? trace.takeCostUs() : trace.delayingUs)
       return withReport(outcome, report)
     }
     if (trace.protocol === null) return outcome
+    trace.payer?.note(trace.delayingUs)
     // A client that is redirected sends the call again.
     if (this.sampler.isActive && (call.forward || !hasCode(outcome, 'NOT_LEADER'))) {
       const bytes = outcome instanceof Error ? 0 : replyBytes(outcome.reply)
@@ -163,6 +169,7 @@ export class SlowLog {
     const { protocol, client } = trace
     const fromMs = clock.now()
     const end = (error: unknown, result?: Result) => {
+      trace.payer?.note(trace.delayingUs)
       if (this.sampler.isActive) this.sampler.noteStream(trace, command, name, useOf(result))
       const toMs = clock.now()
       if (!this.isSlow(fromMs, toMs)) return

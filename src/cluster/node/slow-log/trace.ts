@@ -8,6 +8,11 @@ export const spansMax = 64
 /** The highest cost of one call. Up to it, V8 stores an integer without an allocation. */
 const costUsMax = 2 ** 30 - 1
 
+/** The connection that a call has come from. It learns the call's `delayingUs`. */
+export interface Payer {
+  note(us: number): void
+}
+
 /** What one call has waited for (shard/loop/delays.ts), and what it has cost. It travels with the call, and has no span if the call is fast. */
 export class Trace implements SpanSink {
   /** If null, the router does not log the call, because the creator of the trace has a larger unit of work. */
@@ -17,23 +22,28 @@ export class Trace implements SpanSink {
   readonly user: string | null
   /** The name that the client has given itself, with one character per byte, or ''. */
   readonly clientName: string
+  readonly payer: Payer | null
   private own: Span[] | null = null
   /** The call's only spans, until `own` is created from them. */
   private unread: Stages | null = null
   /** Most calls visit one shard, and need no array. */
   private visited: number | number[] | null = null
   private costUs = 0
+  /** The part of `costUs` that has delayed no other call. */
+  private asideUs = 0
 
   constructor(
     protocol: ProtocolName | null = null,
     client = '',
     user: string | null = null,
     clientName = '',
+    payer: Payer | null = null,
   ) {
     this.protocol = protocol
     this.client = client
     this.user = user
     this.clientName = clientName
+    this.payer = payer
   }
 
   /** The array still grows after the call has ended, if a leader responds late. */
@@ -59,14 +69,20 @@ export class Trace implements SpanSink {
     else for (const span of stages.spans) this.add(span)
   }
 
-  charge(us: number): void {
+  charge(us: number, isAside = false): void {
     this.costUs = Math.min(costUsMax, this.costUs + Math.round(us)) | 0
+    if (isAside) this.asideUs = Math.min(costUsMax, this.asideUs + Math.round(us)) | 0
+  }
+
+  /** The work that other calls may have had to wait for. */
+  get delayingUs(): number {
+    return this.costUs - this.asideUs
   }
 
   /** Returns the cost since the last time, because the parts of a request may share a trace. */
   takeCostUs(): number {
     const { costUs } = this
-    this.costUs = 0
+    this.costUs = this.asideUs = 0
     return costUs
   }
 
@@ -95,8 +111,8 @@ export class SharedTrace extends Trace {
     for (const member of this.members) member?.addStages(stages)
   }
 
-  override charge(us: number): void {
-    for (const member of this.members) member?.charge(Math.round(us / this.members.length))
+  override charge(us: number, isAside = false): void {
+    for (const member of this.members) member?.charge(Math.round(us / this.members.length), isAside)
   }
 
   override visit(shard: number): void {

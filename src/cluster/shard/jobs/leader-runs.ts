@@ -42,6 +42,12 @@ export const leaderRunLimits = {
   chunksBytesMax: 2 * 1024 * 1024,
   /** How long effects wait for the log to accept their next entry. A long run has usually outlived its caller's deadline. */
   unsentMsMax: 10_000,
+  /**
+   * Each batch costs its writes a commit. Where that is slow, a batch may therefore outlast its share of the turn: for this fraction of
+   * a commit, which adds little to the wait of any other call, and for at most this time.
+   */
+  commitShare: 1 / 4,
+  batchMsMax: 10,
 } as const
 
 export interface LeaderRunsOptions extends BatchRunnerOptions {
@@ -100,7 +106,7 @@ export class LeaderRuns {
     return this.options.clock.now() - this.longSinceMs >= stallMs
   }
 
-  /** Runs writes from the front of the queue: at least one, and no further ones after `untilMs`. */
+  /** Runs writes from the front of the queue: at least one, and no further ones after `untilMs` unless commits are slow. */
   start(untilMs: number): void {
     const { replica } = this
     const stampMs = replica.stampMs()
@@ -110,9 +116,11 @@ export class LeaderRuns {
     }
     const batch = new ComputedBatch(stampMs, this.options.machine.revision + 1)
     this.longSinceMs = null
+    const { clock, delays } = this.options
+    const batchMs = Math.min(leaderRunLimits.batchMsMax, leaderRunLimits.commitShare * delays.shortestWaitMs)
     let long: LongWrite | null
     try {
-      long = this.batches.fill(batch, untilMs)
+      long = this.batches.fill(batch, Math.max(untilMs, clock.now() + batchMs))
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       replica.halt(error.message)

@@ -51,8 +51,8 @@ export interface Stages {
 export interface SpanSink {
   add(span: Span): void
   addStages(stages: Stages): void
-  /** Adds work that was done for the call (replica/prices.ts). */
-  charge(us: number): void
+  /** Adds work that was done for the call (replica/prices.ts). `isAside`: a read has run in a thread, where it delays no other call. */
+  charge(us: number, isAside?: boolean): void
 }
 
 export function spanOf(

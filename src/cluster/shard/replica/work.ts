@@ -92,7 +92,7 @@ export class Work {
   noteThread(kind: 'read' | 'job', us: number, trace: SpanSink | undefined): void {
     if (kind === 'read') this.readThreadUs += us
     else this.jobThreadUs += us
-    trace?.charge(us)
+    trace?.charge(us, kind === 'read')
   }
 
   private noteSteps(before: number, trace: SpanSink | undefined): void {

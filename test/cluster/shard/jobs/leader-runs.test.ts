@@ -166,6 +166,30 @@ describe('a write in chunks', () => {
     })
 })
 
+describe('a batch of scripts', () => {
+  /** The entries that 40 scripts of one millisecond take, if a commit takes this time. */
+  async function entriesWith(commitMs: number): Promise<number> {
+    const { host, replica, send, outcomeOf } = await leader(host => {
+      const incr = commands.get('INCR')!
+      const run: Command['run'] = (...args) => {
+        host.world.nowMs += 1
+        return incr.run(...args)
+      }
+      host.table = new Map([...commands, ['INCR', { ...incr, run }]])
+      host.raft = { ...host.raft, limits: { maxSizePerMsg: 65_536, maxUncommittedEntriesSize: 1 << 20 } }
+    })
+    Object.defineProperty(host.host.delays, 'shortestWaitMs', { value: commitMs })
+    const first = replica().raft.raft.log.lastIndex()
+    await outcomeOf(Array.from({ length: 40 }, () => send([op('INCR', 'n'), script('return 1')])).at(-1)!)
+    return replica().raft.raft.log.lastIndex() - first
+  }
+
+  it('lasts longer behind a slow link, up to a limit', async () => {
+    assert.ok((await entriesWith(1)) >= 10)
+    assert.deepEqual([await entriesWith(60), await entriesWith(600)], [4, 4])
+  })
+})
+
 describe('clients that pipeline slow jobs', () => {
   it('take turns, so that a quiet client waits for one job of each, and each keeps its order', async () => {
     const { host, send, outcomeOf } = await leader()

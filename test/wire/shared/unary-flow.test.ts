@@ -1,0 +1,121 @@
+/** The shares of unary gRPC calls and HTTP requests, which both start through `CallMemory.admit`. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { describe, it, type TestContext } from 'node:test'
+import { RejectionReporter } from '../../../src/base/net/rejections.ts'
+import { type CallMemory, type Connection, Connections } from '../../../src/wire/shared/connections.ts'
+import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
+import { Listener } from '../../../src/wire/shared/listener.ts'
+import { connectionLimits } from '../../../src/wire/shared/options.ts'
+import { ManualClock, settle } from '../../support/manual-clock.ts'
+import { openCredentials } from '../unauthenticated.ts'
+
+const timeoutMs = 5_000
+const { sharedMs, spareMs } = shareLimits
+
+async function setUp(t: TestContext) {
+  const clock = new ManualClock()
+  const connections = new Connections(connectionLimits, clock, new RejectionReporter(clock, () => {}))
+  const listener = new Listener(connections, () => openCredentials(), clock, null)
+  let onOpen = (_: Connection) => {}
+  const accept = (connection: Connection) => {
+    onOpen(connection)
+    return { drain() {}, forceClose: () => connection.socket.destroy() }
+  }
+  const port = await listener.listen('127.0.0.1', 0, [
+    { name: 'test', alpn: [], recognizes: () => true, accept },
+  ])
+  t.after(() => listener.close())
+
+  const open = async () => {
+    const opened = new Promise<Connection>(resolve => {
+      onOpen = resolve
+    })
+    const socket = connect(port, '127.0.0.1').on('error', () => {})
+    t.after(() => socket.destroy())
+    await once(socket, 'connect')
+    socket.write('x')
+    const connection = await opened
+    const running: CallMemory[] = []
+    const started: number[] = []
+    const send = (count: number) =>
+      Array.from({ length: count }, (_, number) => {
+        const call = connection.startCall()
+        const start = () => {
+          running.push(call)
+          started.push(number)
+        }
+        call.admit(timeoutMs, start, error => assert.fail(error))
+        return call
+      })
+    /** Ends the running calls, each of which has taken the node this time. */
+    const finish = async (us = 30) => {
+      for (const call of running.splice(0)) {
+        connection.costs.note(us)
+        call.responded(10)
+        call.close()
+      }
+      await clock.pass(1)
+      await settle()
+    }
+    return { connection, running, started, send, finish }
+  }
+  const [quiet, bulk] = [await open(), await open()]
+  // The responses of a new connection are expected to be large, which would also limit its calls.
+  for (const each of [bulk, quiet])
+    for (let i = 0; i < 20; i++) {
+      each.send(1)
+      await each.finish()
+    }
+  bulk.started.length = 0
+  return { clock, connections, open, quiet, bulk }
+}
+
+describe('concurrent unary calls', () => {
+  it('start a window at a time and in order, while a single call starts at once', async t => {
+    const { quiet, bulk, connections } = await setUp(t)
+    bulk.send(900)
+    while (bulk.started.length < 900) {
+      assert.ok(connections.shares.runningMs < sharedMs + spareMs + 1)
+      assert.ok(bulk.running.length > 0)
+      quiet.send(1)
+      assert.equal(quiet.running.length, 1)
+      await quiet.finish()
+      await bulk.finish()
+    }
+    assert.deepEqual(bulk.started, [...Array(900).keys()])
+  })
+
+  it('start a few at a time once they have turned out to be slow', async t => {
+    const { bulk } = await setUp(t)
+    bulk.send(1)
+    await bulk.finish(5_000)
+    bulk.send(100)
+    assert.ok(bulk.running.length <= (sharedMs + spareMs) / 5 + 1, `${bulk.running.length} are running`)
+  })
+
+  it('do not wait long for earlier calls that wait for something else', async t => {
+    const { clock, bulk } = await setUp(t)
+    bulk.send(900)
+    assert.ok(bulk.started.length < 900)
+    await clock.pass(1_000)
+    assert.equal(bulk.started.length, 900)
+  })
+
+  it('count no longer once their callers have left', async t => {
+    const { bulk, connections } = await setUp(t)
+    for (const call of bulk.send(900).reverse()) call.close()
+    assert.ok(connections.shares.runningMs < 1e-6)
+    assert.equal(bulk.connection.waiting.size, 0)
+  })
+
+  it('of a monitor do not slow down a bulk client', async t => {
+    const { clock, connections, open } = await setUp(t)
+    await clock.pass(2 * shareLimits.periodMs)
+    const [check] = (await open()).send(1)
+    check!.responded(10)
+    check!.close()
+    assert.equal(connections.shares.hasQuietClients, false)
+  })
+})
