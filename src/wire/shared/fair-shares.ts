@@ -9,6 +9,7 @@
  * - While the thread is mostly idle, any connection may exceed its part, so that an occasional pipeline takes no more round trips
  *   than it would alone. That allowance is for the whole node.
  * - It grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
+ *   It does not grow while the thread is saturated, because a longer wait is then caused by the window itself.
  * - Equal parts need not yield equal work, so a client that finishes less than the others gets a larger part, and they a smaller one.
  * - The cost of a request is an estimate from its size and from its predecessors (call-costs.ts). It is scaled until all estimates
  *   add up to the time that the thread was busy.
@@ -36,6 +37,8 @@ export const shareLimits = {
   /** A request that exceeds the window may take this many times the excess without being stalled, and at most this much longer. */
   slowdown: 20,
   heavyStallMsMax: 1_000,
+  /** The thread is saturated if it was busy for this part of a period. */
+  saturatedShare: 0.75,
   /** A client stays busy, and a quiet call counts, for one to two periods. */
   periodMs: 500,
 } as const
@@ -90,6 +93,9 @@ export class FairShares implements Window {
   /** The part of the recent time in which the thread was idle. */
   private idleShare = 1
   private hasQuietPeers = false
+  /** The node's wait at the start of this period, and at the start of the saturation, if the thread is saturated. */
+  private startWaitMs = 0
+  private waitMsMax = Number.POSITIVE_INFINITY
   private windowMs = 0
   /** The window with what an idle thread adds. */
   private idleWindowMs = 0
@@ -114,7 +120,7 @@ export class FairShares implements Window {
     if (nowMs - this.sampledMs >= shareLimits.sampleMs) this.sample(nowMs)
     const isShared = this.hasQuietPeers || this.hasQuietClients
     const { sharedMs, aloneMs, contendedMs, spareMs, stallMs } = shareLimits
-    const waitMs = waitsPerCall * this.load.waitMs()
+    const waitMs = waitsPerCall * Math.min(this.waitMsMax, this.load.waitMs())
     this.windowMs = waitMs + (isShared ? sharedMs : this.clients.size > 1 ? contendedMs : aloneMs)
     // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
     this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
@@ -160,6 +166,9 @@ export class FairShares implements Window {
     }
     // What made an earlier load cheaper than its estimates says nothing about a new one.
     if (!isRecent) this.scale = Math.max(1, this.scale)
+    const isSaturated = isRecent && busyMs > shareLimits.saturatedShare * (nowMs - this.startMs)
+    this.waitMsMax = isSaturated ? Math.min(this.waitMsMax, this.startWaitMs) : Number.POSITIVE_INFINITY
+    this.startWaitMs = this.load.waitMs()
     this.reviewClients(isRecent)
     this.startMs = nowMs
     this.idleMs = idleMs ?? 0

@@ -261,6 +261,27 @@ describe('fair shares', () => {
     assert.equal(fill(open(shares, 'shop')), 0)
   })
 
+  it('admit no more when the wait rises on a saturated thread, and more once the thread has time to spare', () => {
+    const clock = new WorkClock()
+    let waitMs = 1
+    const shares = new FairShares(clock, { waitMs: () => waitMs, hasQuietPeers: () => true })
+    const flow = open(shares, 'loader')
+    const admittedMs = (busyShare: number) => {
+      let count = 0
+      for (let step = 0; step < 12; step++) {
+        clock.work(busyShare * 100)
+        clock.idle((1 - busyShare) * 100)
+        count = fill(flow)
+        flow.forget(0.1 * count, count)
+      }
+      return count * 0.1 * shares.scale
+    }
+    admittedMs(1)
+    waitMs = 50
+    assert.ok(admittedMs(1) < 2 * shareLimits.sharedMs)
+    assert.ok(admittedMs(0.5) > 2 * waitMs)
+  })
+
   it('keep the thread busy behind a link with delay', async () => {
     const [bulk, quiet] = await serve([deep, small], 60)
     assert.ok(bulk!.share > 0.95)

@@ -78,6 +78,8 @@ export class LeaderRuns {
   private readonly queue: WriteQueue
   private readonly batches: BatchRunner
   /** When the current batch started, on the monotonic clock, if it is a long job. */
+  /** The thread's idle time when the last batch started. */
+  private idleMs = 0
   private longSinceMs: number | null = null
 
   constructor(replica: ReplicaView, options: LeaderRunsOptions, queue: WriteQueue) {
@@ -106,6 +108,15 @@ export class LeaderRuns {
     return this.options.clock.now() - this.longSinceMs >= stallMs
   }
 
+  /** Commits are also slow on a saturated thread, so only the time that it has been idle since the last batch counts. */
+  private slowCommitUntilMs(): number {
+    const { clock, delays } = this.options
+    const idleMs = clock.idleMs?.() ?? clock.now()
+    const waitMs = Math.min(delays.shortestWaitMs, idleMs - this.idleMs)
+    this.idleMs = idleMs
+    return clock.now() + Math.min(leaderRunLimits.batchMsMax, leaderRunLimits.commitShare * waitMs)
+  }
+
   /** Runs writes from the front of the queue: at least one, and no further ones after `untilMs` unless commits are slow. */
   start(untilMs: number): void {
     const { replica } = this
@@ -116,11 +127,9 @@ export class LeaderRuns {
     }
     const batch = new ComputedBatch(stampMs, this.options.machine.revision + 1)
     this.longSinceMs = null
-    const { clock, delays } = this.options
-    const batchMs = Math.min(leaderRunLimits.batchMsMax, leaderRunLimits.commitShare * delays.shortestWaitMs)
     let long: LongWrite | null
     try {
-      long = this.batches.fill(batch, Math.max(untilMs, clock.now() + batchMs))
+      long = this.batches.fill(batch, Math.max(untilMs, this.slowCommitUntilMs()))
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       replica.halt(error.message)

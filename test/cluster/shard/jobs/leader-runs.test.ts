@@ -180,6 +180,7 @@ describe('a batch of scripts', () => {
     })
     Object.defineProperty(host.host.delays, 'shortestWaitMs', { value: commitMs })
     const first = replica().raft.raft.log.lastIndex()
+    Object.assign(host.incarnation.clock, { idleMs: () => commitMs * replica().raft.raft.log.lastIndex() })
     await outcomeOf(Array.from({ length: 40 }, () => send([op('INCR', 'n'), script('return 1')])).at(-1)!)
     return replica().raft.raft.log.lastIndex() - first
   }
