@@ -161,8 +161,11 @@ export class ThreadPool implements ScriptThreads {
         },
       )
     }
-    const running = isRead(task) ? state.withSnapshot(replica, run) : state.withView(replica, run)
-    const outcome = await running.catch(
+    const start = async () => {
+      thread.prepare()
+      return await (isRead(task) ? state.withSnapshot(replica, run) : state.withView(replica, run))
+    }
+    const outcome = await start().catch(
       (error: Error): RunOutcome => ({ kind: 'fault', why: error.stack ?? error.message }),
     )
     this.idle.add(thread)

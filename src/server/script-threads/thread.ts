@@ -3,6 +3,7 @@ import type { Worker } from 'node:worker_threads'
 import type { Clock } from '../../base/lib/clock.ts'
 import { startThread } from '../../base/lib/thread.ts'
 import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
+import { buffersOf } from '../../storage/state/memtable-image.ts'
 import {
   type RunOutcome,
   type ThreadData,
@@ -48,6 +49,14 @@ export class ScriptThread {
     return this.worker !== null
   }
 
+  /** Lets the thread start while the view of its run is being copied. */
+  prepare(): void {
+    if (this.worker !== null) return
+    this.worker = this.start()
+    // The run may be canceled before it is sent.
+    this.retireWhenIdle()
+  }
+
   /** Never rejects. When it resolves, the thread no longer reads the view, and it can take the next run. */
   run(request: ThreadRequest, onStart: () => void): Promise<RunOutcome> {
     this.cancelTimer()
@@ -55,7 +64,7 @@ export class ScriptThread {
     const run = new Promise<RunOutcome>(resolve => {
       this.running = { onStart, resolve }
       this.worker ??= this.start()
-      const buffers = request.view.memtables.map(({ buffer }) => buffer)
+      const buffers = request.view.memtables.flatMap(buffersOf)
       this.worker.postMessage(request, [...buffers, ...transferable(request.job.operations)])
     })
       .catch((error: Error): RunOutcome => ({ kind: 'fault', why: error.message }))
@@ -94,6 +103,10 @@ export class ScriptThread {
   private ended(): void {
     this.running = null
     Atomics.store(this.data.usages, this.data.position, 0)
+    this.retireWhenIdle()
+  }
+
+  private retireWhenIdle(): void {
     this.cancelTimer()
     this.cancelTimer = this.clock.after(threadLimits.idleMs, () => this.retire())
   }

@@ -6,12 +6,15 @@
  * read or it is far behind, so sweeping the expiry index does not slow down writes to other namespaces.
  */
 import { randomInt } from 'node:crypto'
-import { BrokenInvariant } from '../../base/lib/assert.ts'
+import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
+import { assert, BrokenInvariant } from '../../base/lib/assert.ts'
 import { type Bytes, copyBytes, latin1Of, writeLatin1 } from '../../base/lib/bytes.ts'
+import type { Pausable } from '../../base/lib/pausable.ts'
 import { reserve, transient, transientCopy } from '../../base/lib/transient.ts'
 import { Cursor, noRows, Row } from '../../core/keyspace/rows/cursor.ts'
 import { bytesOf, type RowValue } from '../../core/keyspace/rows/long-row.ts'
 import { type Lots, layeredLots } from '../../core/keyspace/rows/lots.ts'
+import type { MemtableImage } from './memtable-image.ts'
 import { endOfNamespace, namespaceOf } from './namespaces.ts'
 import { keyBytesMax, unpackRows } from './row-codec.ts'
 import { RowMemory } from './row-memory.ts'
@@ -25,8 +28,9 @@ export const orderLimits = { unorderedRowsMax: 16_384, incrementRows: 512 } as c
 /** In place of a namespace, for the rare range that spans several. */
 const allNamespaces = -1
 
-/** No result depends on the hash, so it can be seeded against keys that are crafted to collide. */
-const seed = randomInt(2 ** 31)
+/** No result depends on the hash, so it can be seeded against keys that are crafted to collide. Threads inherit the seed. */
+const seed = (getEnvironmentData('memtable seed') as number | undefined) ?? randomInt(2 ** 31)
+setEnvironmentData('memtable seed', seed)
 
 /** The key of the last access. A write usually follows a read of its key, in each layer. */
 const last = { key: '', hash: 0, bytes: new Uint8Array(keyBytesMax) }
@@ -56,7 +60,7 @@ export class Memtable {
   size = 0
   /** The size of all keys and values, plus the overhead per row. */
   bytes = 0
-  private readonly memory = new RowMemory()
+  private memory = new RowMemory()
   /** Pairs of a hash and a row's number plus one, with linear probing. At most half are used, and 0 is a free slot. */
   private slots = new Int32Array(16)
   private readonly orders = new Map<number, Ordered>()
@@ -270,13 +274,32 @@ export class Memtable {
     return this.memory.pack()
   }
 
-  /** Like `pack`, for the rows as they are now. The memtable may change or be released during the iteration. */
-  packCopy(): Iterable<Uint8Array<ArrayBuffer>> {
-    const copy = this.memory.copy()
+  /** The memtable as it is now. It may change or be released while the result pauses. */
+  image(): Pausable<MemtableImage> {
+    const { size, orderedRows } = this
+    const copying = this.memory.image()
+    const slots = this.slots.slice()
+    const orders = Array.from(this.orders, ([namespace, { order, rows }]) => ({
+      namespace,
+      rows,
+      numbers: order.toArray(),
+    }))
     return (function* () {
-      yield* copy.pack()
-      copy.release()
+      return { ...(yield* copying), seed, size, slots, orders, orderedRows }
     })()
+  }
+
+  /** The result must not be changed. */
+  static of(image: MemtableImage): Memtable {
+    assert(image.seed === seed, 'all threads hash keys alike')
+    const memtable = new Memtable()
+    memtable.memory = RowMemory.of(image)
+    memtable.size = image.size
+    memtable.slots = image.slots
+    memtable.orderedRows = image.orderedRows
+    for (const { namespace, rows, numbers } of image.orders)
+      memtable.orders.set(namespace, { order: RowOrder.of(numbers), rows })
+    return memtable
   }
 
   /** Frees the rows. Neither the memtable nor its cursors may be used afterward. */

@@ -14,7 +14,9 @@
 import { assert } from '../../base/lib/assert.ts'
 import { type Bytes, compareRanges, copyBytes, emptyBytes, withoutExcess } from '../../base/lib/bytes.ts'
 import { disposable, dispose } from '../../base/lib/disposable.ts'
+import type { Pausable } from '../../base/lib/pausable.ts'
 import { bytesOf, LongRow, type RowValue } from '../../core/keyspace/rows/long-row.ts'
+import { copyLongValues, longValuesIn, type RowsImage } from './memtable-image.ts'
 import { checksumBytes, headBytes, tombstone } from './row-codec.ts'
 
 /** A longer value is kept as it is given, because reads could not afford to copy it. */
@@ -242,14 +244,24 @@ export class RowMemory {
     return block
   }
 
-  /** The rows as they are now. Long values are shared, because they never change. */
-  copy(): RowMemory {
-    const copy = new RowMemory()
-    copy.use(this.bytes.slice(0, this.filled))
-    copy.count = this.count
-    copy.table = this.table.slice(0, columns * this.count)
-    copy.longValues = new Map(this.longValues)
-    return copy
+  /** The rows as they are now. Only long values are copied later, because they never change. */
+  image(): Pausable<RowsImage> {
+    const bytes = this.bytes.slice(0, this.filled)
+    const table = this.table.slice(0, columns * this.count)
+    const copying = copyLongValues([...this.longValues])
+    return (function* () {
+      return { bytes, table, longValues: yield* copying }
+    })()
+  }
+
+  /** The result must not be changed. */
+  static of({ bytes, table, longValues }: RowsImage): RowMemory {
+    const memory = new RowMemory()
+    memory.use(bytes)
+    memory.table = table
+    memory.count = table.length / columns
+    memory.longValues = new Map(longValuesIn(longValues))
+    return memory
   }
 
   /** Frees the buffer at once. The collector would first let many of them pile up, and then visit the whole heap. */

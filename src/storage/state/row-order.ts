@@ -13,6 +13,23 @@ export class RowOrder {
   block = 0
   index = 0
 
+  static of(numbers: Int32Array): RowOrder {
+    const order = new RowOrder()
+    for (let at = 0; at < numbers.length; at += blockRowsMax)
+      order.blocks.push(Array.from(numbers.subarray(at, at + blockRowsMax)))
+    return order
+  }
+
+  toArray(): Int32Array<ArrayBuffer> {
+    const numbers = new Int32Array(this.blocks.reduce((sum, { length }) => sum + length, 0))
+    let at = 0
+    for (const rows of this.blocks) {
+      numbers.set(rows, at)
+      at += rows.length
+    }
+    return numbers
+  }
+
   /** Finds the first row that does not sort before the key. */
   seek(compare: Comparison): void {
     const { blocks } = this

@@ -2,9 +2,11 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../src/base/lib/bytes.ts'
+import { type Pausable, runToEnd } from '../../../src/base/lib/pausable.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Cursor, merged, noRows } from '../../../src/core/keyspace/rows/cursor.ts'
 import { Memtable, orderLimits, rowOverheadBytes } from '../../../src/storage/state/memtable.ts'
+import { buffersOf, type MemtableImage } from '../../../src/storage/state/memtable-image.ts'
 import { unpackRows } from '../../../src/storage/state/row-codec.ts'
 
 type Model = Map<string, string | null>
@@ -19,6 +21,11 @@ function unpacked(blocks: Iterable<Bytes>): Model {
   const model: Model = new Map(rows.map(({ key, deleted, value }) => [key, deleted ? null : toLatin1(value)]))
   assert.equal(model.size, rows.length)
   return model
+}
+
+function inOtherThread(copying: Pausable<MemtableImage>): Memtable {
+  const image = runToEnd(copying)
+  return Memtable.of(structuredClone(image, { transfer: buffersOf(image) }))
 }
 
 function tableOf(rows: Iterable<readonly [string, string | null]>): Memtable {
@@ -94,6 +101,10 @@ describe('Memtable', () => {
       const other = new Memtable()
       for (const block of table.pack()) other.setAll(block)
       assert.deepEqual(rowsOf(other.range('', '\xff\xff')), sorted(model))
+      const copy = inOtherThread(table.image())
+      for (const each of [copy, table]) assert.deepEqual(rowsOf(each.range('', '\xff\xff')), sorted(model))
+      for (const key of Array.from({ length: 2_000 }, someKey))
+        assert.equal(textOf(copy.get(key)), model.get(key))
     }
   })
 
@@ -131,10 +142,11 @@ describe('Memtable', () => {
       if (n === 40_000)
         for (const each of keys.splice(1_000)) assert.equal(table.retract(each), model.delete(each))
     }
-    assert.deepEqual(
-      [...'efk'].flatMap(prefix => rowsOf(table.range(prefix, `${prefix}\xff`))),
-      sorted(model),
-    )
+    for (const each of [inOtherThread(table.image()), table])
+      assert.deepEqual(
+        [...'efk'].flatMap(prefix => rowsOf(each.range(prefix, `${prefix}\xff`))),
+        sorted(model),
+      )
   })
 
   it('never changes bytes that a reader has got', () => {
@@ -145,11 +157,12 @@ describe('Memtable', () => {
       ...Array.from({ length: 300 }, (_, i) => [`c${i}`, second] as const),
     ])
     const read = [table.get('a'), table.get('b'), ...table.range('a', 'c').values()]
-    const copy = table.packCopy()
+    const copying = table.image()
     for (const key of 'ab') table.set(key, fromLatin1('3'.repeat(200)))
     table.release()
     assert.deepEqual(read.map(textOf), [first, second, first, second])
-    assert.deepEqual([...unpacked(copy).values()].slice(0, 2), [first, second])
+    const copy = inOtherThread(copying)
+    assert.deepEqual([copy.get('a'), copy.get('b')].map(textOf), [first, second])
   })
 
   it('fails instead of missing a row once it is released', () => {

@@ -22,7 +22,7 @@ import type { RepackJob } from '../upkeep/state-repack.ts'
 import type { PunchResult, StateUsage } from '../upkeep/state-space.ts'
 import { LmdbReader, type ReaderOptions } from './lmdb-reader.ts'
 import { chooseMapBytes } from './map-size.ts'
-import { packInTurns } from './pack-rows.ts'
+import { imagesInTurns, packInTurns } from './pack-rows.ts'
 import type { ViewSource } from './read-view.ts'
 import { StateWork } from './state-work.ts'
 import type { Environment, WorkerRequest } from './state-worker-port.ts'
@@ -162,7 +162,7 @@ class LmdbBase extends LmdbReader implements StateBase {
     // A snapshot that is requested later has these rows in its copy of the memtables.
     const opening = [...this.opening].filter(each => each.replica === replica)
     await this.work.ready()
-    const packed = await packInTurns([rows.pack()])
+    const packed = await packInTurns(rows)
     for (const { opened } of opening) await opened
     await this.work.ready()
     await this.work.writer.request(
@@ -232,7 +232,7 @@ class LmdbBase extends LmdbReader implements StateBase {
   }
 
   async load(replica: number, { rows: own, ...load }: BaseLoad, flipped: () => void): Promise<void> {
-    const rows = await packInTurns([own.pack()])
+    const rows = await packInTurns(own)
     await this.work.ready()
     const dataDir = this.baseDir
     await this.replace(replica, flipped, edition => ({
@@ -330,8 +330,8 @@ export class LmdbStateStore extends LayeredStateStore {
    */
   withView<T>(replica: number, read: (source: ViewSource) => Promise<T>): Promise<T> {
     const { edition, memtables } = this.layersOf(replica)
-    const reading = packInTurns(memtables.map(memtable => memtable.packCopy())).then(packed =>
-      read({ replica, edition, memtables: packed, isSnapshot: false }),
+    const reading = imagesInTurns(memtables).then(images =>
+      read({ replica, edition, memtables: images, isSnapshot: false }),
     )
     return this.lmdb.whileViewed(replica, reading)
   }
@@ -343,8 +343,8 @@ export class LmdbStateStore extends LayeredStateStore {
   withSnapshot<T>(replica: number, read: (source: ViewSource, onOpen: () => void) => Promise<T>): Promise<T> {
     const { edition, memtables } = this.layersOf(replica)
     const release = this.lmdb.holdCommits(replica)
-    const reading = packInTurns(memtables.map(memtable => memtable.packCopy()))
-      .then(packed => read({ replica, edition, memtables: packed, isSnapshot: true }, release))
+    const reading = imagesInTurns(memtables)
+      .then(images => read({ replica, edition, memtables: images, isSnapshot: true }, release))
       .finally(release)
     return this.lmdb.whileViewed(replica, reading)
   }

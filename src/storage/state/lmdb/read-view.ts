@@ -13,6 +13,7 @@ import { type Cursor, merged, noRows } from '../../../core/keyspace/rows/cursor.
 import { type Lots, noLots } from '../../../core/keyspace/rows/lots.ts'
 import type { RecordStore, RowStore } from '../../../core/keyspace/rows/row-store.ts'
 import { Memtable } from '../memtable.ts'
+import type { MemtableImage } from '../memtable-image.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import { TreeLots } from '../pages/tree-lots.ts'
 import { keyBytesMax } from '../row-codec.ts'
@@ -26,8 +27,8 @@ export interface ViewSource {
   readonly replica: number
   /** Null if the replica has no checkpoint. */
   readonly edition: number | null
-  /** Packed rows and tombstones. Later ones override earlier ones. Their buffers may be transferred. */
-  readonly memtables: readonly Uint8Array<ArrayBuffer>[]
+  /** Later ones override earlier ones. Their buffers may be transferred. */
+  readonly memtables: readonly MemtableImage[]
   /** The view must keep showing LMDB as it is when the view opens. */
   readonly isSnapshot: boolean
 }
@@ -47,18 +48,17 @@ export class ViewReader {
 
   /** The caller must not yield before `close`, because lmdb-js renews its transaction in every turn of the event loop. */
   open({ replica, edition, memtables, isSnapshot }: ViewSource): RowStore {
-    const memtable = new Memtable()
-    for (const block of memtables) memtable.setAll(block)
+    const layers = memtables.map(Memtable.of)
     this.isSnapshot = isSnapshot
     // An earlier transaction could lack rows that the memtables no longer have.
     this.root.resetReadTxn()
-    if (edition === null) return new ReadView(replica, memtable, null)
+    if (edition === null) return new ReadView(replica, layers, null)
     this.mark(replica)
     const handle = openHandle(this.root, replica, edition)
     // The first read starts the transaction.
     noticing(replica, () => handle.rows.getBinaryFast('\x00'))
     const ahead = () => new ReadAhead(this.root, rowsName(replica, edition))
-    return new ReadView(replica, memtable, { ...handle, ahead, treeLots: this.treeLots })
+    return new ReadView(replica, layers, { ...handle, ahead, treeLots: this.treeLots })
   }
 
   /** Lets LMDB reuse the pages that were freed since the last call, if the view allows it. It must be called regularly. */
@@ -90,19 +90,22 @@ interface ViewHandle extends Handle {
 
 class ReadView implements RowStore {
   private readonly replica: number
-  private readonly memtable: Memtable
+  /** Later ones override earlier ones. */
+  private readonly memtables: readonly Memtable[]
   private readonly handle: ViewHandle | null
 
-  constructor(replica: number, memtable: Memtable, handle: ViewHandle | null) {
+  constructor(replica: number, memtables: readonly Memtable[], handle: ViewHandle | null) {
     this.replica = replica
-    this.memtable = memtable
+    this.memtables = memtables
     this.handle = handle
   }
 
   get(key: string): Bytes | undefined {
-    const { handle } = this
-    const fresh = this.memtable.get(key)
-    if (fresh !== undefined) return fresh ?? undefined
+    const { memtables, handle } = this
+    for (let layer = memtables.length - 1; layer >= 0; layer--) {
+      const fresh = memtables[layer]!.get(key)
+      if (fresh !== undefined) return fresh ?? undefined
+    }
     if (handle === null || key.length === 0 || key.length > keyBytesMax) return undefined
     // The next read overwrites this buffer.
     const borrowed = noticing(this.replica, () => handle.rows.getBinaryFast(key))
@@ -110,7 +113,7 @@ class ReadView implements RowStore {
   }
 
   range(from: string, to: string): Cursor {
-    const { replica, memtable, handle } = this
+    const { replica, memtables, handle } = this
     if (from >= to) return noRows
     let ahead: ReadAhead | null = null
     const base =
@@ -122,13 +125,13 @@ class ReadView implements RowStore {
             ahead?.scan(start, end)
             noticing(replica, read)
           })
-    return merged(memtable.range(from, to), base)
+    return memtables.reduce((lower, memtable) => merged(memtable.range(from, to), lower), base)
   }
 
   lots(from: string, to: string): Lots | null {
     const { replica, handle } = this
     const base = handle === null ? noLots : handle.treeLots.of(rowsName(replica, handle.edition), from, to)
-    return this.memtable.lotsOver(base, from, to)
+    return this.memtables.reduce((lower, memtable) => memtable.lotsOver(lower, from, to), base)
   }
 
   put(): never {
