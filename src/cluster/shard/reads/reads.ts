@@ -12,7 +12,7 @@ import type { ReplicaView } from '../replica/replica-view.ts'
 import type { ColdWritesOptions } from '../writes/cold-writes.ts'
 import { latenessOf, type Read } from '../writes/proposal.ts'
 import { LongReads } from './long-reads.ts'
-import { mayMoveToThread, outlasted, ShortReads, type ShortResult } from './short-reads.ts'
+import { isLightRead, mayMoveToThread, outlasted, ShortReads, type ShortResult } from './short-reads.ts'
 
 /** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
 const leaderTicksMax = 2
@@ -106,6 +106,12 @@ export class Reads {
   get isWaiting(): boolean {
     const { requested, confirmed, awaitingClock, long, loading } = this
     return requested.length + confirmed.length + awaitingClock.length + long.count + loading.size > 0
+  }
+
+  /** Whether the next confirmed read, if any, probably takes next to no time. */
+  get isLight(): boolean {
+    const read = this.confirmed[0]?.reads[0]
+    return read === undefined || isLightRead(read.command, read.args)
   }
 
   /** Whether this is a follower that can expect to serve a read sooner than forwarding would. */

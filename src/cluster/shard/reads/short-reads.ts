@@ -30,6 +30,15 @@ export function mayMoveToThread(command: Command, args: readonly Bytes[]): boole
   return command === readPiece || mayBeLarge(command, args)
 }
 
+const lightArgumentBytes = 256
+
+/** False for a page, a script, and the piece of a call with many keys. */
+export function isLightRead(command: Command, args: readonly Bytes[]): boolean {
+  let bytes = 0
+  for (let i = 0; i < args.length && bytes < lightArgumentBytes; i++) bytes += args[i]!.length + 1
+  return bytes < lightArgumentBytes && !mayBeLarge(command, args) && mayMoveToThread(command, args)
+}
+
 export class ShortReads {
   private readonly group: number
   private readonly options: ShortReadsOptions

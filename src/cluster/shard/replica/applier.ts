@@ -8,6 +8,8 @@ import type { Replica } from './replica.ts'
 const sliceMsMin = 0.5
 /** An entry of this size can hold a command with a thousand arguments, which takes a whole turn and cannot pause. */
 const largeEntryBytes = 12 * 1024
+/** A smaller entry is probably that of a single small call. */
+const lightEntryBytes = 1024
 /** A call that arrives in the backlog moves its shard to the front this often, which gets it past a few large calls. */
 const earlySlicesMax = 4
 /** Calls do not time out while they wait for a checkpoint to free memory, unless that takes this long. */
@@ -28,6 +30,8 @@ interface Memtables {
 
 const mayApply = ({ rules }: Replica) => rules.apply === 'go' || rules.apply === 'finish'
 
+const isLight = ({ applyQueue, reads }: Replica) => applyQueue.nextBytes < lightEntryBytes && reads.isLight
+
 /** Returns whether entries were committed or reads confirmed since the last call. */
 function takeArrivals({ applyQueue, reads }: Replica): boolean {
   const hasArrivals = applyQueue.hasArrivals || reads.hasArrivals
@@ -45,6 +49,7 @@ function takeArrivals({ applyQueue, reads }: Replica): boolean {
  * A replica that does not finish in time joins the *backlog*, whose members take turns after all others. A shard with
  * little work therefore never waits for the whole queue of another. A call on many shards puts them all into the backlog at once.
  * The member with the latest arrival goes first, so a small call then waits only for the part in its own shard.
+ * New work that is not light follows those members, because one piece or page can use up a turn.
  *
  * Background entries (background.ts) are applied after all others of a turn, as far as the turn's budget allows.
  */
@@ -66,6 +71,8 @@ export class Applier {
   private readonly arrived = new Map<Replica, number>()
   /** Replicas that have stopped in this turn with time left, for example so that a checkpoint can come between two large entries. */
   private readonly resting = new Set<Replica>()
+  /** The replicas with new work that is not light. It is empty between turns. */
+  private readonly heavy: Replica[] = []
   private isBacklogOwed = false
   private heldSinceMs = 0
   /** The latest reading of the clock. */
@@ -105,27 +112,39 @@ export class Applier {
     else if (nowMs - this.heldSinceMs < heldMsMax) for (const replica of this.held.keys()) replica.noteBusy()
     const released = isShortOfMemory || this.held.size === 0 ? [] : [...this.held.keys()]
     for (const replica of released) this.unhold(replica)
+    const isShared = dirty.length > 1
     // Released replicas run in this turn. By the next one, another checkpoint could hold them again.
     for (const replica of released.length === 0 ? dirty : new Set([...released, ...dirty])) {
       if (!mayApply(replica)) continue
       const isWaiting = this.backlog.size > 0 && this.backlog.has(replica)
       const mayWait = !isWaiting && this.mayGather(replica, nowMs) && !isDue(replica) && !isShortOfMemory
       if (mayWait) this.finish(replica, true, newUntilMs)
-      else if (!isWaiting) this.start(replica, newUntilMs, dirty.length > 1)
+      else if (!isWaiting && isShared && !isLight(replica)) this.heavy.push(replica)
+      else if (!isWaiting) this.start(replica, newUntilMs)
       if (takeArrivals(replica) && this.backlog.size > 0 && this.backlog.has(replica)) {
         this.arrived.delete(replica)
         this.arrived.set(replica, earlySlicesMax)
       }
     }
-    if (this.backlog.size > 0) this.runBacklog(newUntilMs, untilMs)
+    if (this.arrived.size > 0) this.runArrived(newUntilMs)
+    if (this.heavy.length > 0) this.startHeavy(newUntilMs)
+    if (this.backlog.size > 0) this.runBacklog(untilMs)
   }
 
-  private start(replica: Replica, untilMs: number, isShared: boolean): void {
-    if (isShared && replica.applyQueue.nextBytes >= largeEntryBytes) {
-      // The small calls that were synced together with it get their replies first, at the end of this turn.
-      this.backlog.add(replica)
-      this.resting.add(replica)
-    } else if (this.seenMs <= untilMs) this.advance(replica, untilMs, null)
+  private startHeavy(untilMs: number): void {
+    for (const replica of this.heavy.splice(0)) {
+      if (!mayApply(replica)) continue
+      if (replica.applyQueue.nextBytes < largeEntryBytes) this.start(replica, untilMs)
+      else {
+        // The small calls that were synced together with it get their replies first, at the end of this turn.
+        this.backlog.add(replica)
+        this.resting.add(replica)
+      }
+    }
+  }
+
+  private start(replica: Replica, untilMs: number): void {
+    if (this.seenMs <= untilMs) this.advance(replica, untilMs, null)
     else if (replica.hasCommitted || replica.reads.isWaiting) this.backlog.add(replica)
     else this.finish(replica, true, untilMs)
   }
@@ -171,16 +190,20 @@ export class Applier {
     return replica.unwrittenBytes + replica.applyQueue.gatheredBytes < smallShare * memtablesBytesMax
   }
 
-  private runBacklog(newUntilMs: number, untilMs: number): void {
-    const waiting = [...this.backlog]
+  private runArrived(untilMs: number): void {
     for (const [replica, slices] of [...this.arrived].reverse()) {
-      if (this.seenMs > newUntilMs) break
+      if (this.seenMs > untilMs) break
       if (this.resting.has(replica)) continue
       if (slices > 1) this.arrived.set(replica, slices - 1)
       else this.arrived.delete(replica)
-      this.resume(replica, newUntilMs)
+      this.resume(replica, untilMs)
+      this.loop.touch(replica)
     }
-    const members = [...this.backlog].filter(each => !this.resting.has(each))
+  }
+
+  private runBacklog(untilMs: number): void {
+    const waiting = [...this.backlog]
+    const members = waiting.filter(each => !this.resting.has(each))
     // After a turn in which the backlog got no time, its first member runs in any case.
     const isOwed = this.isBacklogOwed
     this.isBacklogOwed = true

@@ -25,7 +25,7 @@ async function slowHost(shards: number, callMs: number) {
     }
     return [name, { ...command, run }]
   }
-  host.table = new Map([...commands, slow('SET'), slow('GET'), slow('SCRIPT.RUN')])
+  host.table = new Map([...commands, slow('SET'), slow('GET'), slow('SCRIPT.RUN'), slow('KEYS')])
   const { clock } = host.start()
   const now = clock.now.bind(clock)
   Object.assign(clock, { now: () => now() + workedMs, idleMs: now })
@@ -76,4 +76,29 @@ it('a small read waits for the part of a large call in its own shard, and not fo
   await host.waitFor(parts[0]!)
   for (const shard of [16, 12, 20]) assert.ok((await host.waitFor(read(shard, 'EXISTS'))) <= 5 * callMs)
   await host.waitFor(Promise.all(parts))
+})
+
+it('small calls do not queue up beside a scan whose pages each take a whole turn', async () => {
+  const [shards, callMs] = [16, 12]
+  const { host, clock } = await slowHost(shards, callMs)
+  const read = (shard: number, name: string, settle: () => void) => {
+    const replica = host.host.replica(shard)!
+    const deadline = Number.POSITIVE_INFINITY
+    replica.enqueueRead({ command: host.table.get(name)!, args: op('', 'k').args, deadline, settle })
+    host.host.touch(replica)
+  }
+  // The last shard has yet to commit its first entry.
+  await host.run(100)
+  const waitsMs: number[] = []
+  let pages = 0
+  const nextPage = () => {
+    if (++pages > 30) return
+    read(1 + (pages % 2), 'KEYS', nextPage)
+    const startMs = clock.now()
+    for (let i = 0; i < 3; i++)
+      read(3 + ((3 * pages + i) % (shards - 2)), 'EXISTS', () => waitsMs.push(clock.now() - startMs))
+  }
+  nextPage()
+  assert.ok(await host.run(10_000, () => waitsMs.length === 90))
+  assert.ok(Math.max(...waitsMs) < callMs, `${waitsMs}`)
 })
