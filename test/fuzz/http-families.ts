@@ -5,7 +5,7 @@ import type { Prng } from '../../src/base/lib/prng.ts'
 import { RejectionReporter } from '../../src/base/net/rejections.ts'
 import type { IncomingRequest } from '../../src/wire/http/exchange.ts'
 import { httpService } from '../../src/wire/http/routes.ts'
-import { type Connection, Connections } from '../../src/wire/shared/connections.ts'
+import { CallMemory, type Connection, Connections } from '../../src/wire/shared/connections.ts'
 import { connectionLimits, type ProtocolOptions } from '../../src/wire/shared/options.ts'
 import { idleSlowLog } from '../cluster/node/idle-slow-log.ts'
 import { Shard } from '../core/commands/shard.ts'
@@ -175,6 +175,11 @@ function serve(): (random: Prng) => Promise<'taken' | 'rejected'> {
   }
 }
 
+const uncounted = new CallMemory(
+  new Connections(connectionLimits, systemClock, new RejectionReporter(systemClock, () => {})),
+  null,
+)
+
 function requestOf(random: Prng, connection: Connection, signal: AbortSignal): IncomingRequest {
   const one = <T>(of: readonly T[]): T => of[random.below(of.length)]!
   const noise = () => String.fromCharCode(...random.bytes(random.below(12)))
@@ -190,6 +195,8 @@ function requestOf(random: Prng, connection: Connection, signal: AbortSignal): I
     query,
     signal,
     connection,
+    memory: uncounted,
+    isOrdered: false,
     header: name => given.get(name),
     body: async () => body,
   }

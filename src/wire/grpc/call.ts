@@ -24,7 +24,7 @@ import { notOneMessage, unreadable } from './unreadable.ts'
 export interface Call<Request> extends ServerCall<Request> {
   readonly principal: Principal
   readonly memory: CallMemory
-  readonly connection: Pick<Connection, 'addressKind' | 'from' | 'costs' | 'pacedRead' | 'aheadBytesMax'>
+  readonly connection: Pick<Connection, 'addressKind' | 'from' | 'pacedRead' | 'aheadBytesMax'>
   /** The value of `sessionHeader`. */
   readonly sessionText?: string | undefined
 }

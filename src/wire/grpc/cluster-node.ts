@@ -5,8 +5,6 @@
 
 import { setMaxListeners } from 'node:events'
 import { crc32 } from '@node-rs/crc32'
-import { isBlockingPop } from '../../base/api/pubsub/blocking-pops.ts'
-import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import {
   AtomicResponse,
@@ -38,6 +36,7 @@ import {
 } from '../peer/call-codec.ts'
 import { readMembers, writeMember } from '../peer/member-codec.ts'
 import type { CallMemory } from '../shared/connections.ts'
+import { mayBlock } from '../shared/lanes.ts'
 import { encodeInTurns, isLong } from '../shared/long-replies.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { startCall } from '../shared/start-call.ts'
@@ -132,12 +131,13 @@ export class ClusterNodeHandlers {
         end(error as Error)
       }
     }
-    // A waiting pop reserves no memory for its response, or a few of them would block the push that they wait for.
     const name = message.command.toUpperCase()
-    if (isBlockingPop(name) || (name[0] === 'X' && isBlockingRead(name, argumentsOf(message)))) run()
+    if (mayBlock(name, () => argumentsOf(message))) run()
     else
-      memory.admit(this.timeoutMs(arrival.deadlineMs), run, rejection =>
-        fail(reply, memory, rejection, onUnexpected),
+      memory.admit(
+        this.timeoutMs(arrival.deadlineMs),
+        () => memory.takeShare(name, run),
+        rejection => fail(reply, memory, rejection, onUnexpected),
       )
   }
 
@@ -150,8 +150,10 @@ export class ClusterNodeHandlers {
       return
     }
     const run = () => respond(callback, memory, onUnexpected, () => this.runAtomic(message, grpcCall))
-    memory.admit(this.timeoutMs(grpcCall.deadlineMs), run, rejection =>
-      fail(callback, memory, rejection, onUnexpected),
+    memory.admit(
+      this.timeoutMs(grpcCall.deadlineMs),
+      () => memory.takeShare('ATOMIC', run),
+      rejection => fail(callback, memory, rejection, onUnexpected),
     )
   }
 
@@ -186,7 +188,7 @@ export class ClusterNodeHandlers {
       shard: null,
       timeoutMs,
       callerTimeoutMs: callerTimeoutOf(deadlineMs, message.timeoutMs),
-      trace: traceOf({ connection, principal }),
+      trace: traceOf({ connection, principal, memory }),
     }
     const result = await service.execute(call)
     return encodeInTurns(clock, memory, result.reply, encodeAtomicResponse(result, requested.positions))

@@ -78,15 +78,15 @@ export class LogHandlers {
 
   handlers(): Handlers<typeof logMethods> {
     return {
-      produce: this.unary<ArrivedBatch>((message, call) =>
+      produce: this.unary<ArrivedBatch>('Produce', (message, call) =>
         call.principal.service.streams
           .produce(this.batchOf(message, call, signalOf(call)))
           .then(encodeProduced),
       ),
-      consume: this.unary<ConsumeRequest>((message, call) => this.consume(message, call)),
+      consume: this.unary<ConsumeRequest>('Consume', (message, call) => this.consume(message, call)),
       consumeStream: call => void this.consumeStream(call),
       produceStream: stream => this.produceStream(stream),
-      getServers: this.unary<GetServersRequest>(async ({ stream, partition }, call) => {
+      getServers: this.unary<GetServersRequest>('GetServers', async ({ stream, partition }, call) => {
         const { streams } = call.principal.service
         // Looking up the leader of `default` must not create that stream.
         const isDefault = (stream === '' || stream === defaultStream) && partition === 0
@@ -112,6 +112,7 @@ export class LogHandlers {
   }
 
   private unary<Message>(
+    kind: string,
     handle: (message: Message, call: Unary<Message>) => Promise<Buffer> | Buffer,
   ): Handler<Arrived<Message>> {
     const { onUnexpected } = this.options
@@ -123,7 +124,11 @@ export class LogHandlers {
         return
       }
       const run = () => respond(callback, memory, onUnexpected, () => handle(message, call))
-      memory.admit(this.timeoutMs(call), run, rejection => fail(callback, memory, rejection, onUnexpected))
+      memory.admit(
+        this.timeoutMs(call),
+        () => memory.takeShare(kind, run),
+        rejection => fail(callback, memory, rejection, onUnexpected),
+      )
     }
   }
 

@@ -2,7 +2,7 @@
 import { jsonText } from '../../base/api/json/text.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Principal } from '../auth/principal.ts'
-import type { Connection } from '../shared/connections.ts'
+import type { CallMemory, Connection } from '../shared/connections.ts'
 
 /** A request whose caller has been authorized for its route. */
 export interface HttpRequest extends IncomingRequest {
@@ -17,6 +17,9 @@ export interface IncomingRequest {
   readonly path: string
   readonly query: URLSearchParams
   readonly connection: Connection
+  readonly memory: CallMemory
+  /** Whether the requests of its connection must start in their order. */
+  readonly isOrdered: boolean
   /** Aborts when the client disconnects. */
   readonly signal: AbortSignal
   /** `name` must be in lower case. */

@@ -2,6 +2,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import { toLatin1 } from '../../base/lib/bytes.ts'
+import { Fifo } from '../../base/lib/fifo.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { Protocol, Session } from '../shared/listener.ts'
 import { Abandonment } from './abandonment.ts'
@@ -96,10 +97,11 @@ export class Http1Protocol implements Protocol {
       session.pace()
       void this.service.respond(exchange).then(response => exchange.respond(response))
     }
-    memory.admit(this.messageTimeoutMs, run, error =>
-      exchange.respond(keepingEventSource(exchange, failure(error))),
+    session.enqueue(exchange, () =>
+      memory.admit(this.messageTimeoutMs, run, error =>
+        exchange.respond(keepingEventSource(exchange, failure(error))),
+      ),
     )
-    session.pace()
   }
 }
 
@@ -109,6 +111,10 @@ class Http1Session implements Session {
   readonly requestMsMax: number
   isDraining = false
   private isPaused = false
+  /** The latest exchanges, which have not started. */
+  private readonly queued = new Fifo<{ readonly isSafe: boolean; readonly start: () => void }>()
+  /** Whether the others only read. */
+  private areSafe = true
 
   constructor(connection: Connection, requestMsMax: number) {
     this.connection = connection
@@ -119,10 +125,30 @@ class Http1Session implements Session {
     })
   }
 
+  enqueue({ method }: Http1Exchange, start: () => void): void {
+    this.queued.push({ isSafe: method === 'GET' || method === 'HEAD', start })
+    this.startQueued()
+  }
+
+  /** Pipelined reads and writes do not overlap, so a GET sees the writes before it and none after it (RFC 9112, section 9.3.2). */
+  startQueued(): void {
+    const { queued, exchanges } = this
+    while (queued.first !== undefined && !this.connection.socket.destroyed) {
+      if (exchanges.size > queued.length && queued.first.isSafe !== this.areSafe) break
+      const { isSafe, start } = queued.shift()!
+      this.areSafe = isSafe
+      start()
+    }
+    this.pace()
+  }
+
   /** Stops reading while pipelined requests hold too much or wait to start. All but the last are complete, so they end. */
   pace(): void {
-    const wasPaused = this.isPaused
-    this.isPaused = this.exchanges.size > 1 && (this.connection.isCrowded || this.connection.waiting.size > 0)
+    const { isPaused: wasPaused, connection } = this
+    this.isPaused =
+      this.exchanges.size > 1 &&
+      (connection.isCrowded ||
+        this.queued.length + connection.waiting.size + connection.lanes.of('').waiting.size > 0)
     if (this.isPaused && !wasPaused) this.connection.noteDelayed()
     if (this.isPaused) this.connection.socket.pause()
     else if (wasPaused) this.connection.socket.resume()
@@ -153,6 +179,7 @@ class Http1Exchange implements IncomingRequest {
   readonly method: string
   readonly path: string
   readonly memory: CallMemory
+  readonly isOrdered = true
   readonly connection: Connection
   private readonly message: IncomingMessage
   private readonly response: ServerResponse
@@ -276,7 +303,7 @@ class Http1Exchange implements IncomingRequest {
     if (!this.hasResponded) this.abandonment.abort()
     this.wake()
     this.session.exchanges.delete(this)
-    this.session.pace()
+    this.session.startQueued()
     this.session.endWhenIdle()
   }
 }

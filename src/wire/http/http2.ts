@@ -56,6 +56,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
   readonly path: string
   readonly connection: Connection
   readonly memory: CallMemory
+  readonly isOrdered = false
   private readonly stream: Stream
   private readonly list: HeaderList
   private readonly queryText: string

@@ -30,7 +30,7 @@ import { failure } from './failure.ts'
 import { isLikeOption, unknownField } from './fields.ts'
 import { parsingJson } from './long-json.ts'
 import { integerOf } from './query.ts'
-import { idempotency, sessionOf, traceOf } from './run.ts'
+import { idempotency, inShare, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
 import { locateStream, nameOf } from './streams.ts'
 
@@ -71,18 +71,20 @@ export function produceRoute({ messageTimeoutMs, clock }: ProtocolOptions): Rout
           : new Map([[partition, records]])
       // Validate every batch before appending any.
       if (groups.size > 1) await budget.run(parsing, checkEach(groups))
-      const settled = await Promise.allSettled(
-        [...groups].map(([to, group]) =>
-          streams.produce({
-            stream,
-            partition: to,
-            records: group.map(bodyOf),
-            timeoutMs: messageTimeoutMs,
-            signal: request.signal,
-            trace: traceOf(request),
-            // The same body yields the same groups, so a retry uses the same sequence for each.
-            session: session && { ...session, sequence: to === null ? 1 : to + 2 },
-          }),
+      const settled = await inShare(request, 'Produce', async () =>
+        Promise.allSettled(
+          [...groups].map(([to, group]) =>
+            streams.produce({
+              stream,
+              partition: to,
+              records: group.map(bodyOf),
+              timeoutMs: messageTimeoutMs,
+              signal: request.signal,
+              trace: traceOf(request),
+              // The same body yields the same groups, so a retry uses the same sequence for each.
+              session: session && { ...session, sequence: to === null ? 1 : to + 2 },
+            }),
+          ),
         ),
       )
       return responseOf(stream, settled)

@@ -11,7 +11,7 @@ import { defaultStream } from '../../core/metadata/streams.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
 import { fieldsOf, jsonOfBody } from './fields.ts'
-import { idempotency, sessionOf, traceOf } from './run.ts'
+import { idempotency, inShare, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
 import { indexResponse } from './web-ui/files.ts'
 
@@ -41,14 +41,16 @@ export function proglogRoutes(
         const { value: given } = fieldsOf(record, ['value'], 'the record', ['offset', 'term', 'type'])
         const value = typeof given === 'string' ? bytesOfBase64(given) : null
         if (value === null) throw invalid('record', '{"record": {"value": "<base64>"}}')
-        const { offset } = await streams.produce({
-          stream: defaultStream,
-          partition: 0,
-          session: sessionOf(request),
-          timeoutMs,
-          trace: traceOf(request),
-          records: [{ value, key: null, headers: [], type: 0 }],
-        })
+        const { offset } = await inShare(request, 'Produce', async () =>
+          streams.produce({
+            stream: defaultStream,
+            partition: 0,
+            session: sessionOf(request),
+            timeoutMs,
+            trace: traceOf(request),
+            records: [{ value, key: null, headers: [], type: 0 }],
+          }),
+        )
         return json({ offset })
       },
     },

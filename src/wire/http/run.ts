@@ -1,10 +1,11 @@
 /** Runs commands on behalf of routes. */
 
 import { viewHeader } from '../../base/api/slow-calls.ts'
-import { invalid } from '../../base/errors.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../cluster/node/ports.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { mayBlock } from '../shared/lanes.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { HttpRequest } from './exchange.ts'
 import { databaseOf } from './query.ts'
@@ -17,8 +18,29 @@ export type Run = (
 ) => Promise<CallResult>
 
 export function runner({ messageTimeoutMs }: ProtocolOptions): Run {
-  return (request, command, args, read = 'linearizable') =>
-    request.principal.service.execute(new HttpCall(request, command, args, read, messageTimeoutMs))
+  return (request, command, args, read = 'linearizable') => {
+    const execute = async () =>
+      await request.principal.service.execute(new HttpCall(request, command, args, read, messageTimeoutMs))
+    const name = command.toUpperCase()
+    if (!mayBlock(name, () => args)) return inShare(request, name, execute)
+    request.memory.unreserve()
+    return execute()
+  }
+}
+
+/** Starts the work of a request once its client's share allows it. `start` must not throw. */
+export function inShare<Result>(
+  request: HttpRequest,
+  kind: string,
+  start: () => Promise<Result>,
+): Promise<Result> {
+  return new Promise((resolve, reject) =>
+    request.memory.takeShare(
+      request.isOrdered ? '' : kind,
+      () => resolve(start()),
+      () => reject(new RoundhouseError('NOT_READY', { why: 'the caller has gone' })),
+    ),
+  )
 }
 
 /** A class with a getter, so that the signal is created only if needed. Most calls never use it. */
@@ -64,7 +86,7 @@ export const traceOf = (request: HttpRequest) =>
     request.connection.from,
     request.principal.user,
     '',
-    request.connection.costs,
+    request.memory.costs,
   )
 
 /** The header of routes that write. */

@@ -13,15 +13,12 @@ export const costLimits = {
 } as const
 
 export class CallCosts implements Payer {
-  /** Whether the connection has read or written data, unlike that of a monitor. */
-  hasCalled = false
   private byKind: Map<string, number> | null = null
 
   /** `kind` must come from a small set, such as the names of known commands. */
   note(us: number, kind = ''): void {
     const { notableMs, callMsMax, latestWeight } = costLimits
     const ms = Math.min(callMsMax, us / 1_000)
-    this.hasCalled = true
     const knownMs = this.byKind?.get(kind)
     if (knownMs === undefined && ms < notableMs) return
     const expectedMs = knownMs === undefined ? ms : knownMs + (ms - knownMs) * latestWeight

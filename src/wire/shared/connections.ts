@@ -39,13 +39,13 @@ import type { Need, Principal } from '../auth/principal.ts'
 import type { AddressChooser, AddressKind } from './advertised.ts'
 import { CallCosts } from './call-costs.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
-import { costOfBytes, FairShares, type Flow, type NodeLoad } from './fair-shares.ts'
+import { FairShares, type Flow, type NodeLoad } from './fair-shares.ts'
+import { Lanes, Ticket } from './lanes.ts'
 import type { ConnectionLimits } from './options.ts'
 import { Pace } from './pace.ts'
 import { type PacedRead, ReadBudget, ReservedReads } from './read-budget.ts'
 import { budgetLimits, RequestBudget, RequestSource, Share } from './request-budget.ts'
 import { type FlowControl, SlowReaders } from './slow-readers.ts'
-import { type Cohort, UnaryFlow } from './unary-flow.ts'
 
 /** The approximate fixed cost of an open call: its stream, headers and timers. */
 export const callBytes = 8 * 1024
@@ -58,12 +58,9 @@ const crowdedBytesMin = 64 * 1024
 const tlsPieceBytesMin = 16 * 1024
 const throttledRetryMs = 10
 const recheckMsMin = 100
-/** What the headers and the stream of a unary call add to its cost. */
-const unaryCallMs = 0.05
 
-/** A call that waits until there is space for its response, and for its client's share. */
+/** A call that waits until there is space for its response. */
 interface Waiting {
-  readonly costMs: number
   readonly start: () => void
   cancelTimer: () => void
 }
@@ -111,7 +108,7 @@ export class Connection {
     this.connections.reads.read(this, bytesWanted, signal, read)
   private readonly connections: Connections
   private chosenKind: AddressKind | null = null
-  private ownUnaryFlow: UnaryFlow | null = null
+  private ownLanes: Lanes | null = null
 
   constructor(socket: Socket, accepted: AcceptedSocket, credentials: Credentials, connections: Connections) {
     this.socket = socket
@@ -221,13 +218,9 @@ export class Connection {
     return this.connections.shares.open(clientOf, onTurn)
   }
 
-  get unaryFlow(): UnaryFlow {
-    const { connections } = this
-    this.ownUnaryFlow ??= new UnaryFlow(
-      this.openFlow(() => connections.startWaiting(this)),
-      connections.shares,
-    )
-    return this.ownUnaryFlow
+  get lanes(): Lanes {
+    this.ownLanes ??= new Lanes(this.connections.shares, onTurn => this.openFlow(onTurn))
+    return this.ownLanes
   }
 
   /** Opens the account of a new call. */
@@ -246,9 +239,8 @@ export class CallMemory {
   private unreadBytes = 0
   private expectedBytes = 0
   private waiting: Waiting | null = null
-  /** Set while the call counts toward its client's share. */
-  private cohort: Cohort | null = null
-  private costMs = 0
+  /** Set until the call responds, once it has asked for a share. */
+  private ticket: Ticket | null = null
   /** Requests that have started and not finished. */
   private running = 0
   private isClosed = false
@@ -281,8 +273,9 @@ export class CallMemory {
     return this.connection?.isThrottled === true
   }
 
+  /** What learns this call's cost. */
   get costs(): CallCosts | null {
-    return this.connection?.costs ?? null
+    return this.ticket?.lane.costs ?? this.connection?.costs ?? null
   }
 
   /** This call's part in the request budget. Most calls are small and never need one. */
@@ -378,8 +371,8 @@ export class CallMemory {
   }
 
   /**
-   * Runs `start` once the client's share and the space for the response allow it, or `reject` if unread responses take that space up
-   * for `timeoutMs`. Neither runs if the caller leaves first. After `start`, the handler must call `responded`.
+   * Runs `start` once there is space for the response, or `reject` if unread responses take it up for `timeoutMs`. Neither
+   * runs if the caller leaves first. After `start`, the handler must call `responded`.
    */
   admit(timeoutMs: number, start: () => void, reject: (error: RoundhouseError) => void): void {
     const { connection } = this
@@ -400,15 +393,38 @@ export class CallMemory {
       return
     }
     this.budgetRequest()
-    this.costMs = connection.costs.expectedMs(unaryCallMs + costOfBytes(this.requestBytes))
     const run = () => {
       this.waiting = null
-      this.cohort = connection.unaryFlow.started(this.costMs)
       this.expectedBytes = connection.responseBytes
       connection.expectedBytes += this.expectedBytes
       start()
     }
-    this.waiting = this.connections.admit(connection, this.costMs, timeoutMs, run, reject)
+    this.waiting = this.connections.admit(connection, timeoutMs, run, reject)
+  }
+
+  /** Runs `start` once the client's share allows a call of this kind, or `drop` if the caller leaves first. It must follow `admit`. */
+  takeShare(kind: string, start: () => void, drop?: () => void): void {
+    const { connection } = this
+    if (connection === null || connection.accepted.isNode || this.ticket !== null || this.isClosed) start()
+    else {
+      this.ticket = new Ticket(connection.lanes.of(kind), this.requestBytes, start, drop)
+      this.ticket.lane.enter(this.ticket)
+    }
+  }
+
+  private leaveShare(isFinished: boolean): void {
+    const { ticket } = this
+    this.ticket = null
+    ticket?.lane.leave(ticket, isFinished)
+  }
+
+  /** Releases the space that `admit` has reserved for the response. */
+  unreserve(): void {
+    const { connection } = this
+    if (connection === null || this.isClosed) return
+    connection.expectedBytes -= this.expectedBytes
+    this.expectedBytes = 0
+    this.connections.serve(connection)
   }
 
   /**
@@ -436,7 +452,7 @@ export class CallMemory {
     const { connection } = this
     if (connection === null || this.isClosed) return
     this.ownSource?.close()
-    this.leaveShare(connection)
+    this.leaveShare(true)
     this.unreadBytes += bytes
     connection.unreadBytes += bytes
     if (this.expectedBytes > 0) {
@@ -449,11 +465,6 @@ export class CallMemory {
     this.connections.serve(connection)
   }
 
-  private leaveShare(connection: Connection): void {
-    if (this.cohort !== null) connection.unaryFlow.ended(this.cohort, this.costMs, connection.costs.hasCalled)
-    this.cohort = null
-  }
-
   /** Releases everything, because the response has been sent or the caller is gone. */
   close(): void {
     const { connection } = this
@@ -462,7 +473,7 @@ export class CallMemory {
     this.addResponse(-this.responseBytes)
     this.add(-this.bytes)
     this.ownSource?.close()
-    this.leaveShare(connection)
+    this.leaveShare(false)
     this.isClosed = true
     connection.calls--
     connection.lingering += this.running
@@ -623,16 +634,11 @@ export class Connections {
   /** Returns null if the call started at once. */
   admit(
     connection: Connection,
-    costMs: number,
     timeoutMs: number,
     start: () => void,
     reject: (error: RoundhouseError) => void,
   ): Waiting | null {
-    if (
-      connection.waiting.size === 0 &&
-      this.hasCapacity(connection) &&
-      !connection.unaryFlow.isFull(costMs, 0)
-    ) {
+    if (connection.waiting.size === 0 && this.hasCapacity(connection)) {
       start()
       return null
     }
@@ -649,7 +655,7 @@ export class Connections {
       const what = 'bytes of unread responses on this connection'
       reject(new RoundhouseError('OVERLOADED', { what, max }))
     }
-    const waiting: Waiting = { costMs, start, cancelTimer: this.clock.after(timeoutMs, expire) }
+    const waiting: Waiting = { start, cancelTimer: this.clock.after(timeoutMs, expire) }
     connection.waiting.add(waiting)
     this.retryLater(connection)
     return waiting
@@ -664,7 +670,7 @@ export class Connections {
     connection.isServing = true
     setImmediate(() => {
       connection.isServing = false
-      this.startWaiting(connection)
+      this.startWaiting(connection, false)
     })
   }
 
@@ -678,14 +684,13 @@ export class Connections {
     })
   }
 
-  startWaiting(connection: Connection, mayStartOne = false): void {
+  private startWaiting(connection: Connection, mayStartOne: boolean): void {
     let ignoresThrottle = mayStartOne
     for (const waiting of connection.waiting) {
       if (!this.hasCapacity(connection, ignoresThrottle)) {
         this.retryLater(connection)
         return
       }
-      if (connection.unaryFlow.isFull(waiting.costMs, connection.waiting.size - 1)) return
       ignoresThrottle = false
       connection.waiting.delete(waiting)
       waiting.cancelTimer()

@@ -1,4 +1,4 @@
-/** The shares of unary gRPC calls and HTTP requests, which both start through `CallMemory.admit`. */
+/** The shares of unary gRPC calls and HTTP requests, which both start through `CallMemory.takeShare`. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -6,6 +6,7 @@ import { describe, it, type TestContext } from 'node:test'
 import { RejectionReporter } from '../../../src/base/net/rejections.ts'
 import { type CallMemory, type Connection, Connections } from '../../../src/wire/shared/connections.ts'
 import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
+import { laneLimits } from '../../../src/wire/shared/lanes.ts'
 import { Listener } from '../../../src/wire/shared/listener.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { ManualClock, settle } from '../../support/manual-clock.ts'
@@ -39,27 +40,32 @@ async function setUp(t: TestContext) {
     const connection = await opened
     const running: CallMemory[] = []
     const started: number[] = []
-    const send = (count: number) =>
+    const dropped: number[] = []
+    const send = (count: number, kind = 'SET') =>
       Array.from({ length: count }, (_, number) => {
         const call = connection.startCall()
         const start = () => {
           running.push(call)
           started.push(number)
         }
-        call.admit(timeoutMs, start, error => assert.fail(error))
+        call.admit(
+          timeoutMs,
+          () => call.takeShare(kind, start, () => dropped.push(number)),
+          error => assert.fail(error),
+        )
         return call
       })
     /** Ends the running calls, each of which has taken the node this time. */
     const finish = async (us = 30) => {
       for (const call of running.splice(0)) {
-        connection.costs.note(us)
+        call.costs!.note(us)
         call.responded(10)
         call.close()
       }
       await clock.pass(1)
       await settle()
     }
-    return { connection, running, started, send, finish }
+    return { running, started, dropped, send, finish }
   }
   const [quiet, bulk] = [await open(), await open()]
   // The responses of a new connection are expected to be large, which would also limit its calls.
@@ -69,7 +75,7 @@ async function setUp(t: TestContext) {
       await each.finish()
     }
   bulk.started.length = 0
-  return { clock, connections, open, quiet, bulk }
+  return { clock, connections, quiet, bulk }
 }
 
 describe('concurrent unary calls', () => {
@@ -96,10 +102,10 @@ describe('concurrent unary calls', () => {
   })
 
   it('do not wait long for earlier calls that wait for something else', async t => {
-    const { clock, bulk } = await setUp(t)
+    const { clock, connections, bulk } = await setUp(t)
     bulk.send(900)
     assert.ok(bulk.started.length < 900)
-    await clock.pass(1_000)
+    await clock.pass(connections.shares.stallMs + 2 * laneLimits.cohortMs)
     assert.equal(bulk.started.length, 900)
   })
 
@@ -107,15 +113,28 @@ describe('concurrent unary calls', () => {
     const { bulk, connections } = await setUp(t)
     for (const call of bulk.send(900).reverse()) call.close()
     assert.ok(connections.shares.runningMs < 1e-6)
-    assert.equal(bulk.connection.waiting.size, 0)
+    assert.equal(bulk.started.length + bulk.dropped.length, 900)
   })
 
-  it('of a monitor do not slow down a bulk client', async t => {
-    const { clock, connections, open } = await setUp(t)
-    await clock.pass(2 * shareLimits.periodMs)
-    const [check] = (await open()).send(1)
-    check!.responded(10)
-    check!.close()
-    assert.equal(connections.shares.hasQuietClients, false)
+  it('stay limited while they are slow because the thread is busy', async t => {
+    const { clock, connections, bulk } = await setUp(t)
+    Object.assign(clock, { idleMs: () => 0 })
+    bulk.send(900)
+    await clock.pass(connections.shares.stallMs + 2 * laneLimits.cohortMs)
+    assert.ok(bulk.started.length < 600, `${bulk.started.length} have started`)
+  })
+
+  it('do not hold up a call of another kind on their connection', async t => {
+    const { bulk } = await setUp(t)
+    bulk.send(900)
+    const { length } = bulk.running
+    bulk.send(3, 'GET')
+    assert.deepEqual([bulk.running.length - length, length < 900], [3, true])
+  })
+
+  it('cannot evade their share with many kinds', async t => {
+    const { bulk } = await setUp(t)
+    for (let i = 0; i < 900; i++) bulk.send(1, `kind ${i}`)
+    assert.ok(bulk.running.length < 400, `${bulk.running.length} are running`)
   })
 })
