@@ -18,6 +18,8 @@ import type { Pausable } from './pausable.ts'
 export const turnLimits = {
   /** A small write needs three or four turns, and each may exceed the quota by a few increments. */
   ms: 4,
+  /** While only busy clients call. Each turn has a fixed cost, such as a write to the journal. */
+  relaxedMs: 10,
   /** Ends a turn if the clock stands still, as the simulator's does. */
   incrementsMax: 100_000,
   /** The most that the shards get in return for overlong turns. */
@@ -64,6 +66,8 @@ export function turnBudgetOf(clock: Clock): TurnBudget {
 }
 
 export class TurnBudget {
+  /** Until then, turns are longer (wire/shared/fair-shares.ts). */
+  relaxedUntilMs = Number.NEGATIVE_INFINITY
   private readonly clock: Clock
   private readonly tasks = new Fifo<Task>()
   private readonly shares = {
@@ -181,7 +185,7 @@ export class TurnBudget {
 
   private startTurn(nowMs: number): void {
     this.turn++
-    this.turnUntilMs = nowMs + turnLimits.ms
+    this.turnUntilMs = nowMs + (nowMs < this.relaxedUntilMs ? turnLimits.relaxedMs : turnLimits.ms)
     this.idleMs = this.clock.idleMs?.() ?? nowMs
     this.increments = 0
   }

@@ -5,7 +5,7 @@
  * The limit is the node's *window*, in milliseconds of thread time. Busy clients get equal parts of it, and the connections of a
  * client take turns (busy-client.ts). A connection with little to do is *quiet* and never waits, not even for its own client.
  *
- * - The window is short only while quiet connections send calls, to any node. Otherwise it is long, because large batches cost less.
+ * - The window and the turns are short only while quiet connections send calls, to any node. Otherwise large batches cost less.
  * - While the thread is mostly idle, any connection may exceed its part, so that an occasional pipeline takes no more round trips
  *   than it would alone. That allowance is for the whole node.
  * - It grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
@@ -15,6 +15,7 @@
  *   add up to the time that the thread was busy.
  */
 import type { Clock } from '../../base/lib/clock.ts'
+import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { BusyClient, type Waiter, type Window } from './busy-client.ts'
 
 export const shareLimits = {
@@ -119,6 +120,7 @@ export class FairShares implements Window {
     if (nowMs - this.startMs >= shareLimits.periodMs) this.startPeriod(nowMs)
     if (nowMs - this.sampledMs >= shareLimits.sampleMs) this.sample(nowMs)
     const isShared = this.hasQuietPeers || this.hasQuietClients
+    turnBudgetOf(this.clock).relaxedUntilMs = isShared ? nowMs : nowMs + shareLimits.periodMs
     const { sharedMs, aloneMs, contendedMs, spareMs, stallMs } = shareLimits
     const waitMs = waitsPerCall * Math.min(this.waitMsMax, this.load.waitMs())
     this.windowMs = waitMs + (isShared ? sharedMs : this.clients.size > 1 ? contendedMs : aloneMs)

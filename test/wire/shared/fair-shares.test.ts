@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Fifo } from '../../../src/base/lib/fifo.ts'
+import { turnBudgetOf, turnLimits } from '../../../src/base/lib/turn-budget.ts'
 import { FairShares, type Flow, shareLimits } from '../../../src/wire/shared/fair-shares.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { WorkClock } from '../../support/work-clock.ts'
@@ -120,6 +121,16 @@ describe('fair shares', () => {
     const [bulk] = await serve([deep], 0, true)
     assert.ok(bulk!.share > 0.95 && bulk!.worstMs < 1.2 * shareLimits.sharedMs)
   })
+
+  for (const hasQuietPeers of [true, false])
+    it(`make turns ${hasQuietPeers ? 'short beside quiet clients' : 'long for a bulk client that is alone'}`, () => {
+      const clock = new WorkClock()
+      fill(open(new FairShares(clock, { waitMs: () => 0, hasQuietPeers: () => hasQuietPeers }), 'loader'))
+      const quotaMs = () => Math.round(turnBudgetOf(clock).take('shards') - clock.now())
+      assert.equal(quotaMs(), hasQuietPeers ? turnLimits.ms : turnLimits.relaxedMs)
+      clock.idle(shareLimits.periodMs)
+      assert.equal(quotaMs(), turnLimits.ms)
+    })
 
   it('correct an estimate that is too low', async () => {
     const [, quiet] = await serve([{ ...deep, workMs: 0.2 }, small])
