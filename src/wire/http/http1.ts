@@ -94,7 +94,6 @@ export class Http1Protocol implements Protocol {
     const { memory } = exchange
     response.once('close', () => exchange.closed())
     const run = () => {
-      session.pace()
       void this.service.respond(exchange).then(response => exchange.respond(response))
     }
     session.enqueue(exchange, () =>
@@ -142,13 +141,10 @@ class Http1Session implements Session {
     this.pace()
   }
 
-  /** Stops reading while pipelined requests hold too much or wait to start. All but the last are complete, so they end. */
+  /** Stops reading while pipelined requests hold too much. All but the last are complete, so they end. */
   pace(): void {
-    const { isPaused: wasPaused, connection } = this
-    this.isPaused =
-      this.exchanges.size > 1 &&
-      (connection.isCrowded ||
-        this.queued.length + connection.waiting.size + connection.lanes.of('').waiting.size > 0)
+    const wasPaused = this.isPaused
+    this.isPaused = this.exchanges.size > 1 && this.connection.isCrowded
     if (this.isPaused && !wasPaused) this.connection.noteDelayed()
     if (this.isPaused) this.connection.socket.pause()
     else if (wasPaused) this.connection.socket.resume()

@@ -79,7 +79,7 @@ export class Lanes {
 export class Lane {
   readonly costs = new CallCosts()
   /** In order of arrival. */
-  readonly waiting = new Set<Ticket>()
+  private readonly waiting = new Set<Ticket>()
   private readonly flow: Flow
   private readonly shares: FairShares
   /** Oldest first. */
