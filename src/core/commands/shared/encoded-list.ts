@@ -34,14 +34,27 @@ export class EncodedList {
 
   /** Checks the items without decoding them. Throws Malformed. */
   static read(reader: ByteReader, count: number): EncodedList {
-    const from = reader.at
+    const { bytes: input, at: from } = reader
+    let at = from
     let bytes = 0
+    // This cannot pause and is rarely compiled, so a valid item with short parts takes no call.
     for (let left = count; left > 0; left--) {
-      const flags = readItemFlags(reader)
-      if ((flags & flagKey) !== 0) bytes += reader.skipSized()
-      if ((flags & flagValue) !== 0) bytes += reader.skipSized()
+      const flags = input[at++]
+      if (flags === undefined || flags > (flagKey | flagValue)) throw new Malformed(`flags ${flags}`)
+      for (let parts = (flags + 1) >> 1; parts > 0; parts--) {
+        let length = input[at] ?? 0x80
+        if (length < 0x80) at += 1 + length
+        else {
+          reader.rewind(at)
+          length = reader.skipSized()
+          at = reader.at
+        }
+        bytes += length
+      }
     }
-    return new EncodedList(reader.bytes.subarray(from, reader.at), count, bytes)
+    reader.rewind(from)
+    reader.skip(at - from)
+    return new EncodedList(input.subarray(from, at), count, bytes)
   }
 
   get items(): readonly ListItem[] {
