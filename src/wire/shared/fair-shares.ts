@@ -8,7 +8,7 @@
  * - The window and the turns are short only while quiet connections send calls, to any node. Otherwise large batches cost less.
  * - While the thread is mostly idle, any connection may exceed its part, so that an occasional pipeline takes no more round trips
  *   than it would alone. That allowance is for the whole node.
- * - It grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
+ * - The window grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
  *   It does not grow while the thread is saturated, because a longer wait is then caused by the window itself.
  * - Equal parts need not yield equal work, so a client that finishes less than the others gets a larger part, and they a smaller one.
  * - The cost of a request is an estimate from its size and from its predecessors (call-costs.ts). It is scaled until all estimates
