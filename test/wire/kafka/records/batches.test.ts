@@ -380,10 +380,10 @@ describe('the batches of a connection', () => {
       })
 
     it('are out of order once the producer has dropped that one', async () => {
-      const { send } = partition(
-        3,
-        setImmediate().then(() => Promise.reject(timeout)),
-      )
+      const outcome = Promise.reject(timeout)
+      // The append may start in a later turn, and Node.js would report the rejection as unhandled before that.
+      outcome.catch(() => {})
+      const { send } = partition(3, outcome)
       await assert.rejects(send(0), timeout)
       await assert.rejects(send(1), retriable)
       await assert.rejects(send(1), { code: 'PRODUCER_SEQUENCE' })
