@@ -1,4 +1,5 @@
 import { BrokenInvariant } from '../../../base/lib/assert.ts'
+import { firstWhere } from '../../../base/lib/bisect.ts'
 import { latin1Of, writeLatin1 } from '../../../base/lib/bytes.ts'
 import { transientBytes, transientCopy } from '../../../base/lib/transient.ts'
 import type { RowStore } from './row-store.ts'
@@ -65,6 +66,8 @@ interface Node {
    * True if `bytes` is a private copy that has not been flushed. Otherwise it belongs to the store and must not change.
    */
   isChanged: boolean
+  /** See `startsOf`. Null until a search needs them, and again when they have moved. */
+  starts: number[] | null
 }
 
 /** A new child to add to an inner node. */
@@ -135,11 +138,12 @@ export class CountedTree {
     let node = this.node(this.header.root)
     while (!isLeaf(node)) {
       // Descend into the last child that can have entries before the bound.
-      const down = childFor(node, bound, false)
-      before += down.before
-      node = this.node(readNumber(node.bytes, down.at))
+      const index = childFor(node, bound, false)
+      const starts = startsOf(node)
+      for (let i = 0; i < index; i++) before += readNumber(node.bytes, starts[i]! + 8)
+      node = this.node(readNumber(node.bytes, starts[index]!))
     }
-    return before + entryFor(node, bound).index
+    return before + entryFor(node, bound)
   }
 
   /** Returns the entries with ranks in [from, to), lowest first. */
@@ -192,13 +196,12 @@ export class CountedTree {
     const node = this.node(number)
     let isAppended: boolean
     if (isLeaf(node)) {
-      const { at, index } = isHighest
-        ? { at: node.bytes.length, index: countOf(node) }
-        : entryFor(node, entry)
+      const index = isHighest ? countOf(node) : entryFor(node, entry)
       isAppended = index === countOf(node)
-      splice(node, at, 0, entryBytes(entry), 1)
+      splice(node, isAppended ? node.bytes.length : startsOf(node)[index]!, 0, entryBytes(entry), 1)
     } else {
-      const { at, index } = isHighest ? lastChild(node) : childFor(node, entry, true)
+      const index = isHighest ? countOf(node) - 1 : childFor(node, entry, true)
+      const at = startsOf(node)[index]!
       isAppended = index === countOf(node) - 1
       const right = this.insertUnder(readNumber(node.bytes, at), entry, isLast && isAppended, isHighest)
       addEntries(node, at, 1 - (right?.entries ?? 0))
@@ -235,13 +238,14 @@ export class CountedTree {
   private removeUnder(number: number, entry: Entry): void {
     const node = this.node(number)
     if (isLeaf(node)) {
-      const { at, index } = entryFor(node, entry)
-      if (index === countOf(node) || compareAt(node, at, entry) !== 0)
-        throw this.damaged('its index lacks an entry')
+      const index = entryFor(node, entry)
+      const at = startsOf(node)[index]
+      if (at === undefined || compareAt(node, at, entry) !== 0) throw this.damaged('its index lacks an entry')
       splice(node, at, keyEnd(node, at) - at, nothing, -1)
       return
     }
-    const { at, index } = childFor(node, entry, true)
+    const index = childFor(node, entry, true)
+    const at = startsOf(node)[index]!
     const child = readNumber(node.bytes, at)
     this.removeUnder(child, entry)
     if (readNumber(node.bytes, at + 8) === 1) {
@@ -257,8 +261,7 @@ export class CountedTree {
   /** Merges the child at `index` with the next one, if both exist and fit in one node. */
   private merge(parent: Node, index: number): boolean {
     if (index < 0 || index + 1 >= countOf(parent)) return false
-    let leftAt = headBytes
-    for (let i = 0; i < index; i++) leftAt = keyEnd(parent, leftAt + childHeadBytes)
+    const leftAt = startsOf(parent)[index]!
     const rightAt = keyEnd(parent, leftAt + childHeadBytes)
     const rightEnd = keyEnd(parent, rightAt + childHeadBytes)
     const left = this.node(readNumber(parent.bytes, leftAt))
@@ -282,7 +285,7 @@ export class CountedTree {
 
   private create(bytes: Uint8Array): number {
     const number = this.header.nextNode++
-    this.nodes.set(number, { bytes, isChanged: true })
+    this.nodes.set(number, { bytes, isChanged: true, starts: null })
     return number
   }
 
@@ -297,7 +300,7 @@ export class CountedTree {
       const bytes = this.rows.get(this.prefix + numberKey(number))
       if (bytes === undefined) throw this.damaged('a node of its index is missing')
       if (!mayBeNode(bytes)) throw this.damaged('a node of its index cannot be decoded')
-      node = { bytes, isChanged: false }
+      node = { bytes, isChanged: false, starts: null }
       this.nodes.set(number, node)
     }
     return node
@@ -330,7 +333,7 @@ export function nodeSizeOf(
   bytes: Uint8Array,
 ): { readonly entries: number; readonly children: number } | null {
   if (!mayBeNode(bytes)) return null
-  const node = { bytes, isChanged: false }
+  const node = { bytes, isChanged: false, starts: null }
   const count = countOf(node)
   let at = headBytes
   for (let i = 0; i < count; i++) at = keyEnd(node, at + (isLeaf(node) ? 0 : childHeadBytes))
@@ -362,43 +365,29 @@ export function compareWithBound(
   return end - memberAt - member.length
 }
 
-/** Finds the first entry of a leaf at or after the bound, or the end of the leaf if there is none. */
-function entryFor(leaf: Node, bound: Bound): { readonly at: number; readonly index: number } {
-  const count = countOf(leaf)
-  let at = headBytes
-  let index = 0
-  for (; index < count && compareAt(leaf, at, bound) < 0; index++) at = keyEnd(leaf, at)
-  return { at, index }
+/** The offset of each item, for a binary search. A command with many members visits the same inner nodes for each. */
+function startsOf(node: Node): number[] {
+  if (node.starts !== null) return node.starts
+  const keyAt = isLeaf(node) ? 0 : childHeadBytes
+  const starts = new Array<number>(countOf(node))
+  for (let i = 0, at = headBytes; i < starts.length; i++, at = keyEnd(node, at + keyAt)) starts[i] = at
+  node.starts = starts
+  return starts
 }
 
-/**
- * Finds the last child whose lower bound is less than the given one (or equal, with `mayEqual`), or else the first
- * child. `before` is the number of entries under the preceding children.
- */
-function childFor(
-  inner: Node,
-  bound: Bound,
-  mayEqual: boolean,
-): { readonly at: number; readonly index: number; readonly before: number } {
-  const last = countOf(inner) - 1
-  let at = headBytes
-  let index = 0
-  let before = 0
-  for (; index < last; index++) {
-    const next = keyEnd(inner, at + childHeadBytes)
-    const order = compareAt(inner, next + childHeadBytes, bound)
-    if (order > 0 || (order === 0 && !mayEqual)) break
-    before += readNumber(inner.bytes, at + 8)
-    at = next
-  }
-  return { at, index, before }
+/** Returns the index of the first entry of a leaf at or after the bound, or the number of entries if there is none. */
+function entryFor(leaf: Node, bound: Bound): number {
+  const starts = startsOf(leaf)
+  return firstWhere(0, starts.length, i => compareAt(leaf, starts[i]!, bound) >= 0)
 }
 
-function lastChild(inner: Node): { readonly at: number; readonly index: number } {
-  const index = countOf(inner) - 1
-  let at = headBytes
-  for (let i = 0; i < index; i++) at = keyEnd(inner, at + childHeadBytes)
-  return { at, index }
+/** Returns the index of the last child whose lower bound is less than the given one (or equal, with `mayEqual`), or else 0. */
+function childFor(inner: Node, bound: Bound, mayEqual: boolean): number {
+  const starts = startsOf(inner)
+  return firstWhere(0, starts.length - 1, i => {
+    const order = compareAt(inner, starts[i + 1]! + childHeadBytes, bound)
+    return order > 0 || (order === 0 && !mayEqual)
+  })
 }
 
 function boundOf(node: Node): Uint8Array {
@@ -458,6 +447,7 @@ function splice(node: Node, at: number, removedBytes: number, inserted: Uint8Arr
   node.bytes.set(inserted, at)
   writeUint16(node.bytes, 1, count)
   node.isChanged = true
+  node.starts = null
 }
 
 /** Adjusts the entry count of the child at `at`. */
