@@ -14,8 +14,12 @@ export interface ProcessMemory {
   /** Resident memory that is not backed by a file, so the kernel cannot reclaim it. */
   privateBytes(): number
   youngGenerationBytes(): number
+  /** What the young generation holds now, including garbage. */
+  youngObjectBytes(): number
   cpuMs(): number
   allowYoungGenerationGrowth(isAllowed: boolean): void
+  /** Collects the young generation. It blocks for as long as it takes to copy the live objects. */
+  collectYoung(): void
   /** Runs a full collection in small steps and returns free pages to the system. It keeps optimized code. */
   collect(): Promise<void>
   /** Does the same and also shrinks the young generation. */
@@ -43,6 +47,9 @@ export const governorLimits = {
   reserveShare: 1 / 16,
   /** Discarded script memory is collected once it exceeds this fraction of the limit. */
   scriptGarbageAbove: 1 / 16,
+  /** During long work, the young generation is collected at this size, which is checked this often. */
+  youngObjectBytesMax: 12 * 1024 * 1024,
+  youngCheckMs: 10,
   /** Periodic collections take at most this fraction of the time. */
   collectingShare: 0.2,
   /** A check that is this late follows a stall, and leaves a blocking collection to the next check. */
@@ -74,6 +81,7 @@ export class MemoryGovernor {
   /** The last time that the node was not idle. Infinity once it has been purged since. */
   private activeMs: number
   private nextWarningMs = 0
+  private nextYoungCheckMs = 0
   private checkedMs: number
   private wasPostponed = false
   private scriptGarbageBytes = 0
@@ -103,6 +111,18 @@ export class MemoryGovernor {
     if (this.scriptGarbageBytes <= governorLimits.scriptGarbageAbove * this.plan.limitBytes) return
     this.scriptGarbageBytes = 0
     this.memory.collectNow()
+  }
+
+  /**
+   * A large call keeps most of what it allocates. If V8 waited until the young generation is full, copying all of that would
+   * stop the thread for a tenth of a second.
+   */
+  noteLongWork(): void {
+    const { memory } = this
+    const nowMs = this.clock.now()
+    if (nowMs < this.nextYoungCheckMs) return
+    this.nextYoungCheckMs = nowMs + governorLimits.youngCheckMs
+    if (memory.youngObjectBytes() > governorLimits.youngObjectBytesMax) memory.collectYoung()
   }
 
   private check(): void {

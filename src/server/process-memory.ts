@@ -12,16 +12,20 @@ const largeMemoryBytes = 2 * 1024 ** 3
 /** V8 derives the allocation rate from the intervals between its last ten collections. */
 const allocationSamples = 10
 
+const youngGeneration = () => getHeapSpaceStatistics().find(({ space_name: name }) => name === 'new_space')
+
 export function processMemory(limitBytes: number): ProcessMemory {
   if (limitBytes < largeMemoryBytes) setFlagsFromString('--heap-growing-percent=50')
   setFlagsFromString('--expose-gc')
   const collectGarbage = runInNewContext('gc') as (options?: object) => void
+  const collectYoung = () => collectGarbage({ type: 'minor' })
   const holdsFreedPages = Number.parseInt(process.versions.v8, 10) >= 12
   return {
     holdsFreedPages,
     privateBytes: privateBytesReader(),
-    youngGenerationBytes: () =>
-      getHeapSpaceStatistics().find(({ space_name: name }) => name === 'new_space')?.space_size ?? 0,
+    youngGenerationBytes: () => youngGeneration()?.space_size ?? 0,
+    youngObjectBytes: () => youngGeneration()?.space_used_size ?? 0,
+    collectYoung,
     cpuMs() {
       const { user, system } = process.cpuUsage()
       return (user + system) / 1_000
@@ -39,10 +43,10 @@ export function processMemory(limitBytes: number): ProcessMemory {
       await collectIncrementally()
       // A minor collection shrinks the young generation if the allocation rate is low. Even an idle node may allocate too
       // much for that, so all samples are replaced with short pauses in which nothing runs.
-      const [minor, cell] = [{ type: 'minor' }, new Int32Array(new SharedArrayBuffer(4))]
+      const cell = new Int32Array(new SharedArrayBuffer(4))
       for (let i = 0; i <= allocationSamples + 1 && !holdsFreedPages; i++) {
         Atomics.wait(cell, 0, 0, 2)
-        collectGarbage(minor)
+        collectYoung()
       }
       trimAllocator()
     },

@@ -13,6 +13,7 @@ import { Durations } from '../base/lib/durations.ts'
 import type { Logger } from '../base/lib/logger.ts'
 import { openFilesMax } from '../base/lib/open-files.ts'
 import { systemRandom } from '../base/lib/prng.ts'
+import { turnBudgetOf } from '../base/lib/turn-budget.ts'
 import { programVersion } from '../base/lib/version.ts'
 import { CertificateWatch } from '../base/net/tls/certificate-watch.ts'
 import { namesHost } from '../base/net/tls/certificates.ts'
@@ -92,6 +93,7 @@ export function startNodeProcess(settings: Settings, log: Logger): Promise<Runni
     const plan = planMemory(limitBytes)
     const measured = processMemory(limitBytes)
     const governor = new MemoryGovernor(plan, measured, systemClock, log)
+    turnBudgetOf(systemClock).onLongWork = () => governor.noteLongWork()
     threadCursors.reset(plan.scanCursorsBytes)
     setEngineMemory({
       programCacheBytes: plan.compiledScriptsBytes,

@@ -47,6 +47,7 @@ class FakeMemory implements ProcessMemory {
   young = 2
   isBusy = true
   mayGrow = true
+  youngObjects = 0
   shrinks = 0
   holdsFreedPages = false
   /** The collections that discard optimized code. */
@@ -60,6 +61,11 @@ class FakeMemory implements ProcessMemory {
 
   privateBytes = () => (this.live + this.garbage) * mebibyte
   youngGenerationBytes = () => this.young * mebibyte
+  youngObjectBytes = () => this.youngObjects * mebibyte
+
+  collectYoung(): void {
+    this.youngObjects = 0
+  }
 
   cpuMs(): number {
     if (this.isBusy) this.cpu = this.clock.now()
@@ -118,6 +124,20 @@ describe('the memory governor', () => {
       memory.young = young
       await clock.pass(50)
       assert.equal(memory.mayGrow, mayGrow)
+    }
+  })
+
+  it('collects the young generation early during long work, and only then', async () => {
+    const { clock, memory, governor } = start(Number.POSITIVE_INFINITY)
+    for (const [objects, isLongWork, left] of [
+      [40, false, 40],
+      [8, true, 8],
+      [16, true, 0],
+    ] as const) {
+      memory.youngObjects = objects
+      await clock.pass(10_000)
+      if (isLongWork) governor.noteLongWork()
+      assert.equal(memory.youngObjects, left)
     }
   })
 

@@ -68,6 +68,8 @@ export function turnBudgetOf(clock: Clock): TurnBudget {
 export class TurnBudget {
   /** Until then, turns are longer (wire/shared/fair-shares.ts). */
   relaxedUntilMs = Number.NEGATIVE_INFINITY
+  /** Is called at the start of each short turn that continues long work. Its time counts toward the quota. */
+  onLongWork: () => void = () => {}
   private readonly clock: Clock
   private readonly tasks = new Fifo<Task>()
   private readonly shares = {
@@ -185,9 +187,11 @@ export class TurnBudget {
 
   private startTurn(nowMs: number): void {
     this.turn++
-    this.turnUntilMs = nowMs + (nowMs < this.relaxedUntilMs ? turnLimits.relaxedMs : turnLimits.ms)
+    const isRelaxed = nowMs < this.relaxedUntilMs
+    this.turnUntilMs = nowMs + (isRelaxed ? turnLimits.relaxedMs : turnLimits.ms)
     this.idleMs = this.clock.idleMs?.() ?? nowMs
     this.increments = 0
+    if (!isRelaxed && (this.shares.tasks.isWaiting || this.shares.shards.isWaiting)) this.onLongWork()
   }
 
   private schedule(): void {

@@ -104,6 +104,20 @@ describe('the budget of a turn', () => {
     assert.equal(await other, 100)
   })
 
+  it('reports the short turns of long work', async () => {
+    const reportsOf = async (increments: number, isRelaxed: boolean) => {
+      const { clock, budget } = setUp()
+      let reports = 0
+      budget.onLongWork = () => void reports++
+      if (isRelaxed) budget.relaxedUntilMs = Number.POSITIVE_INFINITY
+      void budget.run('a reply', work(clock, increments))
+      await clock.runTurns()
+      return reports
+    }
+    assert.ok((await reportsOf(100, false)) >= 100 / turnLimits.ms - 2)
+    assert.deepEqual([await reportsOf(3, false), await reportsOf(100, true)], [0, 0])
+  })
+
   it('names the work that caused a stall', async () => {
     const { clock, budget } = setUp()
     budget.later('SORT', () => clock.work(1_500))
