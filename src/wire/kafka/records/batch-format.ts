@@ -33,7 +33,7 @@ export const batchAttributes = { compression: 7, appendTime: 8, transactional: 1
 
 /** What is converted without a pause. */
 export const incrementRecords = 2_048
-const incrementBytes = 256 * 1024
+export const incrementBytes = 256 * 1024
 
 /** The number of records in an increment, if `count` of them have this size together. */
 export const recordsPerIncrement = (count: number, bytes: number): number =>

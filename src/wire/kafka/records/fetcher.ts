@@ -10,7 +10,7 @@ import type { ReadRecords, StreamService, WatchedPartition } from '../../../clus
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
-import { batchAt } from './batch-format.ts'
+import { batchAt, incrementBytes } from './batch-format.ts'
 import { encodeBatches, hasZstd, skipBatch } from './encode-batch.ts'
 import type { FetchCursor, FetchSession } from './fetch-session.ts'
 
@@ -164,6 +164,8 @@ export class Fetcher {
       this.isComplete = true
       return
     }
+    // Reading the records and verifying their checksums was an increment of its own.
+    if (found.stored.bytes > incrementBytes) await this.turns.pause(workName)
     const fetched =
       found.stored.length === 0
         ? skipBatch(found.next)
