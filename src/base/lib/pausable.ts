@@ -8,3 +8,19 @@ export function runToEnd<Result>(work: Pausable<Result>): Result {
     if (next.done === true) return next.value
   }
 }
+
+/** This many commands or replies take about a millisecond in code that V8 has not optimized yet. */
+export const incrementItems = 256
+
+/** Like `Array.map`. A list of at most `incrementItems` does not pause. */
+export function* mapWithPauses<Item, Result>(
+  items: readonly Item[],
+  convert: (item: Item, index: number) => Result,
+): Pausable<Result[]> {
+  const results: Result[] = []
+  for (let i = 0; i < items.length; i++) {
+    if (i > 0 && i % incrementItems === 0) yield
+    results.push(convert(items[i]!, i))
+  }
+  return results
+}

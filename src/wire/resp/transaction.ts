@@ -12,7 +12,7 @@ import type { Trace } from '../../cluster/node/slow-log/trace.ts'
 import type { Command, Reply } from '../../core/commands/command.ts'
 import { redisValue } from '../../core/commands/redis/reply.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
-import { type ParsedOperation, parsedAtomicArgs, repliesOf } from '../../core/commands/server/atomic.ts'
+import { type ParsedOperation, parsedAtomicArgs, replyAt } from '../../core/commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../core/commands/server/exec.ts'
 import { guard, revision, watch } from '../../core/commands/server/guard.ts'
 import { isLimitError } from '../../core/commands/server/limit-errors.ts'
@@ -199,6 +199,8 @@ export class Transaction {
     const { commands, client } = this
     const { trace } = client
     client.database = database
+    // Such a transaction has its connection to itself (`isOneEntry`).
+    if (commands.length > stepCommandsMax) await pause(client)
     const responses = new Map<Queued, RedisValue>()
     const firstKeyed = commands.findIndex(({ kind }) => kind === 'keyed')
     const isAhead = (command: Queued, i: number) =>
@@ -278,12 +280,12 @@ export class Transaction {
     try {
       const args = parsedAtomicArgs(key, operations)
       if (sound.length > stepCommandsMax) await pause(client)
-      const replies = repliesOf(await dispatcher.call(client, exec, args, undefined, trace))
+      const reply = await dispatcher.call(client, exec, args, undefined, trace)
       for (const [i, command] of sound.entries()) {
         if (endsIncrement(i)) await pause(client)
         responses.set(
           command,
-          this.valueOf(command, operations[guards.length + i]!, replies[guards.length + i]!),
+          this.valueOf(command, operations[guards.length + i]!, replyAt(reply, guards.length + i)),
         )
       }
       return true

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type Bytes, emptyBytes, toLatin1 } from '../../../src/base/lib/bytes.ts'
+import { runToEnd } from '../../../src/base/lib/pausable.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Command, Reply } from '../../../src/core/commands/command.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
@@ -441,8 +442,8 @@ describe('a large piece', () => {
       assert.ok(args.length <= transactionLimits.incrementItemsMax)
       return { kind: 'list', items: args.map(value => ({ value })) }
     }
-    const [reply] = split.combine(
-      new Map([...split.pieces].map(([shard, piece]) => [shard, piece.map(echo)])),
+    const [reply] = runToEnd(
+      split.combine(new Map([...split.pieces].map(([shard, piece]) => [shard, piece.map(echo)]))),
     )
     assert.ok(reply?.kind === 'list' && keys.every((key, i) => reply.items[i]?.value === key))
   })

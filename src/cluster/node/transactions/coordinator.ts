@@ -2,6 +2,7 @@ import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
+import { incrementItems, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { rejectedReply } from '../../../core/commands/server/exec.ts'
 import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
@@ -113,7 +114,7 @@ export class Coordinator {
       checkTotal(replies, readLimits.replyBytesMax)
       const { revisions } = state
       return applied({
-        replies: combine(split, replies),
+        replies: await this.steps.pass(combine(split, replies)),
         revision: Math.max(...revisions.values()),
         revisions,
       })
@@ -145,6 +146,8 @@ export class Coordinator {
 
   private async attemptSplit(run: SplitRun, attempt: Attempt): Promise<SplitResult | null> {
     const { split, session, takes } = run
+    // Claiming its keys in the queue was a pass of its own.
+    if (split.statements.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
     const planned = this.piecesOf(split, run.isIndependent)
     const drawing = withDraws(this.steps, planned, attempt.transactionState)
     const pieces = drawing === null ? planned : await drawing
@@ -163,7 +166,8 @@ export class Coordinator {
     })
     try {
       checkTotal(replies)
-      if (isChecked) combine(split, replies).forEach(checkNoLimitError)
+      if (isChecked)
+        for (const reply of await this.steps.pass(combine(split, replies))) checkNoLimitError(reply)
     } catch (error) {
       throw new Rejected(error as RoundhouseError)
     }
@@ -186,7 +190,7 @@ export class Coordinator {
     if (committed.replies.length === 0)
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
     return {
-      replies: combine(split, replies.set(attempt.primary, committed.replies)),
+      replies: await this.steps.pass(combine(split, replies.set(attempt.primary, committed.replies))),
       revision: result.revision,
       revisions: attempt.transactionState.revisions.set(attempt.primary, result.revision),
     }
@@ -466,8 +470,18 @@ function checkTotal(replies: ReadonlyMap<number, Bytes>, max: number = limits.re
     })
 }
 
-function combine(split: Split, replies: ReadonlyMap<number, Bytes>): Reply[] {
-  return split.combine(new Map([...replies].map(([shard, bytes]) => [shard, decodeReplies(bytes)])))
+function* combine(split: Split, replies: ReadonlyMap<number, Bytes>): Pausable<Reply[]> {
+  const decoded = new Map<number, Reply[]>()
+  let unpaused = 0
+  for (const [shard, bytes] of replies) {
+    if (unpaused > incrementItems) {
+      unpaused = 0
+      yield
+    }
+    decoded.set(shard, decodeReplies(bytes))
+    unpaused += decoded.get(shard)!.length
+  }
+  return yield* split.combine(decoded)
 }
 
 /** Rebuilds the result of an earlier attempt from its session. Throws its rejection. */
@@ -481,5 +495,5 @@ export function storedResultOf(split: Split, { reply, revision }: CallResult): S
   const isSame =
     all.length === 0 &&
     replies.get(split.primaryShard)!.length === split.pieces.get(split.primaryShard)!.length
-  return { replies: isSame ? split.combine(replies) : null, revision }
+  return { replies: isSame ? runToEnd(split.combine(replies)) : null, revision }
 }

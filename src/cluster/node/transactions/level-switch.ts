@@ -12,8 +12,10 @@
  * A STORE command is *planned* below the level: it reads its sources and writes one entry. The shard of that entry is also
  * the primary shard of its transaction.
  */
+
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
+import { runToEnd } from '../../../base/lib/pausable.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { destinationOf } from '../../../core/commands/shared/scratch.ts'
@@ -57,5 +59,5 @@ export async function scatterPrimaryFirst(
     replies.set(shards[i]!, [result.value.reply])
     revision = Math.max(revision, result.value.revision)
   }
-  return { replies: split.combine(replies), revision }
+  return { replies: runToEnd(split.combine(replies)), revision }
 }

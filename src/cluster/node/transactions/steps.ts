@@ -4,6 +4,7 @@ import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { hasGroup } from '../../../core/commands/redis-streams/xread.ts'
@@ -40,6 +41,8 @@ import { applied, type CallOutcome, notSent, unwrap } from '../routing/call-outc
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { Leases } from './leases.ts'
+
+const workName = 'a transaction across shards'
 
 export interface TransactionOptions extends ShardCallsOptions, Pick<SizeCheckOptions, 'evictor'> {
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
@@ -156,7 +159,12 @@ export class Steps {
 
   /** Waits until the budget of a turn has time for the next increment of a transaction. */
   pause(): Promise<void> {
-    return turnBudgetOf(this.options.clock).pause('a transaction across shards')
+    return turnBudgetOf(this.options.clock).pause(workName)
+  }
+
+  /** Runs a pass over the commands or replies of a transaction. Only a long one pauses. */
+  pass<Result>(work: Pausable<Result>): Result | Promise<Result> {
+    return turnBudgetOf(this.options.clock).run(workName, work)
   }
 
   /** True if the shard's quorum is known to be unreachable from here. */

@@ -1,9 +1,10 @@
 import { LimitError, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { mapWithPauses, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
-import { atomicReply } from '../../../core/commands/server/atomic.ts'
+import { atomicReply, atomicReplyWithPauses } from '../../../core/commands/server/atomic.ts'
 import { rejectionIn } from '../../../core/commands/server/exec.ts'
 import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
@@ -135,7 +136,8 @@ export class Transactions {
         ? readInOrder(tickets, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
         : run())
       if (call.args.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
-      return moved(resultOf(parsed.command, split, unwrap(outcome), !isRead && call.session !== null))
+      const hasSession = !isRead && call.session !== null
+      return moved(await this.steps.pass(resultOf(parsed.command, split, unwrap(outcome), hasSession)))
     } finally {
       for (const ticket of tickets) ticket.leave()
     }
@@ -227,8 +229,10 @@ export class Transactions {
     if (isRead) extendDeadline(run)
     const isSolitary =
       statements.reduce((sum, { keys }) => sum + keys.length, 0) >= transactionLimits.runningKeysMax
-    const locks = isSolitary ? noLocks : this.locksOf(statements)
-    if (call.args.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
+    const isLarge = call.args.length > transactionLimits.unpausedArgumentsMax
+    const finding = locksOf(statements)
+    const locks = isSolitary ? noLocks : isLarge ? await this.steps.pass(finding) : runToEnd(finding)
+    if (isLarge) await this.steps.pause()
     return await new Promise<CallOutcome<SplitResult>>(settle =>
       this.scheduler.add({
         operations,
@@ -264,17 +268,11 @@ export class Transactions {
     const run = { procedure, primary: planned ?? primaryShard, keys: [], mayBePlanned: planned !== null }
     return this.enqueueProcedure(
       run,
-      this.locksOf(statements),
+      runToEnd(locksOf(statements)),
       unsessioned,
       deadline,
       isGuarded ? null : statements,
     )
-  }
-
-  private locksOf(statements: readonly Statement[]): Map<string, boolean> {
-    const locks = new Map<string, boolean>()
-    for (const statement of statements) addLocksOfCall(statement, locks)
-    return locks
   }
 
   /** `statements` is null if the procedure must run alone. */
@@ -351,19 +349,25 @@ function checkPieces({ pieces, hasDataFlow }: Split): void {
   }
 }
 
-function resultOf(
+function* locksOf(statements: readonly Statement[]): Pausable<Map<string, boolean>> {
+  const locks = new Map<string, boolean>()
+  yield* mapWithPauses(statements, statement => addLocksOfCall(statement, locks))
+  return locks
+}
+
+function* resultOf(
   command: Command,
   { statements }: Split,
   { replies, revision }: SplitResult,
   hasSession: boolean,
-): CallResult {
+): Pausable<CallResult> {
   // Without replies, a session reports plain successes, as it does for one shard. Nothing else may pass for a result.
   if (replies === null && (command.operations === undefined || !hasSession))
     throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
   const all = replies ?? statements.map(() => done)
   // A transaction that writes was checked before its commit.
   if (!statements.some(({ command }) => isWriting(command))) all.forEach(checkNoLimitError)
-  const reply = command.operations === undefined ? orThrow(all[0]!) : atomicReply(all)
+  const reply = command.operations === undefined ? orThrow(all[0]!) : yield* atomicReplyWithPauses(all)
   return { reply, revision, lagMs: 0 }
 }
 

@@ -3,6 +3,7 @@ import { assert } from '../../../base/lib/assert.ts'
 import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, fromLatin1, quote, toUpperName } from '../../../base/lib/bytes.ts'
+import { mapWithPauses, type Pausable } from '../../../base/lib/pausable.ts'
 import { type Reply, write } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { leastBytesOf, readReply, writeReply } from '../machine/reply-codec.ts'
@@ -85,17 +86,28 @@ export function parsedAtomicArgs(key: Bytes, operations: readonly ParsedOperatio
 
 /** Builds the reply of an ATOMIC call. */
 export function atomicReply(replies: readonly Reply[]): Reply & { readonly kind: 'list' } {
-  const items = replies.map(reply => {
-    // Growing would copy a long reply twice more.
-    const writer = new ByteWriter(32 + Math.ceil(leastBytesOf(reply) * 1.01))
-    writeReply(writer, reply)
-    return { value: writer.finish() }
-  })
-  return { kind: 'list', items }
+  return { kind: 'list', items: replies.map(itemOf) }
+}
+
+export function* atomicReplyWithPauses(replies: readonly Reply[]): Pausable<Reply> {
+  return { kind: 'list', items: yield* mapWithPauses(replies, itemOf) }
+}
+
+function itemOf(reply: Reply): { readonly value: Bytes } {
+  // Growing would copy a long reply twice more.
+  const writer = new ByteWriter(32 + Math.ceil(leastBytesOf(reply) * 1.01))
+  writeReply(writer, reply)
+  return { value: writer.finish() }
 }
 
 /** Extracts the reply of each command. */
 export function repliesOf(reply: Reply): Reply[] {
   assert(reply.kind === 'list', `a ${reply.kind} for ATOMIC`)
-  return reply.items.map(({ value }) => readReply(new ByteReader(value!)))
+  return reply.items.map((_, position) => replyAt(reply, position))
+}
+
+/** Extracts the reply of one command. */
+export function replyAt(reply: Reply, position: number): Reply {
+  assert(reply.kind === 'list', 'ATOMIC replies with a list')
+  return readReply(new ByteReader(reply.items[position]!.value!))
 }

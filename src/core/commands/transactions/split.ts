@@ -1,6 +1,6 @@
 /** Splits a transaction without data flow between shards into one piece per shard, and combines the pieces' replies. */
 import { shardOfSlot } from '../../../base/api/slot.ts'
-import type { Pausable } from '../../../base/lib/pausable.ts'
+import { mapWithPauses, type Pausable } from '../../../base/lib/pausable.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { Reply } from '../command.ts'
@@ -114,8 +114,8 @@ export class Split {
   }
 
   /** Returns one reply per statement, given the replies of each piece. */
-  combine(replies: ReadonlyMap<number, readonly Reply[]>): Reply[] {
-    return this.statements.map(({ command, args }, i) => {
+  combine(replies: ReadonlyMap<number, readonly Reply[]>): Pausable<Reply[]> {
+    return mapWithPauses(this.statements, ({ command, args }, i) => {
       const parts = this.parts[i]!.map(({ shard, index, positions }) => ({
         positions,
         reply: replies.get(shard)![index]!,
