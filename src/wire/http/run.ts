@@ -22,9 +22,10 @@ export function runner({ messageTimeoutMs }: ProtocolOptions): Run {
     const execute = async () =>
       await request.principal.service.execute(new HttpCall(request, command, args, read, messageTimeoutMs))
     const name = command.toUpperCase()
-    if (!mayBlock(name, () => args)) return inShare(request, name, execute)
-    request.memory.unreserve()
-    return execute()
+    const isBlocking = mayBlock(name, () => args)
+    if (isBlocking) request.memory.unreserve()
+    // In a pipeline, it must not start before the earlier requests that wait for their share.
+    return isBlocking && !request.isOrdered ? execute() : inShare(request, name, execute)
   }
 }
 

@@ -8,6 +8,7 @@ import { runOn, startHttp } from './harness.ts'
 
 const requestOf = (line: string, body = '') =>
   `${line} HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${body.length}\r\n\r\n${body}`
+const post = (command: string) => requestOf('POST /command', JSON.stringify({ command }))
 
 async function setUp(t: TestContext) {
   const server = await startHttp()
@@ -46,7 +47,19 @@ it('waiting pops do not hold up the push behind them', async t => {
     await pushed.promise
     return runOn(server.shard, { ...call, command: 'PING', args: [] })
   }
-  const post = (command: string) => requestOf('POST /command', JSON.stringify({ command }))
   const text = await send([...Array.from({ length: 300 }, () => post('BLPOP jobs 0')), post('RPUSH jobs 1')])
   assert.equal(text.match(/200 OK/g)?.length, 301)
+})
+
+it('a pipelined pop starts after the writes that wait for their share', async t => {
+  const { server, send } = await setUp(t)
+  const started: string[] = []
+  server.service.onExecute = async call => {
+    started.push(call.command)
+    await nextTurn()
+    return runOn(server.shard, { ...call, command: 'PING', args: [] })
+  }
+  const writes = Array.from({ length: 400 }, () => post(`RPUSH jobs ${'x'.repeat(4_000)}`))
+  await send([...writes, post('BLPOP jobs 0')])
+  assert.equal(started.indexOf('BLPOP'), writes.length)
 })
