@@ -207,6 +207,8 @@ export class Flow implements Waiter {
   private isCounted = false
   /** When it was last found to be busy. */
   private busyAtMs = Number.NEGATIVE_INFINITY
+  /** When its latest input arrived, if its caller reports that. */
+  private inputAtMs: number | null = null
   /** When its current heavy request arrived, or null. */
   private heavySinceMs: number | null = null
   /** A heavy request before this time follows back to back: the pause since the last one, if any, is shorter than that one took. */
@@ -217,6 +219,11 @@ export class Flow implements Waiter {
     this.shares = shares
     this.clientOf = clientOf
     this.onTurn = onTurn
+  }
+
+  /** The time in which the node works through the input before a request, such as the commands before EXEC, is no pause of the client. */
+  noteInput(): void {
+    this.inputAtMs = this.shares.clock.now()
   }
 
   /** Whether the next request must wait until a running one has ended, or for `onTurn`. `behindMs`: the requests after it. */
@@ -275,7 +282,7 @@ export class Flow implements Waiter {
   }
 
   private isBackToBack(): boolean {
-    this.heavySinceMs ??= this.shares.clock.now()
+    this.heavySinceMs ??= this.inputAtMs ?? this.shares.clock.now()
     return this.heavySinceMs < this.restedAtMs
   }
 

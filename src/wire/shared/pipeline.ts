@@ -324,6 +324,7 @@ export class Pipeline<Request> implements Session {
     // Input is still read, and discarded: closing a socket that has unread input would reset it and lose responses.
     if (this.state !== 'open') return
     this.reads++
+    this.flow.noteInput()
     this.input.push(chunk)
     this.memory.add(chunk.length + chunkOverheadBytes)
     this.advance()

@@ -216,6 +216,23 @@ describe('fair shares', () => {
     assert.ok(occasional!.share > 0.0075, `it got ${occasional!.share} of the time`)
   })
 
+  for (const isPause of [true, false])
+    it(`count heavy calls as ${isPause ? 'quiet if their client pauses' : 'busy if the node takes long to reach each'}`, async () => {
+      const clock = new ManualClock()
+      const shares = new FairShares(clock)
+      const flow = open(shares, 'shop')
+      for (let i = 0; i < 100; i++) {
+        if (!isPause) flow.noteInput()
+        await clock.pass(50)
+        if (isPause) flow.noteInput()
+        assert.equal(flow.isFull(2), false)
+        flow.started(2)
+        await clock.pass(5)
+        flow.ended(2)
+      }
+      assert.equal(shares.hasQuietClients, isPause)
+    })
+
   it('let a short pipeline pass the busy connections of its own client', async () => {
     const [, occasional] = await serve([
       pool,
