@@ -15,6 +15,7 @@ import { Split, type Statement } from '../../../core/commands/transactions/split
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import { noLocks } from '../../../core/keyspace/transactions/rows.ts'
 import { rejectAbove } from '../../../core/metadata/feature-level.ts'
+import { prices } from '../../shard/replica/prices.ts'
 import { withSizeCheck } from '../eviction/size-check.ts'
 import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
 import { isPatient } from '../routing/busy-shards.ts'
@@ -109,6 +110,8 @@ export class Transactions {
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
     const isRead = !isStored && !split.statements.some(({ command }) => isWriting(command))
+    // This is spread over many turns, so it does not count toward the connection's share.
+    if (!isRead) call.trace?.charge(coordinatingUs(split), true)
     const mayOverlap = isRead && !split.hasDataFlow
     // A further ticket would wait for the one that the call already holds.
     const order = call.kept?.ticket == null ? call.order : undefined
@@ -227,8 +230,7 @@ export class Transactions {
     if (read !== null) return read
     // The rounds of reads without locks have all ended in time.
     if (isRead) extendDeadline(run)
-    const isSolitary =
-      statements.reduce((sum, { keys }) => sum + keys.length, 0) >= transactionLimits.runningKeysMax
+    const isSolitary = keyCountOf(statements) >= transactionLimits.runningKeysMax
     const isLarge = call.args.length > transactionLimits.unpausedArgumentsMax
     const finding = locksOf(statements)
     const locks = isSolitary ? noLocks : isLarge ? await this.steps.pass(finding) : runToEnd(finding)
@@ -347,6 +349,15 @@ function checkPieces({ pieces, hasDataFlow }: Split): void {
         accepted: `at most ${pieceArgumentsMax} arguments, not ${count}`,
       })
   }
+}
+
+function coordinatingUs({ pieces, statements }: Split): number {
+  const keys = keyCountOf(statements)
+  return pieces.size * prices.piece + statements.length * prices.pieceCommand + keys * prices.pieceKey
+}
+
+function keyCountOf(statements: readonly Statement[]): number {
+  return statements.reduce((sum, { keys }) => sum + keys.length, 0)
 }
 
 function* locksOf(statements: readonly Statement[]): Pausable<Map<string, boolean>> {

@@ -19,6 +19,10 @@ export const prices = {
   visitedByte: 0.0005,
   step: 0.01,
   forward: 60,
+  /** What a write across shards adds to the steps that its caller waits for: splitting, locking, and finishing each piece later. */
+  piece: 80,
+  pieceCommand: 30,
+  pieceKey: 20,
   /** A published message for one subscriber. */
   delivery: 0.3,
   deliveredByte: 0.001,

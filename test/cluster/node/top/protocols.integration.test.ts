@@ -10,6 +10,7 @@ import { Redis } from 'ioredis'
 import type { TopJson } from '../../../../src/base/api/json/top.ts'
 import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { type Client, connect } from '../../../../src/client/client.ts'
+import { prices } from '../../../../src/cluster/shard/replica/prices.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { topSubcommand } from '../../../../src/tools/cli/cluster/top.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
@@ -221,6 +222,20 @@ describe('top', () => {
         for (const name of ['long', 'short', '{a}across'])
           assert.ok(costly.includes(name), JSON.stringify(keys.rows))
         assert.match(text, /TIME\/S +CALLED.*\d ms +node2 +- +- +KEYS\n/s)
+      },
+    )
+  })
+
+  it('counts the coordination of a write across shards as its time', async () => {
+    const keys = Array.from({ length: 500 }, (_, i) => `spread:${i}`)
+    await whileSampling(
+      duration => read(`by=command&sort=time&duration=${duration}`),
+      () => pool[0]!.mset(keys.flatMap(key => [key, 'v'])),
+      ({ rows }) => {
+        const row = rows.find(({ name }) => name === 'MSET')
+        assert.ok(row !== undefined, JSON.stringify(rows))
+        const us = row.time_us_per_second! / row.writes_per_second
+        assert.ok(us >= keys.length * prices.pieceKey, `a call took ${us} µs`)
       },
     )
   })
