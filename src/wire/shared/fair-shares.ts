@@ -123,7 +123,9 @@ export class FairShares implements Window {
     turnBudgetOf(this.clock).relaxedUntilMs = isShared ? nowMs : nowMs + shareLimits.periodMs
     const { sharedMs, aloneMs, contendedMs, spareMs, stallMs } = shareLimits
     const waitMs = waitsPerCall * Math.min(this.waitMsMax, this.load.waitMs())
-    this.windowMs = waitMs + (isShared ? sharedMs : this.clients.size > 1 ? contendedMs : aloneMs)
+    // On several nodes, a high scale comes from the fixed costs of batches, which a smaller window would raise further.
+    const ownMs = aloneMs * Math.max(1, this.scale)
+    this.windowMs = waitMs + (isShared ? sharedMs : this.clients.size > 1 ? contendedMs : ownMs)
     // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
     this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
     this.stallMs = this.windowMs + stallMs
@@ -207,6 +209,10 @@ export class Flow implements Waiter {
   private isCounted = false
   /** When it was last found to be busy. */
   private busyAtMs = Number.NEGATIVE_INFINITY
+  /** When it last reported that to the node. */
+  private notedAtMs = Number.NEGATIVE_INFINITY
+  /** Whether it was found to be busy since it last had nothing in flight. */
+  private isRoundBusy = false
   /** When its latest input arrived, if its caller reports that. */
   private inputAtMs: number | null = null
   /** When its current heavy request arrived, or null. */
@@ -267,7 +273,11 @@ export class Flow implements Waiter {
     // Rounding errors must not add up.
     if (this.running === 0) this.runningMs = 0
     this.uncount(this.running === 0 ? this.countedMs : Math.min(costMs, this.countedMs))
-    if (this.running > 0 || this.heavySinceMs === null) return
+    if (this.running > 0) return
+    // A round can take seconds on an overloaded cluster, and its connection has been busy all that time.
+    if (this.isRoundBusy) this.busyAtMs = shares.clock.now()
+    this.isRoundBusy = false
+    if (this.heavySinceMs === null) return
     // One heavy call does not make a connection busy. Many connections make only one call.
     if (this.restedAtMs === Number.POSITIVE_INFINITY && !this.hasPipelined)
       this.busyAtMs = Number.NEGATIVE_INFINITY
@@ -289,8 +299,10 @@ export class Flow implements Waiter {
   private busyClient(): BusyClient {
     const { shares } = this
     const nowMs = shares.clock.now()
-    if (nowMs - this.busyAtMs < 1) return this.client!
+    this.isRoundBusy = true
     this.busyAtMs = nowMs
+    if (nowMs - this.notedAtMs < 1) return this.client!
+    this.notedAtMs = nowMs
     // A heavy call can take seconds, and a round of pipelines too, so neither kind waits for the other.
     const client = shares.noteBusy(this.hasPipelined ? this.clientOf() : `${this.clientOf()} heavy`, nowMs)
     if (client !== this.client) this.uncount(this.countedMs)

@@ -104,6 +104,19 @@ describe('the budget of a turn', () => {
     assert.equal(await other, 100)
   })
 
+  for (const [isRelaxed, inputMs, quotaMs] of [
+    [false, 30, turnLimits.ms],
+    [true, 2, turnLimits.relaxedMs],
+    [true, 30, 30],
+    [true, 500, turnLimits.overloadedMs],
+  ] as const)
+    it(`is ${quotaMs} ms after ${inputMs} ms of other work, ${isRelaxed ? 'without' : 'with'} quiet clients`, () => {
+      const { clock, budget } = setUp()
+      if (isRelaxed) budget.relaxedUntilMs = Number.POSITIVE_INFINITY
+      clock.work(budget.take('tasks') - clock.now() + inputMs)
+      assert.equal(budget.take('tasks') - clock.now(), quotaMs)
+    })
+
   it('reports the short turns of long work', async () => {
     const reportsOf = async (increments: number, isRelaxed: boolean) => {
       const { clock, budget } = setUp()

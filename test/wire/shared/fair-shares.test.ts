@@ -233,6 +233,17 @@ describe('fair shares', () => {
       assert.equal(shares.hasQuietClients, isPause)
     })
 
+  it('do not take a pipeline for a quiet connection after a slow round', async () => {
+    const clock = new ManualClock()
+    const shares = new FairShares(clock)
+    const flow = open(shares, 'loader')
+    assert.equal(flow.isFull(1, shareLimits.longMs), false)
+    flow.started(1)
+    await clock.pass(4 * shareLimits.periodMs)
+    flow.ended(1)
+    assert.equal(shares.hasQuietClients, false)
+  })
+
   it('let a short pipeline pass the busy connections of its own client', async () => {
     const [, occasional] = await serve([
       pool,
