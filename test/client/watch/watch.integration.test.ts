@@ -306,6 +306,14 @@ describe('a watch in the client', () => {
     for (const node of cluster.nodes) {
       await node.stop()
       await node.start()
+      // A restarted node has no changes from before its start, so the watch must get past that before it may need this node.
+      const present = client.watch({ prefix: 'on:' })
+      await present.ready()
+      const positions = Object.entries(present.cursor)
+      present.close()
+      await until('the watch is current', () =>
+        positions.every(([shard, position]) => watcher.cursor[Number(shard)]! >= position),
+      )
     }
     for (let i = 10; i < 20; i++) await client.set(`on:${i}`, i)
     assert.deepEqual((await seen).sort(), Array.from({ length: 20 }, (_, i) => `set on:${i}=${i}`).sort())
