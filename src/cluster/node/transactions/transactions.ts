@@ -110,7 +110,8 @@ export class Transactions {
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
     const isRead = !isStored && !split.statements.some(({ command }) => isWriting(command))
-    // This is spread over many turns, so it does not count toward the connection's share.
+    // It does not count toward the connection's share. Small transactions would become heavy calls, and take turns while they
+    // mostly wait for their round trips.
     if (!isRead) call.trace?.charge(coordinatingUs(split), true)
     const mayOverlap = isRead && !split.hasDataFlow
     // A further ticket would wait for the one that the call already holds.
