@@ -168,8 +168,8 @@ const all: readonly Mutation[] = [
     name: 'read-misses-expiry',
     reason: 'A read of several shards does not notice that a key has expired since it started.',
     file: participant,
-    find: 'expiresWithin(rows, key, sinceMs, nowMs)',
-    replace: 'expiresWithin(rows, key, nowMs, nowMs)',
+    find: 'expiresWithin(headers, key, sinceMs, nowMs)',
+    replace: 'expiresWithin(headers, key, nowMs, nowMs)',
   },
   {
     name: 'read-misses-swept-field',

@@ -20,7 +20,12 @@ import {
   transactionArena,
   withoutLocks,
 } from '../../keyspace/transactions/rows.ts'
-import { expiresWithin, Removals } from '../../keyspace/transactions/versions.ts'
+import {
+  expiresWithin,
+  type HeaderRows,
+  Removals,
+  withLastHeader,
+} from '../../keyspace/transactions/versions.ts'
 import type { CommandTable, Reply } from '../command.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { rejectedReply } from '../server/exec.ts'
@@ -219,18 +224,21 @@ export class Participant {
    */
   read(request: Read): Reply {
     const { id, sinceRevision, sinceMs, isDry: isLastOnly } = request
-    const { rows } = this
+    const headers = withLastHeader(this.rows)
     const { logNowMs, nowMs } = this.keyspace.keys
     const piece = this.timed(request.piece, 0)
-    const runner = this.guarded(this.dryRunner(), id, true, piece)
+    const runner = this.guarded(this.dryRunner(), id, true, piece, headers)
+    const guard = runner.onLock!
+    let isChanged = false
+    runner.onLock = (key, isExclusive, isFirst) => {
+      guard(key, isExclusive, isFirst)
+      isChanged ||=
+        this.removals.lastChange(headers, key) > sinceRevision || expiresWithin(headers, key, sinceMs, nowMs)
+    }
     try {
       const replies = isLastOnly
         ? encodeReplies(piece.operations.map(operation => runner.run(piece, operation)).slice(-1))
         : runToEnd(runner.runAll(piece, readLimits.replyBytesMax))
-      const isChanged = [...runner.locks.keys()].some(
-        key =>
-          this.removals.lastChange(rows, key) > sinceRevision || expiresWithin(rows, key, sinceMs, nowMs),
-      )
       return responseOf([piece.timeMs, logNowMs, isChanged ? 1 : 0], replies)
     } catch (error) {
       return replyOf(error)
@@ -290,7 +298,13 @@ export class Participant {
   }
 
   /** Makes the runner respect the locks of other transactions and, if `piece` is given, the shard's clock. */
-  private guarded(runner: PieceRunner, id: string, isDry: boolean, piece: Piece | null): PieceRunner {
+  private guarded(
+    runner: PieceRunner,
+    id: string,
+    isDry: boolean,
+    piece: Piece | null,
+    headers: HeaderRows = this.rows,
+  ): PieceRunner {
     const { rows } = this
     const { keys } = this.keyspace
     const { logNowMs, nowMs } = keys
@@ -304,9 +318,9 @@ export class Participant {
       this.locks.check(key, isExclusive && !isDry, id)
       if (!isFirst || piece === null) return
       // As for any read, an expiry must be committed before it is reported (keyspace/keys.ts).
-      if (expiresWithin(rows, key, logNowMs, nowMs)) keys.clockWanted = true
+      if (expiresWithin(headers, key, logNowMs, nowMs)) keys.clockWanted = true
       // Other clients see this key expire by the log clock. At its own time, the piece would disagree with them.
-      else if (expiresWithin(rows, key, afterMs, untilMs)) {
+      else if (expiresWithin(headers, key, afterMs, untilMs)) {
         if (window === null) rejectExpired()
         // A trial runs after its locks are taken, and no client has read an exclusively locked key since then.
         const isUnseen = timeMs < logNowMs && this.locks.holders.get(id)?.locks.get(key) === true

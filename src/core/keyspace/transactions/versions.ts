@@ -1,8 +1,30 @@
 /** Tells whether a key has changed since an earlier state of its shard. */
-import type { RowStore } from '../rows/row-store.ts'
-import { decodeHeader, isPacked, numberKey, prefixes, revisionOfHeader } from '../rows/rows.ts'
+import { type Bytes, copyOf } from '../../../base/lib/bytes.ts'
+import { headerPrefixBytes, type RowStore } from '../rows/row-store.ts'
+import { decodeHeader, hasRowsAt, isPacked, numberKey, prefixes, revisionOfHeader } from '../rows/rows.ts'
 
 const buckets = 512
+
+export type HeaderRows = Pick<RowStore, 'get' | 'range'>
+
+/** Returns a copy, because the store may reuse the bytes of a header-only read. */
+function withoutValue(header: Bytes): Bytes {
+  return copyOf(header, 0, hasRowsAt(header, 0) ? header.length : Math.min(header.length, headerPrefixBytes))
+}
+
+/** Lets consecutive checks of one key share a lookup. The rows must not change meanwhile. */
+export function withLastHeader(rows: RowStore): HeaderRows {
+  let last: { readonly row: string; readonly header: Bytes | undefined } | null = null
+  return {
+    range: (from, to) => rows.range(from, to),
+    get(row) {
+      if (last?.row === row) return last.header
+      const header = rows.get(row, true)
+      last = { row, header: header && withoutValue(header) }
+      return last.header
+    },
+  }
+}
 
 /**
  * A deleted key has no revision, and a sweep removes hash fields without changing one. This table holds the revision of
@@ -23,7 +45,7 @@ export class Removals {
   }
 
   /** Returns a revision at or above the key's last change. */
-  lastChange(rows: RowStore, name: string): number {
+  lastChange(rows: HeaderRows, name: string): number {
     const row = prefixes.header + name
     const header = rows.get(row, true)
     return Math.max(header === undefined ? 0 : revisionOfHeader(header), this.revisions[bucketOf(row)]!)
@@ -38,7 +60,7 @@ function bucketOf(row: string): number {
 }
 
 /** Whether the key, or one of its fields, expires after `afterMs` and no later than `untilMs`. */
-export function expiresWithin(rows: RowStore, name: string, afterMs: number, untilMs: number): boolean {
+export function expiresWithin(rows: HeaderRows, name: string, afterMs: number, untilMs: number): boolean {
   const bytes = afterMs < untilMs ? rows.get(prefixes.header + name) : undefined
   if (bytes === undefined) return false
   const header = decodeHeader(bytes, false)
