@@ -200,6 +200,6 @@ export const featureLevels = {
   shortEndedTransactions: 12,
   /** PRODUCER.ADD returns the number of the transaction, by which a node recognizes a late EndTxn. */
   transactionNumbers: 12,
-  /** A piece applies a command with many elements in slices. */
+  /** A command with many elements is applied in slices, in a piece or in an entry of its own. */
   elementSlices: 12,
 } as const

@@ -234,7 +234,7 @@ export class RollForward {
           do {
             machine.applyEntry(entry.index, entry.data, entry.term, 'split')
             if (machine.awaitedLoad !== null) return machine.awaitedLoad
-          } while (machine.isPartial)
+          } while (machine.isPaused)
         if (entry.kind === 'normal' && machine.isSplit) return 'memory'
         shard.applied = { index: entry.index, term: entry.term }
       }

@@ -19,8 +19,8 @@ import { Overlay } from '../../../src/core/keyspace/rows/overlay.ts'
 import { Locks } from '../../../src/core/keyspace/transactions/locks.ts'
 
 /** Each `#` becomes the number of an element. The numbers repeat, so that slices share members. */
-const many = (element: string, count = 1_300, from = 0) =>
-  Array.from({ length: count }, (_, i) => element.replaceAll('#', String(from + (i % 1_100)))).join(' ')
+const many = (element: string, count = 650, from = 0) =>
+  Array.from({ length: count }, (_, i) => element.replaceAll('#', String(from + (i % 550)))).join(' ')
 
 /** Runs the lines as one piece. Returns their replies, and the pauses within each. */
 function runAt(level: number, lines: readonly string[]) {
@@ -55,23 +55,23 @@ const commitOf = (operation: PieceOperation, level: number) =>
 
 /** The last line reads what the others have written. */
 const cases: Record<string, string[]> = {
-  sets: [`SADD k ${many('#')}`, `SREM k ${many('#', 1_300, 500)}`, 'SMEMBERS k'],
+  sets: [`SADD k ${many('#')}`, `SREM k ${many('#', 650, 250)}`, 'SMEMBERS k'],
   'a set that becomes empty': [`SADD k ${many('#')}`, `SREM k ${many('#')}`, 'EXISTS k'],
   hashes: [
     `HSET k ${many('# a')}`,
-    `HMSET k ${many('# b', 1_300, 300)}`,
-    `HDEL k ${many('#', 1_300, 700)}`,
+    `HMSET k ${many('# b', 650, 150)}`,
+    `HDEL k ${many('#', 650, 350)}`,
     'HGETALL k',
   ],
   'sorted sets': [
     `ZADD k ${many('1# #')}`,
-    `ZADD k GT CH ${many('2# #', 1_300, 300)}`,
-    `ZREM k ${many('#', 1_300, 700)}`,
+    `ZADD k GT CH ${many('2# #', 650, 150)}`,
+    `ZREM k ${many('#', 650, 350)}`,
     'ZRANGE k 0 -1 WITHSCORES',
   ],
   'stored sets': [
     `SADD a ${many('#')}`,
-    `SADD b ${many('#', 1_300, 10)}`,
+    `SADD b ${many('#', 650, 10)}`,
     'SUNIONSTORE a a b',
     'SINTERSTORE b a b',
     'SDIFFSTORE k b none',
@@ -89,12 +89,12 @@ const cases: Record<string, string[]> = {
   'a range of scores': [`ZADD k ${many('# #')}`, 'ZREMRANGEBYSCORE k (9 +inf', 'ZRANGE k 0 -1'],
   'a range of names': [`ZADD k ${many('0 #')}`, 'ZREMRANGEBYLEX k - (99', 'ZRANGE k 0 -1'],
   lists: [...['LPUSHX', 'LPUSH', 'RPUSH', 'RPUSHX'].map(name => `${name} k ${many('#')}`), 'LRANGE k 0 -1'],
-  'a write whose last slice fails': [`ZADD k ${many('# #', 1_299)} nan x`, 'EXISTS k'],
+  'a write whose last slice fails': [`ZADD k ${many('# #', 649)} nan x`, 'EXISTS k'],
 }
 
 describe('a write of many elements in a piece', () => {
   for (const [name, lines] of Object.entries(cases))
-    it(`pauses after every 512 elements, and has the result of one call: ${name}`, () => {
+    it(`pauses after every 256 elements, and has the result of one call: ${name}`, () => {
       const sliced = runAt(featureLevels.elementSlices, lines)
       const whole = runAt(featureLevels.elementSlices - 1, lines)
       assert.deepEqual(sliced.replies, whole.replies)

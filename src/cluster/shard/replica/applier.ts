@@ -6,7 +6,7 @@ import type { Replica } from './replica.ts'
 
 /** A replica whose turn has come may use this much time for its entries, and again for its reads, whatever is left. */
 const sliceMsMin = 0.5
-/** An entry of this size can hold a command with a thousand arguments, which takes a whole turn and cannot pause. */
+/** An entry of this size can hold a command with a thousand arguments, which can take a whole turn. */
 const largeEntryBytes = 12 * 1024
 /** A smaller entry is probably that of a single small call. */
 const lightEntryBytes = 1024

@@ -551,6 +551,7 @@ export class Replica {
       if (this.machine.awaitedLoad !== null) this.options.loadImage(this, this.machine.awaitedLoad, entry)
       return
     }
+    if (this.machine.isPaused) return
     if (this.isPartial) this.advance({ kind: 'applyCompleted' })
     if (entry.kind === 'normal' && this.isSplit) {
       this.sharingWrites += results.length

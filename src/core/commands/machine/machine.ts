@@ -46,6 +46,7 @@ import { countImage, decodeImageEntry, hasLoaded, isVacant } from './image-entry
 import { Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
 import { type Applied, bytesOfReply, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
+import { draftSlices, isSlicedWrite } from './sliced-writes.ts'
 import { type EarlierBatches, readSplit, type Split, splitLimits, writeSplit } from './split-batch.ts'
 
 export type { Applied }
@@ -99,6 +100,8 @@ export class StateMachine {
   /** The next entry waits for `countAhead`. */
   private counting: Pausable<void> | null = null
   private split: Split | null = null
+  /** The paused entry has changed nothing yet (sliced-writes.ts). */
+  private isDrafting = false
   /** An earlier release could get the rows, so the split must stay in memory. */
   private isSplitHidden = false
   /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
@@ -159,6 +162,7 @@ export class StateMachine {
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
     this.paused = null
+    this.isDrafting = false
     this.counting = null
     this.isSplitHidden = false
     this.awaitedLoad = null
@@ -217,14 +221,14 @@ export class StateMachine {
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
     let results = this.applyEntry(index, bytes, term)
-    while (this.isPartial || this.isSplit) results = this.applyEntry(index, bytes, term)
+    while (this.isPaused || this.isSplit) results = this.applyEntry(index, bytes, term)
     this.flush()
     return results.at(-1)!
   }
 
   /**
    * Like `apply`, but returns the result of each write, and defers the clock row to `writeClock` and the rows of sessions to
-   * `flush`. The rows must not be checkpointed until then. If `isPartial` is true afterward, it must be called again with
+   * `flush`. The rows must not be checkpointed until then. If `isPaused` is true afterward, it must be called again with
    * the same entry. So it must if `isSplit` is true, and each call then returns the results of the writes that it has applied.
    */
   applyEntry(
@@ -246,10 +250,11 @@ export class StateMachine {
     if (this.counting?.next().done === false) return []
     this.counting = null
     const only = envelopes.length === 1 ? envelopes[0] : null
+    if (only != null && isSlicedWrite(only, this.table))
+      return this.resume(this.applyInSlices(index, term, only))
     this.effects.interrupt(only)
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
-    if (only != null && this.isIncremental(only))
-      return this.resume(this.applyIncrementally(index, term, only))
+    if (only != null && this.isLargeStep(only)) return this.resume(this.applyIncrementally(index, term, only))
     const mode = (envelopes[0]?.level ?? 1) >= featureLevels.boundedWrites ? 'split' : earlier
     // A roll-forward ends with an entry of its own, which may have the index and term of a batch that it has left out.
     if (this.split !== null && envelopes.length <= this.split.writes) this.endSplit()
@@ -311,6 +316,11 @@ export class StateMachine {
 
   /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
   get isPartial(): boolean {
+    return this.isPaused && !this.isDrafting
+  }
+
+  /** The next entry has started, but has no result yet. */
+  get isPaused(): boolean {
     return this.paused !== null || this.counting !== null || this.isSplitHidden
   }
 
@@ -400,8 +410,27 @@ export class StateMachine {
   }
 
   /** Whether the write is applied in increments, provided that it has an entry of its own. */
-  isIncremental({ operations, database = 0 }: Envelope): boolean {
+  isIncremental(envelope: Envelope): boolean {
+    return isSlicedWrite(envelope, this.table) || this.isLargeStep(envelope)
+  }
+
+  private isLargeStep({ operations, database = 0 }: Envelope): boolean {
     return operations.length === 1 && database === 0 && isLargeRequest(operations[0]!, this.locks)
+  }
+
+  private *applyInSlices(index: number, term: number, envelope: Envelope): Pausable<readonly Applied[]> {
+    const revision = index + this.raised
+    const command = this.operations.commandOf(envelope.operations[0]!.command)
+    const position = { revision, nowMs: Math.max(this.clockMs, envelope.timestampMs), term }
+    this.isDrafting = true
+    const standIn = yield* draftSlices(this.keyspace, command, envelope, position)
+    this.isDrafting = false
+    this.effects.interrupt(envelope)
+    const nowMs = this.startWrite(revision, term, envelope)
+    const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
+    this.commitWrite(revision, nowMs, false)
+    this.endEntry(index, 0)
+    return [applied]
   }
 
   /** Does the same as `applyWrite`. */

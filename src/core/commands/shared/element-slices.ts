@@ -1,6 +1,6 @@
 /**
- * Runs a write with very many elements as a series of calls, each with a slice of the elements. A piece of a transaction cannot move
- * to a thread, so this is how its replicas pause within one command.
+ * Runs a write with very many elements as a series of calls, each with a slice of the elements. This is how replicas
+ * pause within one command, in a piece of a transaction and in an entry of its own (machine/sliced-writes.ts).
  */
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
@@ -9,7 +9,7 @@ import type { Command, ElementList, Reply } from '../command.ts'
 import { count } from './replies.ts'
 
 /** It decides which rows an entry writes, so changing it needs a feature level. */
-export const sliceElements = 512
+export const sliceElements = 256
 
 /** The commands that have `Command.slices`. A piece shows by a flag that it has one of them, because its size does not. */
 export const slicedNames = /^(ZREMRANGEBY[A-Z]+|ZRANGESTORE|[SZ](UNION|INTER|DIFF)STORE)$/
@@ -20,24 +20,27 @@ export const countedElements: ElementList = { width: 1 }
 export const pushedElements: ElementList = { width: 1, isReplyLast: true }
 export const fieldsAndValues: ElementList = { width: 2 }
 
-/** Returns null if one call will do. The caller must discard the writes of all slices if one of them throws. */
+/** False if one call will do. */
+export function hasSlices({ width, startOf }: ElementList, args: readonly Bytes[]): boolean {
+  // The command rejects an incomplete element, which a short last slice could disguise as another form of it.
+  return args.length > width * sliceElements && (args.length - (startOf?.(args) ?? 1)) % width === 0
+}
+
+/** Returns null without `hasSlices`. The caller must discard the writes of all slices if one of them throws. */
 export function inSlices(
   list: ElementList,
   args: readonly Bytes[],
   run: (slice: readonly Bytes[]) => Reply,
 ): Pausable<Reply> | null {
-  if (args.length <= list.width * sliceElements) return null
-  const start = list.startOf?.(args) ?? 1
-  // The command rejects an incomplete element, which a short last slice could disguise as another form of it.
-  return (args.length - start) % list.width === 0 ? runSlices(list, start, args, run) : null
+  return hasSlices(list, args) ? runSlices(list, args, run) : null
 }
 
 function* runSlices(
-  { width, isReplyLast }: ElementList,
-  start: number,
+  { width, startOf, isReplyLast }: ElementList,
   args: readonly Bytes[],
   run: (slice: readonly Bytes[]) => Reply,
 ): Pausable<Reply> {
+  const start = startOf?.(args) ?? 1
   const head = args.slice(0, start)
   const length = width * sliceElements
   const runAt = (at: number) => run([...head, ...args.slice(at, at + length)])
