@@ -27,6 +27,11 @@ const columns = 3
 const bufferBytes = { min: 1024, max: 2 ** 32 - 1 } as const
 /** The least free space of a new buffer, for each row number in use. */
 const freeBytesPerRow = 8
+/**
+ * Moving this much takes 10 ms, mostly for page faults. A larger memtable therefore gets a buffer with space for two more doublings.
+ * The system provides its pages only when they are written.
+ */
+const spare = { fromBytes: 4 * 1024 * 1024, factor: 4 } as const
 /** Rows are packed in blocks of about this size. */
 const blockBytes = 1024 * 1024
 
@@ -38,6 +43,8 @@ export class RowMemory {
   count = 0
   private view = noView
   private filled = 0
+  /** How much of the buffer may be filled before its garbage is reviewed. */
+  private filledMax = 0
   /** The sum of the capacities. */
   private heldBytes = 0
   private table = new Uint32Array(0)
@@ -161,21 +168,28 @@ export class RowMemory {
   }
 
   private allocate(capacity: number): number {
-    if (this.filled + capacity > this.bytes.length) this.compact(capacity)
+    if (this.filled + capacity > this.filledMax) this.makeSpace(capacity)
     this.filled += capacity
     return this.filled - capacity
   }
 
   /**
-   * Moves the rows to a buffer that is at most half full, so the cost of moving is constant per byte written. That cost includes
-   * a visit to each removed row, and a drained queue can leave far more of those than it has bytes.
+   * Allows the rows to double, so the cost of moving them is constant per byte written. That cost includes a visit to each removed
+   * row, and a drained queue can leave far more of those than it has bytes.
    */
-  private compact(moreBytes: number): void {
-    const { table, bytes: old } = this
+  private makeSpace(moreBytes: number): void {
     const needed = this.heldBytes + moreBytes
     assert(needed <= bufferBytes.max, 'a memtable has more than 4 GiB of short rows')
-    const length = Math.max(bufferBytes.min, 2 * needed, needed + freeBytesPerRow * this.count)
-    this.use(new Uint8Array(Math.min(bufferBytes.max, length)))
+    const wanted = Math.max(bufferBytes.min, 2 * needed, needed + freeBytesPerRow * this.count)
+    this.filledMax = Math.min(bufferBytes.max, wanted)
+    const hasLittleGarbage = 2 * (this.filled - this.heldBytes) <= this.heldBytes
+    if (hasLittleGarbage && wanted <= this.bytes.length) return
+    this.moveRows(Math.min(bufferBytes.max, needed < spare.fromBytes ? wanted : spare.factor * wanted))
+  }
+
+  private moveRows(length: number): void {
+    const { table, bytes: old } = this
+    this.use(new Uint8Array(length))
     // Adjacent rows share one copy.
     let from = 0
     let to = 0
