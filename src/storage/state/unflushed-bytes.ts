@@ -1,6 +1,8 @@
 import { type Memtable, rowOverheadBytes } from './memtable.ts'
 
 const sampledRowsMax = 16
+/** Looking up a row copies its stored value, which is probably as long as the new one. */
+const sampledBytesMax = 1024 * 1024
 /** What a row takes on disk besides its key and value: LMDB's node and the checksum. */
 const storedOverheadBytes = 14
 
@@ -14,6 +16,7 @@ export function unflushedBytes(memtable: Memtable, isStored: (key: string) => bo
     const bytes = key.length + Math.max(0, valueLength)
     sample.bytes += bytes
     if (valueLength >= 0 && !isStored(key)) sample.newBytes += bytes
+    if (sample.bytes >= sampledBytesMax) break
   }
   const bytes = memtable.bytes - memtable.size * (rowOverheadBytes - storedOverheadBytes)
   return sample.newBytes === 0 ? 0 : Math.round((bytes * sample.newBytes) / sample.bytes)
