@@ -12,6 +12,7 @@ import { setImmediate } from 'node:timers/promises'
 import { createServer as createTlsServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
+import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
 import { writeInPieces } from '../../base/net/tls/write-in-pieces.ts'
@@ -74,6 +75,7 @@ export class Listener {
   private readonly connections: Connections
   private readonly authenticate: Authenticate
   private readonly clock: Clock
+  private readonly budget: TurnBudget
   private readonly certificates: CertificateWatch<NodeCertificates> | null
   private readonly servers = new Set<Server>()
   private readonly sessions = new Map<Session, Connection>()
@@ -92,6 +94,7 @@ export class Listener {
     this.connections = connections
     this.authenticate = authenticate
     this.clock = clock
+    this.budget = turnBudgetOf(clock)
     this.certificates = certificates
     this.revocations = new Revocations(clock)
     this.cancelTick = this.tickLater()
@@ -251,8 +254,14 @@ export class Listener {
       }
       socket.pause()
       socket.unshift(head)
-      this.serve(connection, protocol)
-      socket.resume()
+      const start = () => {
+        if (socket.destroyed) return
+        this.serve(connection, protocol)
+        socket.resume()
+      }
+      // A pool can open hundreds of connections at once, and each costs as much as twenty calls.
+      if (this.budget.isSpent) this.budget.later('a new connection', start)
+      else start()
     }
     socket.on('end', end)
     socket.on('data', take)
