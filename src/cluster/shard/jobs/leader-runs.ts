@@ -10,6 +10,7 @@
  */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { read } from '../../../core/commands/command.ts'
 import { chunksMax, entriesOf, withPassed } from '../../../core/commands/effects/entry.ts'
 import { type Effects, type Job, onlyResult, rejectionOf } from '../../../core/commands/effects/job.ts'
@@ -232,7 +233,7 @@ export class LeaderRuns {
     this.replica.enqueueRead({ command: confirmation, args: [], deadline, settle })
   }
 
-  /** Proposes as many entries of the batch as the log has space for. Their bytes are subtracted from `budget`. */
+  /** Proposes as many entries of the batch as the log and the turn have space for. Their bytes are subtracted from `budget`. */
   send(budget: UncommittedBudget): void {
     const { raft } = this.replica
     for (let { phase } = this.replica; phase.kind === 'sending' && this.maySend; phase = this.replica.phase) {
@@ -261,6 +262,8 @@ export class LeaderRuns {
         this.options.delays.share(spanOf('replicas', this.replica.group, transfer.sinceMs, nowMs))
         transfer.sinceMs = nowMs
         this.replica.noteBusy()
+        // Cutting a chunk visits each of its changes. `maySend` brings the replica back in the next turn.
+        if (turnBudgetOf(this.options.clock).isSpent) return
       }
     }
   }

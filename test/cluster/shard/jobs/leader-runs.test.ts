@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { BrokenInvariant } from '../../../../src/base/lib/assert.ts'
+import { TurnBudget } from '../../../../src/base/lib/turn-budget.ts'
 import { countdown } from '../../../../src/cluster/node/routing/located-call.ts'
 import { localLongRunner } from '../../../../src/cluster/shard/jobs/local-long-runner.ts'
 import type { Settled } from '../../../../src/cluster/shard/writes/proposal.ts'
@@ -126,6 +127,21 @@ describe('a write in chunks', () => {
     Object.defineProperty(host.host.checkpointer, 'holdsUpApply', { get: () => replica().isPartial })
     await outcomeOf(send([largeWrite]))
     assert.deepEqual(ends(), ['1', '1'])
+  })
+
+  it('is proposed one chunk per turn while the turns are spent', async t => {
+    const { host, replica, send, outcomeOf, ends } = await leader()
+    t.mock.getter(TurnBudget.prototype, 'isSpent', () => true)
+    const turns: number[] = []
+    const { raft } = replica()
+    const propose = raft.propose.bind(raft)
+    t.mock.method(raft, 'propose', (data: Uint8Array) => {
+      turns.push(host.host.counters.turns)
+      return propose(data)
+    })
+    await outcomeOf(send([largeWrite]))
+    assert.ok(turns.length > 2)
+    assert.deepEqual([[...new Set(turns)], ends()], [turns, ['1', '1']])
   })
 
   it('is rejected if the disk becomes nearly full between them', async () => {
