@@ -423,7 +423,7 @@ export class StateMachine {
     const command = this.operations.commandOf(envelope.operations[0]!.command)
     const position = { revision, nowMs: Math.max(this.clockMs, envelope.timestampMs), term }
     this.isDrafting = true
-    const standIn = yield* draftSlices(this.keyspace, command, envelope, position)
+    const standIn = yield* draftSlices(this.rows, this.keyspace, command, envelope, position)
     this.isDrafting = false
     this.effects.interrupt(envelope)
     const nowMs = this.startWrite(revision, term, envelope)

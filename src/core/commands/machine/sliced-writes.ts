@@ -31,15 +31,16 @@ export function isSlicedWrite({ operations, level = 1 }: Envelope, table: Comman
   return list !== undefined && hasSlices(list, args)
 }
 
-/** Returns a stand-in for the command, which copies the draft to the rows of `shard`, or throws the error of a slice. */
+/** Returns a stand-in for the command, which moves the draft to `rows`, or throws the error of a slice. */
 export function* draftSlices(
+  rows: Overlay,
   shard: Keyspace,
   command: Command,
   { operations, level, writeMebibytes, database = 0 }: Envelope,
   { revision, nowMs, term }: EntryPosition,
 ): Pausable<Command> {
   const { args } = operations[0]!
-  const draft = new Overlay(shard.rows)
+  const draft = new Overlay(rows)
   const root = new Keyspace(draft)
   const changedKeys: Parameters<Keys['onKey']>[] = []
   root.keys.onKey = (...change) => void changedKeys.push(change)
@@ -51,7 +52,7 @@ export function* draftSlices(
   try {
     const reply = yield* inSlices(command.elementList!, args, slice => command.run(keyspace, slice))!
     finish = () => {
-      draft.commit()
+      rows.adopt(draft)
       for (const change of changedKeys) shard.keys.onKey(...change)
       return reply
     }

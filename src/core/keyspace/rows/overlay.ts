@@ -1,4 +1,5 @@
 import { Arena } from '../../../base/lib/arena.ts'
+import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, onHeapBytesMax } from '../../../base/lib/bytes.ts'
 import { type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import { detached } from '../../../base/lib/transient.ts'
@@ -384,6 +385,20 @@ export class Overlay implements RowStore {
       const gap = this.gaps.size === 0 ? undefined : this.gaps.get(gapIdOf(key))
       if (gap !== undefined && key >= gap.from && key < gap.to) gap.to = key
     }
+  }
+
+  /** Has the effect of `draft.commit()` for a draft on top of this empty buffer, without visiting its rows. The draft is then unusable. */
+  adopt(draft: Overlay): void {
+    assert(
+      draft.base === this && this.count + draft.recordWrites.length === 0,
+      'only rows are adopted, as the first',
+    )
+    this.keys = draft.keys
+    this.values = draft.values
+    this.count = draft.count
+    this.indexes = draft.indexes
+    this.bytes = draft.bytes
+    this.ranked = null
   }
 
   /** Passes the buffered writes on in the order of `commit`, but keeps them and leaves the base alone. */
