@@ -79,6 +79,8 @@ export class Listener {
   private readonly certificates: CertificateWatch<NodeCertificates> | null
   private readonly servers = new Set<Server>()
   private readonly sessions = new Map<Session, Connection>()
+  /** Starts the connections that wait for a later turn. */
+  private readonly deferred = new Set<() => void>()
   private readonly revocations: Revocations
   private isDraining = false
   private whenEmpty: () => void = () => {}
@@ -150,15 +152,20 @@ export class Listener {
   }
 
   /** Stops accepting and drains the open connections. Resolves when only those of other nodes are left. */
-  drain(): Promise<void> {
-    this.isDraining = true
+  async drain(): Promise<void> {
     this.stopListening()
+    // These clients have sent a call, and could not know that it was dropped. It starts once their sockets have resumed.
+    while (this.deferred.size > 0) {
+      for (const start of this.deferred) start()
+      await setImmediate()
+    }
+    this.isDraining = true
     const isEmpty = new Promise<void>(resolve => {
       this.whenEmpty = resolve
     })
     for (const session of [...this.sessions.keys()]) session.drain()
     this.notifyIfEmpty()
-    return isEmpty
+    await isEmpty
   }
 
   /** Closes all remaining connections. */
@@ -254,17 +261,22 @@ export class Listener {
       }
       socket.pause()
       socket.unshift(head)
-      const start = () => {
-        if (socket.destroyed) return
-        this.serve(connection, protocol)
-        socket.resume()
-      }
-      // A pool can open hundreds of connections at once, and each costs as much as twenty calls.
-      if (this.budget.isSpent) this.budget.later('a new connection', start)
-      else start()
+      this.serveInTurn(connection, protocol)
     }
     socket.on('end', end)
     socket.on('data', take)
+  }
+
+  /** A pool can open hundreds of connections at once, and each costs as much as many calls. The socket must be paused. */
+  private serveInTurn(connection: Connection, protocol: Protocol): void {
+    const start = () => {
+      if (!this.deferred.delete(start) || connection.socket.destroyed) return
+      this.serve(connection, protocol)
+      connection.socket.resume()
+    }
+    this.deferred.add(start)
+    if (this.budget.isSpent) this.budget.later('a new connection', start)
+    else start()
   }
 
   private serve(connection: Connection, protocol: Protocol): void {

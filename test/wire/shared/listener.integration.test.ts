@@ -84,6 +84,19 @@ describe('a port with several protocols', () => {
     assert.equal(client.received.replaceAll('apple: ', ''), 'apple one\ntwo\n')
   })
 
+  it('responds to the first request of such a connection before it drains it', async t => {
+    const draining = new Listener(connections, () => openCredentials(), systemClock, null)
+    const client = open(await draining.listen('127.0.0.1', 0, [apple]))
+    t.mock.getter(TurnBudget.prototype, 'isSpent', () => true)
+    const later = t.mock.method(TurnBudget.prototype, 'later', () => {}).mock
+    client.socket.write('apple one\n')
+    await until('the connection is deferred', () => later.callCount() === 1)
+    await draining.drain()
+    await until('the connection is closed', () => client.isClosed)
+    draining.close()
+    assert.equal(client.received, 'apple: apple one\napple ends')
+  })
+
   it('selects the protocol by the first bytes and passes all of them on, however they are split', async () => {
     const whole = open()
     whole.socket.write('apricot one\n')

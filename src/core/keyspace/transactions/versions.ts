@@ -7,7 +7,10 @@ const buckets = 512
 
 export type HeaderRows = Pick<RowStore, 'get' | 'range'>
 
-/** Returns a copy, because the store may reuse the bytes of a header-only read. */
+/**
+ * Returns a copy, because the store may reuse the bytes of a header-only read. Of a string or a packed collection, the checks need
+ * only the revision and the expiry, which `decodeHeader` finds in any prefix of that length.
+ */
 function withoutValue(header: Bytes): Bytes {
   return copyOf(header, 0, hasRowsAt(header, 0) ? header.length : Math.min(header.length, headerPrefixBytes))
 }
