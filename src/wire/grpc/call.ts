@@ -12,7 +12,7 @@ import { framePrefixBytes, writeMessage } from '../../base/net/grpc/frame.ts'
 import { GrpcReader } from '../../base/net/grpc/reader.ts'
 import type { Respond, ServerCall, ServerMethod } from '../../base/net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../base/net/grpc/status.ts'
-import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
+import type { Credit, Lifetime, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import type { Principal } from '../auth/principal.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf } from '../shared/http2.ts'
@@ -57,6 +57,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   readonly connection: Connection
   readonly sessionText: string | undefined
   isCanceled = false
+  lifetime: Lifetime = 'input'
   private readonly method: ServerMethod<unknown>
   private readonly handler: Handler<unknown>
   private readonly stream: Stream
@@ -70,6 +71,8 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   private isInflating = false
   private inflated: Buffer | null = null
   private isRequestOver = false
+  /** Whether the connection's input has ended, so that the last request may be incomplete. */
+  private isTruncated = false
   private isEndReported = false
   /** Whether the only request of a non-streaming call has arrived. */
   private hasRequest = false
@@ -200,6 +203,12 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.deliver()
   }
 
+  inputEnded(): void {
+    this.isTruncated ||= !this.isRequestOver
+    this.emit('inputEnded')
+    this.complete()
+  }
+
   private deliver(): void {
     // The streams of other nodes are never canceled for one call, and Raft must not wait.
     const isExempt = this.method.requestStream && this.connection.accepted.isNode
@@ -280,7 +289,8 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   private reportEnd(): void {
     if (this.isEndReported) return
     this.isEndReported = true
-    if (!this.reader.isEmpty || (!this.method.requestStream && !this.hasRequest)) throw notOneMessage()
+    const hasRest = !this.reader.isEmpty && !this.isTruncated
+    if (hasRest || (!this.method.requestStream && !this.hasRequest)) throw notOneMessage()
     if (this.method.requestStream) this.emit('end')
     else this.handler(this, this.reply)
   }

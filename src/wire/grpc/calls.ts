@@ -21,7 +21,7 @@ import { GrpcReader } from '../../base/net/grpc/reader.ts'
 import type { Respond, ServerMethod } from '../../base/net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../base/net/grpc/status.ts'
 import { type HeaderList, headerOf } from '../../base/net/http2/hpack.ts'
-import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
+import type { Credit, Lifetime, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
 import { peerMethods } from '../peer/service.ts'
@@ -47,6 +47,7 @@ export interface UnaryArrival<Message> {
   /** Wall-clock time in ms; Infinity if the caller set no deadline. */
   readonly deadlineMs: number
   readonly wasCanceled: boolean
+  lifetime: Lifetime
   /** `run` is also called at the normal end of a call. A handler that has responded must ignore it. */
   onCanceled(run: () => void): void
 }
@@ -231,6 +232,7 @@ export class GrpcCalls implements RequestService {
 
 class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   request!: Arrived<unknown>
+  lifetime: Lifetime = 'input'
   readonly principal: Principal
   readonly memory: CallMemory
   readonly from: string

@@ -23,6 +23,7 @@ import type { Call, CallReceiver, CallResult, Session } from '../../cluster/node
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { commands } from '../../core/commands/table.ts'
 import { type Caller, requireIdentity, requireNode } from '../auth/caller.ts'
 import type { Principal } from '../auth/principal.ts'
 import {
@@ -132,13 +133,16 @@ export class ClusterNodeHandlers {
       }
     }
     const name = message.command.toUpperCase()
-    if (mayBlock(name, () => argumentsOf(message))) run()
-    else
-      memory.admit(
-        this.timeoutMs(arrival.deadlineMs),
-        () => memory.takeShare(name, run),
-        rejection => fail(reply, memory, rejection, onUnexpected),
-      )
+    if (mayBlock(name, () => argumentsOf(message))) {
+      run()
+      return
+    }
+    arrival.lifetime = commands.get(name)?.access === 'read' ? 'client' : 'work'
+    memory.admit(
+      this.timeoutMs(arrival.deadlineMs),
+      () => memory.takeShare(name, run),
+      rejection => fail(reply, memory, rejection, onUnexpected),
+    )
   }
 
   private atomic(grpcCall: Unary<ArrivedAtomic>, callback: Respond): void {
@@ -149,6 +153,7 @@ export class ClusterNodeHandlers {
       fail(callback, memory, error, onUnexpected)
       return
     }
+    grpcCall.lifetime = 'work'
     const run = () => respond(callback, memory, onUnexpected, () => this.runAtomic(message, grpcCall))
     memory.admit(
       this.timeoutMs(grpcCall.deadlineMs),
@@ -202,21 +207,24 @@ export class ClusterNodeHandlers {
 
   private streamCommand(stream: CommandStream): void {
     let use: 'commands' | 'bulk' | null = null
-    const abort = new AbortController()
+    const [abort, interrupt] = [new AbortController(), new AbortController()]
     // Every call in the window may listen.
-    setMaxListeners(0, abort.signal)
+    setMaxListeners(0, abort.signal, interrupt.signal)
     const order = new CallOrder()
     const memory = stream.memory
     const window = new OrderedWindow(stream, windowLimits, memory, ({ message, error }) => {
       if (message === null) return this.inBand(0n, error)
       use ??= message.transfer === undefined ? 'commands' : 'bulk'
-      return use === 'bulk'
-        ? this.chunk(message, stream.principal)
-        : this.command(message, stream, abort.signal, order)
+      if (use === 'bulk') return this.chunk(message, stream.principal)
+      // A blocking pop must take no element for a client that may have gone.
+      const isBlocking = mayBlock(message.command.toUpperCase(), () => argumentsOf(message))
+      return this.command(message, stream, (isBlocking ? interrupt : abort).signal, order)
     })
     this.streams.add(window)
+    stream.once('inputEnded', () => interrupt.abort())
     stream.once('cancelled', () => {
       window.abandon()
+      interrupt.abort()
       abort.abort()
     })
     stream.once('close', () => this.streams.delete(window))
@@ -320,6 +328,12 @@ function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
     deadlineMs,
     get wasCanceled() {
       return call.isCanceled
+    },
+    get lifetime() {
+      return call.lifetime
+    },
+    set lifetime(lifetime) {
+      call.lifetime = lifetime
     },
     onCanceled: run => void call.once('cancelled', run),
   }

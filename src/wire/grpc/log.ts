@@ -123,6 +123,7 @@ export class LogHandlers {
         fail(callback, memory, error, onUnexpected)
         return
       }
+      call.lifetime = 'work'
       const run = () => respond(callback, memory, onUnexpected, () => handle(message, call))
       memory.admit(
         this.timeoutMs(call),

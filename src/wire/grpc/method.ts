@@ -130,6 +130,8 @@ export function unaryOf(onUnexpected: OnUnexpected) {
       respond(callback, call.memory, onUnexpected, () => {
         const { request, principal, sessionText } = call
         if (request.message === null) throw request.error
+        // It has started, and a change is completed even if its call is canceled.
+        call.lifetime = 'client'
         return handle(request.message, principal.service, principal, sessionOf(sessionText), call)
       })
 }

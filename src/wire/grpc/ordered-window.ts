@@ -76,6 +76,7 @@ export class OrderedWindow<Request extends Sized> {
     this.flow = memory.openFlow(() => this.resumeIfAble())
     this.handle = handle
     this.expectedBytes = limits.responseBytes ?? firstResponseBytes
+    stream.lifetime = 'work'
     stream.on('data', (request: Request) => this.accept(request))
     stream.once('end', () => this.finish())
   }

@@ -126,7 +126,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
 
   close(reason: string): void {
     this.connection.reportDenied('connection', reason)
-    this.pipeline.drain()
+    this.pipeline.end()
   }
 
   report(api: string, reason: string): void {

@@ -7,6 +7,7 @@ import { KafkaConnection, requestBytesMax } from './connection.ts'
 export class KafkaProtocol implements Protocol {
   readonly name = 'kafka'
   readonly alpn = []
+  readonly outlivesClient = true
   private readonly options: ProtocolOptions
 
   constructor(options: ProtocolOptions) {

@@ -69,7 +69,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
       {
         push: lines => this.push(lines),
         rejectionOf: error => this.rejection(error),
-        end: () => this.pipeline.drain(),
+        end: () => this.pipeline.end(),
       },
     )
     this.pipeline = new Pipeline(connection, this, options.clock, eofWaitMs)
@@ -97,7 +97,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
   start(request: Request, respond: (response: Buffer) => void): void {
     if (request.kind === 'quit') {
       respond(Buffer.alloc(0))
-      this.pipeline.drain()
+      this.pipeline.end()
     } else if (request.kind === 'response') respond(Buffer.from(request.lines))
     else if (request.kind === 'area') this.stream(this.sendArea(request), respond)
     else if (request.kind === 'subscription') this.stream(this.subscribe(request), respond)
@@ -112,8 +112,13 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     return this.subscriptions.size > 0
   }
 
-  closed(): void {
+  /** Writes have no signal, so they continue. */
+  gone(): void {
     this.abort.abort()
+  }
+
+  closed(): void {
+    this.gone()
   }
 
   private stream(lastLine: Promise<Buffer>, respond: (response: Buffer) => void): void {
@@ -202,7 +207,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
           reply.items,
         )
         cursor = reply.cursor
-        if (this.connection.socket.destroyed || (cursor.length === 1 && cursor[0] === 48))
+        if (this.abort.signal.aborted || (cursor.length === 1 && cursor[0] === 48))
           return Buffer.from('1.0,done\n')
       }
     } catch (error) {

@@ -2,6 +2,7 @@
 
 import { setMaxListeners } from 'node:events'
 import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
+import { hasCode } from '../../base/errors.ts'
 import { type Bytes, toName } from '../../base/lib/bytes.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
@@ -56,6 +57,8 @@ export class RespClient implements PipelineProtocol<Request> {
   readonly order = new CallOrder()
   /** Aborts when the connection is closed. */
   readonly signal: AbortSignal
+  /** Also aborts once replies no longer reach the client. It is for commands whose only effect is their reply. */
+  readonly replySignal: AbortSignal
   readonly library = { name: '', version: '' }
   readonly mode: RedisMode
   readonly dispatcher: DispatcherPort<RespClient>
@@ -87,6 +90,7 @@ export class RespClient implements PipelineProtocol<Request> {
   readonly endListeners = new Set<() => void>()
   isEnding = false
   private readonly abort = new AbortController()
+  private readonly replyAbort = new AbortController()
   private readonly parser = new RespParser({
     command: (written, args) => this.parsed(written, args),
     skipped: error => this.pipeline.enqueue({ kind: 'too-large', error }, 0),
@@ -113,8 +117,9 @@ export class RespClient implements PipelineProtocol<Request> {
     this.subscriptions = new Subscriptions(this, turnBudgetOf(dispatcher.options.clock))
     dispatcher.clients.set(this.id, this)
     this.signal = this.abort.signal
+    this.replySignal = this.replyAbort.signal
     // Every command in flight may listen.
-    setMaxListeners(0, this.signal)
+    setMaxListeners(0, this.signal, this.replySignal)
     this.pipeline = new Pipeline(connection, this, dispatcher.options.clock)
     dispatcher.totals.noteActive(this)
   }
@@ -138,7 +143,7 @@ export class RespClient implements PipelineProtocol<Request> {
 
   /** Replies to the commands that have started, drops all others, and closes. */
   end(): void {
-    this.pipeline.drain()
+    this.pipeline.end()
   }
 
   /** Returns the connection to its initial state. */
@@ -294,6 +299,8 @@ export class RespClient implements PipelineProtocol<Request> {
       if (isDropped || value instanceof Error || value.kind === 'pushes' || !isLongValue(value))
         respond(this.encode(value, isDropped))
       else this.encodeLong(value, respond)
+      // Each further write could wait for a whole timeout too, and the last would take effect long after its client has gone.
+      if (this.pipeline.isGone && isOutage(request, value)) this.end()
     }
     if (result instanceof KeyCall) result.onReply = reply
     else if (result instanceof Promise) result.then(reply, reply)
@@ -302,6 +309,10 @@ export class RespClient implements PipelineProtocol<Request> {
 
   interrupt(): void {
     this.blocked?.abort()
+  }
+
+  gone(): void {
+    this.replyAbort.abort()
   }
 
   abandoned(): void {
@@ -323,6 +334,7 @@ export class RespClient implements PipelineProtocol<Request> {
     // Possibly for the second time, because a command that was still running may have subscribed since.
     this.ending()
     this.dispatcher.totals.noteClosed(this)
+    this.gone()
     this.abort.abort()
     this.queued?.close()
   }
@@ -441,6 +453,12 @@ export class RespClient implements PipelineProtocol<Request> {
     this.dispatcher.totals.noteActive(this)
     this.pipeline.respondInIncrements(new RespWriter(this.version).long(value), valueBytes(value), respond)
   }
+}
+
+/** Whether a write has failed because its shard is unavailable. */
+function isOutage(request: Request, result: RespReply | Error): boolean {
+  if (request.kind !== 'command' || request.known?.command?.access === 'read') return false
+  return hasCode(result) && (result.kind === 'unavailable' || result.kind === 'outcome_unknown')
 }
 
 const httpMethods: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELETE', 'HEAD', 'OPTIONS', 'PRI'])

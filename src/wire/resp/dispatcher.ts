@@ -163,7 +163,9 @@ export class Dispatcher {
     const shards = shardsCovered(client, command.name, args)
     const sequence = command.access === 'read' ? null : this.takeSequence()
     const started = new KeyCall(command, args, sequence, client.tracking?.calling(command.name))
-    return started.start(client.principal.service, this.callOf(client, command.name, args, sequence, shards))
+    const signal = command.access === 'read' ? client.replySignal : client.signal
+    const call = this.callOf(client, command.name, args, sequence, shards, signal)
+    return started.start(client.principal.service, call)
   }
 
   /** Like `find`, but also throws the redirect of a command that belongs to another node. */
@@ -201,7 +203,7 @@ export class Dispatcher {
     const noteRevision = client.tracking?.calling(name)
     let received: Reply | null = null
     try {
-      const call = this.callOf(client, name, args, sequence, shards, trace)
+      const call = this.callOf(client, name, args, sequence, shards, client.signal, trace)
       const { reply, revision } = await client.principal.service.execute(call)
       noteRevision?.(revision)
       received = reply
@@ -223,6 +225,7 @@ export class Dispatcher {
     args: readonly Bytes[],
     sequence: SequenceNumber | null,
     shards: ReadonlySet<number> | undefined,
+    signal: AbortSignal,
     trace = client.trace,
   ): Call {
     return {
@@ -245,7 +248,7 @@ export class Dispatcher {
       order: client.order,
       isAlone: client.pipeline.isExclusive,
       timeoutMs: this.options.messageTimeoutMs,
-      signal: client.signal,
+      signal,
       trace,
     }
   }

@@ -51,6 +51,7 @@ export class Http2Protocol implements Protocol {
   readonly name = 'http2'
   readonly alpn = ['h2']
   readonly admitsPerRequest = true
+  readonly outlivesClient = true
   private readonly services: readonly RequestService[]
 
   constructor(services: readonly RequestService[]) {
@@ -77,6 +78,8 @@ export class Http2Protocol implements Protocol {
         const close = () => memory.close()
         return { data: () => {}, complete: () => {}, closed: close }
       },
+      // Another node repeats its calls by itself, and a caller that has left a paused node has given its calls up (node/pauses.ts).
+      mayOutliveClient: () => !held.isPeer && !held.accepted.isNode && held.pauses?.isWaking !== true,
       lingeringMax: grpcLimits.lingeringMax,
       lingering: () => held.lingering,
       onHeld: bytes => held.hold(bytes),

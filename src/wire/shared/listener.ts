@@ -13,6 +13,7 @@ import { createServer as createTlsServer, type SecureContextOptions, type TLSSoc
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
+import { departureOf } from '../../base/net/departure.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
 import { writeInPieces } from '../../base/net/tls/write-in-pieces.ts'
@@ -39,6 +40,8 @@ export interface Protocol {
    * `Connection.admit`. Any other protocol never sees a connection that failed authentication or is over the limit.
    */
   readonly admitsPerRequest?: true
+  /** It runs the requests of a client that has gone, with base/net/departure.ts. */
+  readonly outlivesClient?: true
   /** What the listener sends before it closes such a connection. */
   rejection?(error: RoundhouseError): Buffer
   /**
@@ -275,6 +278,7 @@ export class Listener {
       connection.socket.resume()
     }
     this.deferred.add(start)
+    if (protocol.outlivesClient) departureOf(connection.socket)
     if (this.budget.isSpent) this.budget.later('a new connection', start)
     else start()
   }

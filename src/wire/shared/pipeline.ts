@@ -6,6 +6,9 @@
  *
  * Input is parsed only as the request budget allows (request-budget.ts), and unparsed input pauses the socket. Everything in
  * these queues also counts toward the hard limit of the connection (connections.ts).
+ *
+ * A request that has arrived runs even if its client has gone by then (base/net/departure.ts). Only this node drops requests: when it
+ * closes the connection, or has been paused (`abandoned`).
  */
 
 import type { Clock } from '../../base/lib/clock.ts'
@@ -13,6 +16,7 @@ import { Fifo } from '../../base/lib/fifo.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
 import { appended } from '../../base/lib/short-list.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
+import { type Departure, departureOf } from '../../base/net/departure.ts'
 import { writeAtOnce } from '../../base/net/socket-write.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import { costOfBytes, type Flow } from './fair-shares.ts'
@@ -84,6 +88,8 @@ export interface PipelineProtocol<Request> {
   start(request: Request, respond: (response: ResponseParts) => void): void
   /** The client has ended its input, or the connection is ending: a request that waits without limit must return. */
   interrupt?(): void
+  /** No response reaches the client any more. Its requests still start, but those that only read may return anything. */
+  gone?(): void
   /** Whether the connection stays open for pushed messages after the client has ended its input. */
   isListening?(): boolean
   /** The client has ended its input while this node was paused, so it has probably given up the requests that have not started. */
@@ -118,6 +124,7 @@ export class Pipeline<Request> implements Session {
   private readonly clock: Clock
   private readonly budget: TurnBudget
   private readonly lingerMs: number
+  private readonly departure: Departure
   private readonly memory: CallMemory
   private readonly source: RequestSource
   private readonly input = new Fifo<Buffer>()
@@ -143,6 +150,7 @@ export class Pipeline<Request> implements Session {
   /** `open`: requests start. `ending`: only started requests get a response. `closed`: nothing runs. */
   private state: 'open' | 'ending' | 'closed' = 'open'
   private inputState: 'open' | 'ended' | 'parsed' = 'open'
+  private isDraining = false
   private isAdvancing = false
   /** Set while the rest of the input waits for a later turn. */
   private isDeferred = false
@@ -173,6 +181,12 @@ export class Pipeline<Request> implements Session {
     this.flow = connection.openFlow(() => this.advance())
     this.runningLimit = new Pace(clock, pipelineLimits.requestsMax)
     const { socket } = connection
+    this.departure = departureOf(socket)
+    this.departure.onGone = () => {
+      protocol.gone?.()
+      this.interrupt()
+      this.advance()
+    }
     socket.on('data', (chunk: Buffer) => this.received(chunk))
     socket.on('end', () => {
       // The end can be the first event after a pause, while requests from before the pause wait for their turn.
@@ -187,6 +201,11 @@ export class Pipeline<Request> implements Session {
   /** Responses and pushed messages that the client has not taken. */
   get bufferedBytes(): number {
     return this.waitingBytes + this.unsentBytes
+  }
+
+  /** Whether responses no longer reach the client. */
+  get isGone(): boolean {
+    return this.departure.isGone
   }
 
   /** Whether the running request overlaps with no other. */
@@ -295,8 +314,16 @@ export class Pipeline<Request> implements Session {
     this.pace()
   }
 
-  /** Responds to the requests that have started, drops all others, and closes. */
+  /** Runs the requests that have been read from the socket, and closes. */
   drain(): void {
+    if (this.state !== 'open') return
+    this.isDraining = true
+    this.interrupt()
+    this.advance()
+  }
+
+  /** Responds to the requests that have started, drops all others, and closes. */
+  end(): void {
     if (this.state !== 'open') return
     this.state = 'ending'
     this.dropInput()
@@ -322,7 +349,7 @@ export class Pipeline<Request> implements Session {
 
   private received(chunk: Buffer): void {
     // Input is still read, and discarded: closing a socket that has unread input would reset it and lose responses.
-    if (this.state !== 'open') return
+    if (this.state !== 'open' || this.isDraining) return
     this.reads++
     this.flow.noteInput()
     this.input.push(chunk)
@@ -633,11 +660,17 @@ export class Pipeline<Request> implements Session {
 
   private endIfDone(): void {
     if (this.state === 'closed' || !this.isInterrupted) return
+    if (this.isDraining && this.backlog.length + this.input.length === 0) this.end()
     const { socket } = this.connection
     const hasStartedAll =
       this.state === 'ending' || (this.inputState === 'parsed' && this.backlog.length === 0)
     const isListening = this.state === 'open' && this.protocol.isListening?.() === true
-    if (hasStartedAll && this.slots.length === 0 && !isListening && socket.writable) socket.end()
+    const isDone = hasStartedAll && this.slots.length === 0
+    if (isDone && this.isGone) {
+      this.forceClose()
+      return
+    }
+    if (isDone && !isListening && socket.writable) socket.end()
     // The client neither reads what is left nor closes its side.
     if (this.unsentBytes > 0 || !socket.writable)
       this.cancelLinger ??= this.clock.after(this.lingerMs, () => this.forceClose())

@@ -67,23 +67,23 @@ for (const endpoint of endpoints)
       if (endpoint.port !== 'http') assert.equal(await endpoint.client(unused).request(), 'ok')
     })
 
-    it('starts nothing for a connection that was closed with requests queued, and frees its memory', async t => {
-      const node = await startNode(t, endpoint)
-      const release = deferred<void>()
-      node.service.onExecute = call => release.promise.then(() => resultOf(call))
-      const client = await node.connect()
-      for (let i = 0; i < 300; i++) void client.request()
-      const started = await settled(node)
-      if (endpoint.alpn === 'h2') client.socket.destroy()
-      else client.socket.resetAndDestroy()
-      await until(
-        'only the connection for the counters is left',
-        async () => (await node.counters()).connections === 1,
-      )
-      release.resolve()
-      assert.equal(await settled(node), started)
-      await until('its memory is freed', async () => (await node.counters()).calls_bytes! < 2 * callBytes)
-    })
+    if (endpoint.port !== 'loggerhead-read' && !endpoint.name.startsWith('HTTP'))
+      for (const close of ['destroy', 'resetAndDestroy'] as const)
+        it(`runs the queued writes of a client that leaves by ${close}, and frees its memory`, async t => {
+          const node = await startNode(t, endpoint)
+          const release = deferred<void>()
+          node.service.onExecute = call => release.promise.then(() => resultOf(call))
+          const client = await node.connect()
+          for (let i = 0; i < 300; i++) void client.write(100)
+          await settled(node)
+          // Node.js cannot reset a socket that HTTP/2 has taken over.
+          client.socket[endpoint.alpn === 'h2' ? 'destroy' : close]()
+          await node.counters()
+          release.resolve()
+          await until('the connection is closed', async () => (await node.counters()).connections === 1)
+          assert.equal(node.service.calls.length, 300)
+          await until('its memory is freed', async () => (await node.counters()).calls_bytes! < 2 * callBytes)
+        })
 
     // A Loggerhead client may end its input and still expect its lines to run.
     if (endpoint.port?.startsWith('loggerhead') !== true)

@@ -1,4 +1,5 @@
 /** The server's side of a gRPC call, as its handler sees it. */
+import type { Lifetime } from '../http2/stream.ts'
 import type { GrpcStatus } from './status.ts'
 
 export interface ServerCall<Request> {
@@ -8,6 +9,8 @@ export interface ServerCall<Request> {
   readonly deadlineMs: number
   /** True once the call is over for any reason, including a normal end. */
   readonly isCanceled: boolean
+  /** A handler whose work ends by itself raises this, so that it continues after the client has closed its connection. */
+  lifetime: Lifetime
   /** Sends the response headers ahead of the first message. */
   sendHeaders(): void
   /** Never blocks. `onSent` runs when the OS has accepted the message, which lets a writer bound its memory. */
@@ -19,8 +22,11 @@ export interface ServerCall<Request> {
   pause(): void
   resume(): void
   on(event: 'data', listener: (request: Request) => void): unknown
-  /** `end`: the client has sent its last request. `cancelled`: see `isCanceled`. `close`: the stream is gone. */
-  once(event: 'end' | 'cancelled' | 'close', listener: () => void): unknown
+  /**
+   * `end`: the last request has been delivered. `inputEnded`: the client has closed the connection or its sending side, and the call
+   * continues. `cancelled`: see `isCanceled`. `close`: the stream is gone.
+   */
+  once(event: 'end' | 'inputEnded' | 'cancelled' | 'close', listener: () => void): unknown
 }
 
 /** Ends a call that has one response: with an error status, or with null and the encoded response. */

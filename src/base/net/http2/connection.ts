@@ -128,7 +128,7 @@ export abstract class Connection {
     let failure: string | null = null
     socket.on('data', (bytes: Buffer) => this.take(bytes))
     if (options.isInputTransient === true) this.makeInputTransient()
-    socket.on('end', () => this.socket.destroy())
+    socket.on('end', () => this.takeEnd())
     socket.on('error', error => {
       failure = error.message
     })
@@ -302,6 +302,11 @@ export abstract class Connection {
 
   /** Handles data for a closed stream. */
   protected onClosedStreamData(_stream: number): void {}
+
+  /** The peer has closed its sending side, or the whole connection. */
+  protected takeEnd(): void {
+    this.socket.destroy()
+  }
 
   protected takePong(_payload: Buffer): void {}
 
@@ -554,6 +559,16 @@ export abstract class Connection {
       if (stream.pump()) this.blocked.add(stream)
     }
     this.resumedBytes += window - this.window
+  }
+
+  /** For a peer that can send no further WINDOW_UPDATE. The socket still limits the output. */
+  protected endFlowControl(): void {
+    this.window = Number.MAX_SAFE_INTEGER
+    for (const stream of this.streams.values()) {
+      stream.grow(Number.POSITIVE_INFINITY)
+      this.blocked.add(stream)
+    }
+    this.pump()
   }
 
   /** Announces the connection's receive window. SETTINGS covers only the window of streams. */

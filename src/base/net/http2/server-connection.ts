@@ -1,5 +1,6 @@
 /** The server side of an HTTP/2 connection. */
 import type { Duplex } from 'node:stream'
+import { type Departure, departureOf } from '../departure.ts'
 import { Connection, type ConnectionOptions, headerListBytesMax, protocol } from './connection.ts'
 import { ConnectionError, encodeSettings, errorCodes, frameTypes, preface, settings } from './frame.ts'
 import type { HeaderList } from './hpack.ts'
@@ -15,6 +16,8 @@ const roundTripMsMax = 500
  * started.
  */
 const settleMs = 30
+/** A client that has closed its socket answers a write with a reset, which only the next write reveals. */
+const probeMs = 50
 
 export interface ServerConnectionOptions extends ConnectionOptions {
   /** Limit on concurrent streams. */
@@ -23,6 +26,8 @@ export interface ServerConnectionOptions extends ConnectionOptions {
   readonly lingering?: () => number
   /** New streams are rejected at this many lingering calls. Many calls can time out together when a disk hangs. */
   readonly lingeringMax: number
+  /** Whether requests may continue after the end of the input, as far as their `Lifetime` allows. Defaults to false. */
+  readonly mayOutliveClient?: () => boolean
   /** Creates the handler for a new stream. */
   readonly open: (stream: Stream, headers: HeaderList) => StreamReceiver
 }
@@ -30,6 +35,7 @@ export interface ServerConnectionOptions extends ConnectionOptions {
 export class ServerConnection extends Connection {
   readonly isServer = true
   private readonly server: ServerConnectionOptions
+  private readonly departure: Departure
   /** Number of preface bytes received so far. */
   private prefaceBytes = 0
   /** The range [from, to) of stream IDs that the client skipped most recently. */
@@ -43,6 +49,7 @@ export class ServerConnection extends Connection {
   constructor(socket: Duplex, options: ServerConnectionOptions) {
     super(socket, options)
     this.server = options
+    this.departure = departureOf(socket)
     this.output.frames(
       encodeSettings([
         [settings.concurrentStreamsMax, options.streamsMax],
@@ -97,6 +104,26 @@ export class ServerConnection extends Connection {
     this.broken.add(id)
     const [oldest] = this.broken
     if (this.broken.size > this.server.streamsMax) this.broken.delete(oldest!)
+  }
+
+  protected override takeEnd(): void {
+    const { departure, socket } = this
+    if (this.isClosed || this.server.mayOutliveClient?.() !== true) {
+      super.takeEnd()
+      return
+    }
+    const review = () => {
+      for (const stream of [...this.streams.values()]) stream.outliveInput(departure.isGone)
+      this.endIfDrained()
+    }
+    this.isDraining = true
+    departure.onGone = review
+    this.endFlowControl()
+    review()
+    if (this.pendingResponses === 0) return
+    this.goAway(errorCodes.none)
+    const probe = setTimeout(() => this.output.frame(frameTypes.ping, 0, 0, Buffer.alloc(8)), probeMs)
+    socket.once('close', () => clearTimeout(probe))
   }
 
   protected override takePong(payload: Buffer): void {

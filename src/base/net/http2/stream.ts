@@ -6,6 +6,10 @@ import { largeBytes } from './output.ts'
 
 /** Receives the events of a stream: the request on a server, the response on a client. */
 export interface StreamReceiver {
+  /** On a server. Defaults to `input`. */
+  readonly lifetime?: Lifetime
+  /** The connection's input has ended, possibly before the request, which continues. This can be called twice. */
+  inputEnded?(): void
   /** Response headers or trailers arrived. */
   headers?(list: HeaderList): void
   /** Part of the body arrived. `bytes` is a view of a socket read. */
@@ -22,6 +26,15 @@ export interface StreamReceiver {
   /** Called once, when both sides have ended the stream or it was aborted by a reset or a closed connection. */
   closed(wasAborted: boolean): void
 }
+
+/**
+ * How long a request continues if its client closes the connection. A reset of its stream always cancels it.
+ *
+ * - `input`: until the client has closed its sending side. This suits a request that waits without limit.
+ * - `client`: until responses no longer reach the client, as for a read.
+ * - `work`: until it has finished, as for a write.
+ */
+export type Lifetime = 'input' | 'client' | 'work'
 
 export type Credit = 'all' | 'narrow' | 'none'
 
@@ -222,6 +235,13 @@ export class Stream {
     this.isRemoteOver = true
     if (this.isWanted) this.receiver.complete()
     this.forgetIfDone()
+  }
+
+  /** The connection's input has ended. Cancels the request unless its lifetime is longer. */
+  outliveInput(isClientGone: boolean): void {
+    const { lifetime = 'input' } = this.receiver
+    if (lifetime === 'input' || (lifetime === 'client' && isClientGone)) this.reset(errorCodes.cancel)
+    else this.receiver.inputEnded?.()
   }
 
   /**
