@@ -162,7 +162,7 @@ export class RespClient implements PipelineProtocol<Request> {
 
   /** Sends something that no command asked for. */
   push(encoded: Buffer): void {
-    if (this.keepsUp()) this.pipeline.push(encoded)
+    if (this.keepsUp()) this.pipeline.push(encoded, true)
   }
 
   /** Sends encoded messages that other connections get too. Short ones are copied into one buffer. */
@@ -174,7 +174,7 @@ export class RespClient implements PipelineProtocol<Request> {
       if (first.length >= sharedBytesMin) pipeline.pushShared(first)
       else {
         while (to < messages.length && messages[to]!.length < sharedBytesMin) to++
-        pipeline.push(to === from + 1 ? first : Buffer.concat(messages.slice(from, to)))
+        pipeline.push(to === from + 1 ? first : Buffer.concat(messages.slice(from, to)), true)
       }
       from = to
     }
@@ -343,7 +343,7 @@ export class RespClient implements PipelineProtocol<Request> {
   private keepsUp(): boolean {
     const max = pipelineLimits.responseBytesMax
     this.dispatcher.totals.noteActive(this)
-    if (this.pipeline.bufferedBytes <= max) return true
+    if (this.pipeline.unreadMessageBytes <= max) return true
     this.connection.dropSlowSubscriber(max)
     return false
   }

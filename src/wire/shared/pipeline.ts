@@ -111,6 +111,8 @@ interface Slot {
   readonly onWritten: (() => void) | null
   /** A message that other connections hold too. `response` is the part of it that is not written yet. */
   readonly shared?: Buffer
+  /** Its part of `unreadMessageBytes`. */
+  readonly messageBytes?: number
 }
 
 export class Pipeline<Request> implements Session {
@@ -119,6 +121,8 @@ export class Pipeline<Request> implements Session {
   /** The number of reads from the socket and of writes to it. */
   reads = 0
   writes = 0
+  /** The pushed messages that wait only for the client to read. Responses are no part of it. */
+  unreadMessageBytes = 0
   private readonly connection: Connection
   private readonly protocol: PipelineProtocol<Request>
   private readonly clock: Clock
@@ -259,9 +263,10 @@ export class Pipeline<Request> implements Session {
   }
 
   /** Queues a message that no request asked for, behind the responses of all started requests that are not blocked. */
-  push(message: Buffer): void {
+  push(message: Buffer, countsAsUnread = false): void {
     if (this.state !== 'open') return
-    const slot: Slot = { response: null, requestBytes: 0, onWritten: null }
+    const messageBytes = countsAsUnread ? this.countUnread(message) : 0
+    const slot: Slot = { response: null, requestBytes: 0, onWritten: null, messageBytes }
     this.slots.push(slot)
     this.fill(slot, message)
   }
@@ -269,10 +274,18 @@ export class Pipeline<Request> implements Session {
   /** Like `push`, for a message that other connections get too (shared-messages.ts). */
   pushShared(message: Buffer): void {
     if (this.state !== 'open') return
-    this.slots.push({ response: message, requestBytes: 0, onWritten: null, shared: message })
+    const messageBytes = this.countUnread(message)
+    this.slots.push({ response: message, requestBytes: 0, onWritten: null, shared: message, messageBytes })
     this.waitingBytes += message.length
     this.memory.holdShared(message)
     this.flushSoon()
+  }
+
+  /** A message behind a missing response waits for this node. Only the hard limit of the connection bounds those. */
+  private countUnread({ length }: Buffer): number {
+    if (this.running > 0 && !this.isBlocked) return 0
+    this.unreadMessageBytes += length
+    return length
   }
 
   /** Writes what has been pushed now instead of after this tick, so that the write counts toward the caller's increment. */
@@ -546,6 +559,7 @@ export class Pipeline<Request> implements Session {
     let responses: Buffer[] = []
     let bytes = 0
     let requestBytes = 0
+    let messageBytes = 0
     let callbacks: (() => void)[] | null = null
     this.isSharedDue = false
     while (this.slots.first?.response != null || this.passBlocked()) {
@@ -576,14 +590,16 @@ export class Pipeline<Request> implements Session {
       else responses = appended(responses, response)
       bytes += sizeOf(response)
       requestBytes += slot.requestBytes
+      messageBytes += slot.messageBytes ?? 0
     }
     if (responses.length === 0) return
     this.waitingBytes -= bytes
     this.memory.add(-requestBytes)
     const isAtOnce = mayCallBack && callbacks === null
-    if (responses.length === 1) this.write(responses[0]!, null, isAtOnce)
-    else if (bytes < referencedBytesMin) this.write(Buffer.concat(responses, bytes), null, isAtOnce)
-    else this.writeParts(responses)
+    const onSent = messageBytes === 0 ? null : this.releaserOf(messageBytes)
+    if (responses.length === 1) this.write(responses[0]!, onSent, isAtOnce)
+    else if (bytes < referencedBytesMin) this.write(Buffer.concat(responses, bytes), onSent, isAtOnce)
+    else this.writeParts(responses, onSent)
     if (callbacks !== null) for (const run of callbacks) run()
   }
 
@@ -600,10 +616,17 @@ export class Pipeline<Request> implements Session {
     return true
   }
 
-  private writeParts(parts: readonly Buffer[]): void {
+  private releaserOf(messageBytes: number): () => void {
+    return () => {
+      this.unreadMessageBytes -= messageBytes
+    }
+  }
+
+  private writeParts(parts: readonly Buffer[], onSent: (() => void) | null): void {
     const { socket } = this.connection
+    const joined = joinSmall(parts)
     socket.cork()
-    for (const part of joinSmall(parts)) this.write(part, null)
+    for (const [i, part] of joined.entries()) this.write(part, i === joined.length - 1 ? onSent : null)
     socket.uncork()
   }
 

@@ -317,4 +317,26 @@ describe('a connection that ends', () => {
     assert.equal((await node.counters()).slow_subscribers, 1)
     assert.match(node.rejections[0]!.why, /slow subscriber/)
   })
+
+  it('is no slow subscriber because of a large reply, or of messages that wait for a reply', async t => {
+    const { node, socket, received, commands } = await open(t)
+    const release = deferred<void>()
+    node.service.onExecute = async call => {
+      await release.promise
+      return resultOf(call, Buffer.alloc(16 * mebibyte))
+    }
+    const publish = (message: Buffer) => node.service.channels.publish(Buffer.from('c'), message, false)
+    socket.write('HELLO 3\r\nSUBSCRIBE c\r\nGET k\r\n')
+    await until('the read runs', () => commands().includes('GET'))
+    for (let i = 0; i < 10; i++) await publish(Buffer.alloc(mebibyte))
+    release.resolve()
+    await until('the reply arrives', () => received().length > mebibyte)
+    await publish(Buffer.from('first'))
+    await until('all has arrived', () => received().length > 26 * mebibyte)
+    for (let i = 0; i < 10; i++) {
+      await publish(Buffer.alloc(mebibyte))
+      await until('the message arrives', () => received().length > (27 + i) * mebibyte)
+    }
+    assert.equal((await node.counters()).slow_subscribers, 0)
+  })
 })
