@@ -1,4 +1,4 @@
-/** A rolling upgrade from release 0.11.0, which is built from the Git history, while clients check every response and the nodes archive it. */
+/** A rolling upgrade from release 0.12.0, which is built from the Git history, while clients check every response and the nodes archive it. */
 
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -14,13 +14,13 @@ import { removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../support/other-commit.ts'
 
-const previous = { commit: '33e2e58c', level: 11 }
+const previous = { commit: '9f1e28ab', level: 12 }
 const writesPerStep = 200
 const backups = temporaryDirectory()
 const flags = ['--backup-dir', backups, '--backup-continuous']
 after(() => removeDirectory(backups))
 
-it('a cluster of release 0.11.0 is upgraded under load', { skip: !hasCommit(previous.commit) }, () =>
+it('a cluster of release 0.12.0 is upgraded under load', { skip: !hasCommit(previous.commit) }, () =>
   Cluster.with({ nodes: 3, shardCount: 8, flags, program: buildCommit(previous.commit) }, async cluster => {
     const pick = cluster.anyNode
     const shape = { keys: 500, writers: 4, readers: 4, counters: 4, incrementers: 2, thinkMs: 10 }
