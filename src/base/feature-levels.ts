@@ -11,7 +11,7 @@
  *   may record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
  * - Code outside the state machine tests `metadata.level`. A stale copy reports a lower level, never a higher one.
  */
-export const supportedLevel = 12
+export const supportedLevel = 13
 
 /** The level that introduced each feature. A command that is a feature by itself states its level in `since`. */
 export const featureLevels = {
@@ -202,4 +202,9 @@ export const featureLevels = {
   transactionNumbers: 12,
   /** A command with many elements is applied in slices, in a piece or in an entry of its own. */
   elementSlices: 12,
+
+  /** A member of Kafka's consumer protocol gets no other assignment until it has confirmed its revocations. */
+  revocationsFirst: 13,
+  /** A large group of that protocol rebalances once for many joins, leaves and releases. */
+  postponedRebalances: 13,
 } as const

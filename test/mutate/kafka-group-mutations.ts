@@ -91,6 +91,21 @@ export const kafkaGroupMutations: readonly Mutation[] = [
     replace: 'to !== null && epoch > 0',
   },
   {
+    name: 'kafka-grant-with-revocation',
+    reason: 'One response takes partitions and grants others, and the client skips their committed offsets.',
+    file: `${folder}/consumers.ts`,
+    find: 'if (holding.from > member.generation) holding.from = row.generation + 1',
+    replace: 'void holding',
+  },
+  {
+    name: 'kafka-assignment-before-confirmation',
+    reason:
+      'A member that is still releasing partitions gets another assignment, which it may never confirm.',
+    file: `${folder}/consumers.ts`,
+    find: 'if (revokesFirst && wasRevoking) return',
+    replace: '',
+  },
+  {
     name: 'kafka-old-epoch-commits',
     reason: 'A late commit replaces the offset of the next owner of its partition.',
     file: `${folder}/consumers.ts`,

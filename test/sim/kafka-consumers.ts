@@ -5,6 +5,7 @@
  * - Two members that the group still accepts both read a partition.
  * - A commit is accepted after one of a later owner of its partition.
  * - A member is removed before its timeouts.
+ * - A response breaks the order in which Kafka reconciles a member (`misstepOf`).
  * - After healing, a new member does not get all partitions.
  */
 import {
@@ -99,7 +100,8 @@ export class KafkaConsumers {
     const startedMs = this.cluster.world.nowMs
     const request = requestOf(member)
     let { epoch } = member
-    if (epoch !== epochs.join && client.random.next() < 0.2) {
+    const isListed = epoch === epochs.join || client.random.next() >= 0.2
+    if (!isListed) {
       const members = [{ member: member.id, agoMs: 0 }]
       if ((await commands.write(client, 'RENEW', { members })) === undefined) return
     } else {
@@ -111,6 +113,8 @@ export class KafkaConsumers {
     }
     const status = await this.statusOf(client, member, epoch)
     if (status?.kind !== 'member') return this.rejected(member, status)
+    const misstep = misstepOf(member, isListed ? request.owned[0]!.partitions : null, status)
+    if (misstep !== null) this.violated(misstep)
     member.epoch = status.epoch
     member.assigned = status.assigned![0]?.partitions ?? []
     // A late copy of a request can start a revocation at any time.
@@ -185,29 +189,57 @@ export class KafkaConsumers {
   }
 }
 
-/**
- * A heartbeat and a commit from a member's first epoch arrive while it is losing partitions, and after it has lost them. Random
- * members rarely keep a request for that long. Returns what went wrong, or null.
- */
-export async function delayRequests(
-  run: (command: string, ...args: string[]) => Promise<{ readonly text: string }>,
-): Promise<string | null> {
+type Run = (command: string, ...args: string[]) => Promise<{ readonly text: string }>
+
+/** A group whose members act in a given order. `missteps` collects what `misstepOf` finds. */
+function scripted(run: Run, group: string) {
+  const missteps: string[] = []
   const send = async <Result>(name: string, request: object): Promise<Result> =>
-    JSON.parse((await run(`GROUP.KAFKA.${name}`, 'late', JSON.stringify(request))).text)
+    JSON.parse((await run(`GROUP.KAFKA.${name}`, group, JSON.stringify(request))).text)
   const heartbeat = async (member: Member) => {
     const { id, instance } = member
     const { epoch } = await send<{ epoch: number }>('RECONCILE', requestOf(member))
     const status = await send<MemberStatus>('MEMBER', { member: id, instance, epoch, showsAssignment: true })
+    const misstep = misstepOf(member, [...member.owned.keys()], status)
+    if (misstep !== null) missteps.push(misstep)
     member.epoch = status.epoch
     member.assigned = status.assigned![0]?.partitions ?? []
+    for (const partition of member.assigned) member.owned.set(partition, { since: status.epoch })
   }
+  return { send, heartbeat, missteps }
+}
+
+/** The range of a member shifts, and shifts again while it is slow to release. Returns what went wrong, or null. */
+export async function shiftRanges(run: Run): Promise<string | null> {
+  const { send, heartbeat, missteps } = scripted(run, 'shifting')
+  const [a, b, c, d] = [...'abcd'].map(id => newMember(id, null, sessionsMs[1], 'range'))
+  const settle = async (...members: Member[]) => {
+    for (let round = 0; round < 5; round++)
+      for (const member of members) {
+        release(member)
+        await heartbeat(member)
+      }
+  }
+  await settle(a!, b!, c!)
+  await send('RECONCILE', { ...requestOf(a!), epoch: epochs.leave })
+  for (const member of [b!, b!, d!, b!, b!]) await heartbeat(member)
+  await settle(b!, c!, d!)
+  const shares = [b!, c!, d!].map(({ assigned }) => assigned.join('')).join()
+  return missteps[0] ?? (shares === '01,23,45' ? null : `the members end with the partitions ${shares}`)
+}
+
+/**
+ * A heartbeat and a commit from a member's first epoch arrive while it is losing partitions, and after it has lost them. Random
+ * members rarely keep a request for that long. Returns what went wrong, or null.
+ */
+export async function delayRequests(run: Run): Promise<string | null> {
+  const { send, heartbeat } = scripted(run, 'late')
   const first = newMember('first', null, sessionsMs[1], null)
   const second = newMember('second', null, sessionsMs[1], null)
   await heartbeat(first)
-  const oldHeartbeat = requestOf(first)
+  const oldHeartbeat = { ...requestOf(first), owned: [] }
   const offsets = first.assigned.map(partition => ({ stream, partition, offset: 1, metadata: '' }))
   const oldCommit = { member: first.id, instance: null, generation: first.epoch, offsets }
-  for (const partition of first.assigned) first.owned.set(partition, { since: first.epoch })
   await heartbeat(second)
   await heartbeat(first)
   await send('RECONCILE', oldHeartbeat)
@@ -219,6 +251,30 @@ export async function delayRequests(
   if (second.assigned.length === 0) return 'the released partitions did not move'
   const { kind } = await send<Outcome>('COMMIT', oldCommit)
   return kind === 'rejected' ? null : 'a former owner has committed a partition'
+}
+
+/**
+ * Kafka's coordinator knows three states of a member: stable, with unrevoked partitions, and waiting for unreleased ones. Clients rely on
+ * the steps between them. `listed` is what the heartbeat has reported, if anything. Returns the rule that the response breaks, or null.
+ */
+function misstepOf(member: Member, listed: readonly number[] | null, status: MemberStatus): string | null {
+  const { id, epoch, assigned: before, owned } = member
+  if (epoch === epochs.join) return status.isRevoking ? `${id} must revoke partitions as it joins` : null
+  const after = status.assigned![0]?.partitions ?? []
+  const gains = after.some(partition => !before.includes(partition))
+  const loses = before.some(partition => !after.includes(partition))
+  const unrevoked = [...owned.keys()].filter(partition => !before.includes(partition))
+  const step = `${id} went from [${before}] in epoch ${epoch} to [${after}] in epoch ${status.epoch}`
+  if (status.epoch < epoch) return `${step}: the epoch has fallen`
+  if (status.epoch === epoch && (gains || loses)) return `${step}: one epoch has two assignments`
+  if (gains && loses) return `${step}: a grant came with a revocation`
+  if (loses && !status.isRevoking) return `${step}: the group does not wait for the confirmation`
+  // The late copy of a join returns all partitions to the member.
+  const keepsUnrevoked = unrevoked.some(partition => !after.includes(partition))
+  if (keepsUnrevoked && (gains || loses)) return `${step}: it had not yet released [${unrevoked}]`
+  if (keepsUnrevoked && !status.isRevoking) return `${step}: [${unrevoked}] were released without it`
+  const hasConfirmed = listed?.every(partition => before.includes(partition)) === true
+  return hasConfirmed && !loses && status.isRevoking ? `${step}: its confirmation was ignored` : null
 }
 
 function newMember(

@@ -17,7 +17,7 @@ import { stopThrottling } from './behind.ts'
 import { deadMs, move, replicaOf, settleMs, wait } from './by-hand.ts'
 import { compressed, paddingHeaders } from './compression.ts'
 import { writeTail } from './fork.ts'
-import { delayRequests } from './kafka-consumers.ts'
+import { delayRequests, shiftRanges } from './kafka-consumers.ts'
 import { loseLastPage } from './lost-pages.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
@@ -52,6 +52,8 @@ const rareStates = {
   'a leader inherits the move that demotes it': inheritDemotion,
   "a consumer's requests arrive after its partitions were revoked": ({ cluster, leader }) =>
     delayRequests((...words) => call(cluster, leader, callOf(...words))),
+  "a consumer's range shifts while it is releasing partitions": ({ cluster, leader }) =>
+    shiftRanges((...words) => call(cluster, leader, callOf(...words))),
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates

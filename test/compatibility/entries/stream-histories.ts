@@ -1,7 +1,9 @@
 /** Histories of partitions and consumer groups, named like those in key-histories.ts. */
-import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import assert from 'node:assert/strict'
+import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { producerIdsPerMs, producerLimits } from '../../../src/core/keyspace/streams/producers.ts'
 import { encodeRecord, encodeRecords } from '../../../src/core/keyspace/streams/record.ts'
+import { consumerSettings } from '../../core/commands/consumer-request.ts'
 import { type History, type Log, words } from './log.ts'
 
 const partition = ['s/0', '1', '0'] as const
@@ -32,6 +34,30 @@ function joinGroup(log: Log): void {
     allowed: [],
   })
   kafka(log, 'SYNC', { generation: 1, assignments: [{ member: 'a', bytes: '', partitions: [] }] })
+}
+
+function jsonOf(applied: ReturnType<Log['call']>) {
+  const reply = applied?.kind === 'replies' ? applied.replies[0] : undefined
+  assert(reply?.kind === 'value')
+  return JSON.parse(toUtf8(reply.value))
+}
+
+/** Sends a heartbeat of the consumer protocol for a stream of six partitions, and returns the member's epoch. */
+function reconcile(log: Log, member: string, epoch: number, changes: object = {}): number {
+  const settings = { ...consumerSettings, assignor: 'range' }
+  const subscription = epoch === 0 ? { settings, reads: [{ stream: 1, partitions: 6 }], replaced: [] } : null
+  const request = { member, instance: null, epoch, subscription, owned: [], allowed: [], ...changes }
+  return jsonOf(log.call('GROUP.KAFKA.RECONCILE', 'g', JSON.stringify(request))).epoch
+}
+
+function endTransaction(log: Log): void {
+  const producer = { producerId: 1, epoch: 0 }
+  const partitions = [0, 1].map(partition => [1, partition, 0])
+  const call = (name: string, request: object) => log.call(`PRODUCER.${name}`, 'id', JSON.stringify(request))
+  call('INIT', { seen: null, next: producer, previous: null, timeoutMs: 60_000 })
+  call('ADD', { ...producer, partitions, groups: [] })
+  const { version } = jsonOf(call('GET', {}))
+  call('END', { producerId: 1, version, isCommit: true, kept: partitions.slice(1) })
 }
 
 export const streamHistories: Record<string, History> = {
@@ -65,7 +91,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   groupStalls: {
-    levels: [5, 11],
+    levels: [5, 12],
     write(log) {
       joinGroup(log)
       log.nowMs += 4_000
@@ -74,7 +100,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   kafkaFields: {
-    levels: [5, 11],
+    levels: [5, 12],
     write(log) {
       joinGroup(log)
       const offsets = [{ stream: 1, partition: 0, offset: 5, metadata: '', leaderEpoch: 3 }]
@@ -83,13 +109,52 @@ export const streamHistories: Record<string, History> = {
     },
   },
   groupElections: {
-    levels: [5, 11],
+    levels: [5, 12],
     write(log) {
       joinGroup(log)
       log.nowMs += 4_000
       log.term++
       kafka(log, 'HEARTBEAT', { generation: 1 })
       for (let i = 0; i < 6; i++) log.wait(4_000)
+    },
+  },
+  offsetExpiry: {
+    levels: [11, 12],
+    write(log) {
+      joinGroup(log)
+      kafka(log, 'COMMIT', { generation: 1, offsets: [{ stream: 2, partition: 0, offset: 5, metadata: '' }] })
+      log.nowMs += 31 * 24 * 3_600_000
+      kafka(log, 'HEARTBEAT', { generation: 1 })
+    },
+  },
+  shortEndedTransactions: { levels: [11, 12], write: endTransaction },
+  transactionNumbers: { levels: [11, 12], write: endTransaction },
+  revocationsFirst: {
+    levels: [12, 13],
+    write(log) {
+      const epochs = new Map(['a', 'b', 'c'].map(member => [member, reconcile(log, member, 0)]))
+      const beat = (member: string, changes = {}) =>
+        epochs.set(member, reconcile(log, member, epochs.get(member)!, changes))
+      for (const member of 'aabc') beat(member)
+      reconcile(log, 'a', -1)
+      for (const member of 'bc') beat(member, { owned: null })
+      reconcile(log, 'd', 0)
+      for (const member of 'bc') beat(member, { owned: null })
+      for (const member of 'bcbc') beat(member)
+      for (let i = 0; i < 4; i++) log.wait(25_000)
+    },
+  },
+  postponedRebalances: {
+    levels: [12, 13],
+    write(log) {
+      const first = reconcile(log, 'z', 0)
+      for (let i = 0; i < 40; i++) reconcile(log, `m${i}`, 0, { instance: i % 2 === 0 ? `i${i}` : null })
+      reconcile(log, 'z', reconcile(log, 'z', first))
+      reconcile(log, 'm0', -2, { instance: 'i0' })
+      reconcile(log, 'next', 0, { instance: 'i0' })
+      reconcile(log, 'm3', 0)
+      log.nowMs += 1_000
+      reconcile(log, 'm1', -1)
     },
   },
 }

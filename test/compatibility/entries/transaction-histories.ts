@@ -131,6 +131,16 @@ export const transactionHistories: Record<string, History> = {
       log.append(encodeEnvelope(verifyEnvelope(log.nowMs, log.level)))
     },
   },
+  elementSlices: {
+    levels: [11, 12],
+    write(log) {
+      const members = words(300, String)
+      const fill = `SADD s ${members} ${members} m; ZADD z ${words(300, i => `${i} ${i}`)}; LPUSH l ${members}`
+      const drain = `SUNIONSTORE t s; ZRANGESTORE y z 0 -1; ZREMRANGEBYRANK y 1 -1; SREM s ${members}; ZREM z ${members}`
+      log.run(`${fill}; ${drain}; DEL s t z y l`)
+      preparePiece(log, `${fill}; ${drain}`)()
+    },
+  },
   givenDraws: {
     levels: [9, 11],
     write(log) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { featureLevels } from '../../../src/base/feature-levels.ts'
+import { featureLevels, supportedLevel } from '../../../src/base/feature-levels.ts'
 import type { DescribedGroup } from '../../../src/core/commands/groups/group-describe.ts'
 import type {
   ConsumerGroupDescription,
@@ -8,6 +8,8 @@ import type {
   MemberStatus,
 } from '../../../src/core/keyspace/groups/kafka/consumer-messages.ts'
 import type { KafkaOffset } from '../../../src/core/keyspace/groups/kafka/messages.ts'
+import { postponementLimits } from '../../../src/core/keyspace/groups/kafka/postponed.ts'
+import { GroupStore } from '../../../src/core/keyspace/groups/store.ts'
 import { consumerTimes, limits } from '../../../src/core/keyspace/limits.ts'
 import { consumerSettings } from './consumer-request.ts'
 import { rejection, Shard } from './shard.ts'
@@ -19,7 +21,7 @@ const dayMs = 24 * 3_600_000
 
 /** A shard with a group `g`. */
 class Fixture extends Shard {
-  override level: number = featureLevels.kafkaConsumers
+  override level: number = supportedLevel
 
   send<Result = { kind: string; error?: string; epoch?: number }>(name: string, request: object): Result {
     return JSON.parse(this.call(`GROUP.KAFKA.${name}`, 'g', JSON.stringify(request)) as string)
@@ -126,6 +128,25 @@ describe('a group of the Kafka consumer protocol', () => {
     assert.equal(shard.group!.state, 'Reconciling')
     assert.deepEqual([a.beat(), b.beat(), shard.group!.state], ['7:01', '7:23', 'Stable'])
     assert.deepEqual([b.send({ epoch: -1 }).epoch, a.beat()], [-1, '7:0123'])
+  })
+
+  it('sends a member no other assignment until it has confirmed its revocation', () => {
+    const shard = new Fixture()
+    const [a, b, c, d] = [...'abcd'].map(name =>
+      Object.assign(new Member(shard, name), {
+        settings: { ...consumerSettings, assignor: 'range' },
+        reads: [{ stream: orders, partitions: 6 }],
+      }),
+    ) as [Member, Member, Member, Member]
+    assert.deepEqual(settle(a, b, c), ['7:01', '7:23', '7:45'])
+    a.send({ epoch: -1 })
+    assert.equal(b.beat(), '7:2')
+    const { epoch } = b
+    d.beat()
+    assert.deepEqual([b.beat({ owned: null }), b.beat({ owned: all }), b.epoch], ['7:2', '7:2', epoch])
+    // The new member has cost it another partition, which also comes before the grants.
+    assert.deepEqual([b.beat(), b.beat()], ['', '7:01'])
+    assert.deepEqual(settle(b, c, d), ['7:01', '7:23', '7:45'])
   })
 
   it('releases nothing for a late copy of a heartbeat or a join', () => {
@@ -314,6 +335,68 @@ describe('a group of the Kafka consumer protocol', () => {
       Object.keys(shard.dump()).filter(key => /^[oe]/.test(key)),
       [],
     )
+  })
+})
+
+describe('a large group of the Kafka consumer protocol', () => {
+  const reads = [{ stream: orders, partitions: 300 }]
+  const startedIn = (shard: Fixture, count: number, suffix = (_: number) => '') =>
+    Array.from({ length: count }, (_, i) => {
+      const member = Object.assign(new Member(shard, `m${i}${suffix(i)}`), { reads })
+      member.beat()
+      return member
+    })
+  /** Returns the number of partitions of each member. No partition may have two owners on the way. */
+  function shares(shard: Fixture, members: readonly Member[]): number[] {
+    const owned = (member: Member) => member.assigned[0]?.partitions ?? []
+    for (let round = 0; round < 5; round++) {
+      shard.nowMs += postponementLimits.delayMs
+      for (const member of members) {
+        member.beat()
+        const partitions = members.flatMap(owned)
+        assert.equal(new Set(partitions).size, partitions.length)
+      }
+    }
+    assert.equal(shard.group!.state, 'Stable')
+    return [...new Set(members.map(member => owned(member).length))]
+  }
+
+  it('reads all members only a few times while hundreds join, release and leave', t => {
+    const shard = new Fixture()
+    const loads = t.mock.method(GroupStore.prototype, 'loadMembers')
+    const members = startedIn(shard, 150)
+    assert.equal(shard.group!.state, 'Reconciling')
+    assert.deepEqual(shares(shard, members), [2])
+    for (const member of members.splice(50)) member.send({ epoch: -1 })
+    assert.deepEqual(shares(shard, members), [6])
+    assert.ok(loads.mock.callCount() < postponementLimits.promptMembersMax + 10, `${loads.mock.callCount()}`)
+  })
+
+  it('returns the partitions of a static member to its successor at once', () => {
+    const shard = new Fixture()
+    const members = startedIn(shard, 50, i => `@${i}`)
+    shares(shard, members)
+    const before = members[7]!.beat()
+    members[7]!.send({ epoch: -2 })
+    members[7] = Object.assign(new Member(shard, 'next@7'), { reads })
+    assert.deepEqual([members[7].beat(), shares(shard, members)], [before, [6]])
+  })
+
+  it('rejects the join that exceeds a limit, and not the rebalance after it', () => {
+    const shard = new Fixture()
+    const members = startedIn(shard, 50)
+    const topics = Array.from({ length: 4_000 }, (_, i) => String(i).padEnd(200, '.'))
+    const join = (name: string) => {
+      const member = Object.assign(new Member(shard, name), {
+        reads,
+        settings: { ...consumerSettings, topics },
+      })
+      member.beat()
+      return member
+    }
+    members.push(join('x'), join('y'))
+    assert.throws(() => join('z'), rejection('GROUP_FULL'))
+    assert.deepEqual(shares(shard, members).sort(), [5, 6])
   })
 })
 

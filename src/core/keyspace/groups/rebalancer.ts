@@ -22,6 +22,7 @@ export class Rebalancer {
     const before = row.streams
     let ids = [...members.keys()].sort()
     if (row.kafka !== undefined) {
+      delete row.kafka.postponed
       const all = consumers ?? consumerRows(this.keys.rows, name).all()
       const votes = (wanted: string) => all.filter(({ assignor }) => assignor === wanted).length
       row.strategy = votes('range') > votes('uniform') ? 'range' : 'sticky'

@@ -11,8 +11,9 @@ import { type Strategy, strategies } from './assignment.ts'
  * The row encoding of consumer groups. See groups.ts for the protocol.
  *
  * ```
- *  'o' 'g' name                      life(12), strategy(1), flags(1: bit 0 grace, bits 1 to 3 the optional fields), generation,
+ *  'o' 'g' name                      life(12), strategy(1), flags(1: bit 0 grace, bits 1 to 4 the optional fields), generation,
  *                                    filed ms, members, offsets, [empty since ms], [resumes ms], [offsets due ms]  (both since level 12),
+ *                                    [postponed rebalance: due ms, bytes, reads]  (since level 13),
  *                                    streams: count, then each: ID delta, partitions
  *  'o' 'm' name 0 member             generation, joined ms, revoked ms (0 = no revocation),
  *                                    reads:   count, then each stream as above
@@ -78,9 +79,20 @@ export interface GroupRow {
   /** The union of the members' subscriptions, sorted by stream. */
   streams: readonly Subscription[]
   /** Set if the last members have used Kafka's consumer protocol. No member's epoch advances before `resumesMs`. */
-  kafka?: { resumesMs: number } | undefined
+  kafka?: { resumesMs: number; postponed?: PostponedRebalance } | undefined
   /** No offset expires before this time (offset-retention.ts). */
   offsetsDueMs?: number
+}
+
+/** The size of the subscriptions of all members: the bytes of their names, and the pairs of member and stream. */
+export interface SubscriptionSize {
+  bytes: number
+  reads: number
+}
+
+/** See kafka/postponed.ts. The size is an upper bound. */
+export interface PostponedRebalance extends SubscriptionSize {
+  readonly dueMs: number
 }
 
 export interface MemberRow {
@@ -158,21 +170,26 @@ const flagGraced = 1
 const flagEmpty = 2
 const flagKafka = 4
 const flagOffsetsDue = 8
+const flagPostponed = 16
 
 export function encodeGroup(row: GroupRow): Bytes {
   const writer = new ByteWriter(64 + row.streams.length * 4)
+  const postponed = row.kafka?.postponed
   for (let i = 0; i < row.incarnation.length; i++) writer.byte(row.incarnation.charCodeAt(i))
   writer.byte(strategies.indexOf(row.strategy))
   writer.byte(
     (row.isGraced ? flagGraced : 0) |
       (row.emptySinceMs === null ? 0 : flagEmpty) |
       (row.kafka === undefined ? 0 : flagKafka) |
-      (row.offsetsDueMs === undefined ? 0 : flagOffsetsDue),
+      (row.offsetsDueMs === undefined ? 0 : flagOffsetsDue) |
+      (postponed === undefined ? 0 : flagPostponed),
   )
   for (const number of [row.generation, row.filedMs, row.members, row.offsets]) writer.varint(number)
   if (row.emptySinceMs !== null) writer.varint(row.emptySinceMs)
   if (row.kafka !== undefined) writer.varint(row.kafka.resumesMs)
   if (row.offsetsDueMs !== undefined) writer.varint(row.offsetsDueMs)
+  if (postponed !== undefined)
+    for (const number of [postponed.dueMs, postponed.bytes, postponed.reads]) writer.varint(number)
   writeSubscriptions(writer, row.streams)
   return writer.finish()
 }
@@ -196,6 +213,10 @@ export function decodeGroup(bytes: Bytes): GroupRow {
   }
   if ((flags & flagKafka) !== 0) row.kafka = { resumesMs: reader.varint() }
   if ((flags & flagOffsetsDue) !== 0) row.offsetsDueMs = reader.varint()
+  if ((flags & flagPostponed) !== 0) {
+    assert(row.kafka !== undefined, 'a native group has a postponed rebalance')
+    row.kafka.postponed = { dueMs: reader.varint(), bytes: reader.varint(), reads: reader.varint() }
+  }
   row.streams = readSubscriptions(reader)
   reader.end()
   return row

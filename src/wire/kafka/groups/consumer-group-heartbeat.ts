@@ -22,6 +22,7 @@ import { KafkaError } from '../errors.ts'
 import { streamIdOf, topicIdOf } from '../topics/lookup.ts'
 import { consumerGroupHeartbeatSchema } from './consumer-schemas.ts'
 import { accepted, GroupCalls, isValidIdentity, otherProtocol } from './group-calls.ts'
+import { IdleRevocations } from './idle-revocations.ts'
 import { renewIfDue } from './renewals.ts'
 import { resolveSubscription, settingsOf } from './subscriptions.ts'
 
@@ -42,6 +43,7 @@ const messages: Partial<Record<KafkaGroupError, string>> = {
 
 /** The member that a connection's last INCONSISTENT_GROUP_PROTOCOL went to. */
 const toldOfProtocol = new WeakMap<ClientConnection, string>()
+const idleRevocations = new WeakMap<ClientConnection, IdleRevocations>()
 
 export const consumerGroupHeartbeat = defineApi(consumerGroupHeartbeatSchema, {
   resource: 'group',
@@ -103,15 +105,31 @@ class Heartbeat {
     const { memberEpoch, topicPartitions } = request
     // A client sends all fields after an error, and then expects its assignment, as from Kafka.
     const isFull = topicPartitions !== null && request.rebalanceTimeoutMs >= 0
-    const status = await this.read(memberEpoch, isFull)
+    const idle = idleRevocations.get(context.connection) ?? new IdleRevocations()
+    idleRevocations.set(context.connection, idle)
+    const member = `${request.groupId}\0${this.identity.member}`
+    const ownsNoRevoked = idle.take(member, memberEpoch)
+    let status = await this.read(memberEpoch, isFull)
     const subscription = await this.changedSubscription(status)
-    const owned = topicPartitions !== null && status.isRevoking ? ownedOf(topicPartitions) : null
-    if (subscription === null && !status.isBehind && owned === null) {
-      await renewIfDue(this.calls, this.identity.member, status.renewalMs, context.options)
-      return this.responseOf(status)
-    }
-    const epoch = await this.write(subscription, owned)
-    return this.responseOf(await this.read(epoch, isFull || epoch !== memberEpoch))
+    const owned = status.isRevoking
+      ? topicPartitions
+        ? ownedOf(topicPartitions)
+        : ownsNoRevoked
+          ? []
+          : null
+      : null
+    // A member that is revoking keeps its epoch until it confirms.
+    if (subscription !== null || owned !== null || (status.isBehind && !status.isRevoking)) {
+      const epoch = await this.write(subscription, owned)
+      status = await this.read(epoch, isFull || epoch !== memberEpoch)
+    } else await renewIfDue(this.calls, this.identity.member, status.renewalMs, context.options)
+    const { isRevoking, epoch, assigned } = status
+    const isIdle =
+      isRevoking &&
+      topicPartitions !== null &&
+      assigned !== null &&
+      idle.note(member, epoch, ownedOf(topicPartitions), assigned)
+    return this.responseOf(status, isIdle)
   }
 
   /** Returns null if neither the member's settings nor its topics have changed. */
@@ -164,13 +182,8 @@ class Heartbeat {
     toldOfProtocol.set(connection, member)
   }
 
-  private async responseOf({
-    epoch,
-    assigned,
-    settings,
-    isAwaiting,
-    isBehind,
-  }: MemberStatus): Promise<Response> {
+  private async responseOf(status: MemberStatus, isNeededSoon = false): Promise<Response> {
+    const { epoch, assigned, settings, isAwaiting, isBehind } = status
     const { streams } = this.context.service
     // Another node may have resolved the subscription. A topic that is still unknown afterward is deleted.
     if (assigned?.some(({ stream }) => streams.known(stream) === undefined)) await this.catchUp()
@@ -182,7 +195,8 @@ class Heartbeat {
     return {
       memberId: this.identity.member,
       memberEpoch: epoch,
-      heartbeatIntervalMs: isAwaiting || isBehind ? Math.min(intervalMs, awaitingIntervalMs) : intervalMs,
+      heartbeatIntervalMs:
+        isNeededSoon || isAwaiting || isBehind ? Math.min(intervalMs, awaitingIntervalMs) : intervalMs,
       assignment: topicPartitions && { topicPartitions },
     }
   }

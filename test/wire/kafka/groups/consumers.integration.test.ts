@@ -71,7 +71,23 @@ describe('the consumer protocol of Kafka', () => {
     await gets('0 012')
     await client.streams.delete('log-1')
     await gets('012')
-    assert.equal(await a.beat({ subscribedTopicRegex: '', subscribedTopicNames: ['orders'] }), '0123')
+    assert.equal(await a.beat({ subscribedTopicRegex: '', subscribedTopicNames: ['orders'] }), '')
+    assert.equal(await a.beat(), '0123')
+  })
+
+  it('moves a partition that its member never took, although that member reports nothing more', async () => {
+    const [a, b] = [new RawConsumer(one, 'untaken', 'orders'), new RawConsumer(two, 'untaken', 'orders')]
+    const unchanged = { topicPartitions: null }
+    assert.deepEqual([await a.beat(), await b.beat()], ['0123', ''])
+    a.owned = [{ ...a.owned[0]!, partitions: [0, 1] }]
+    assert.deepEqual([await a.beat(), await b.beat()], ['01', ''])
+    assert.deepEqual([await a.beat(unchanged), await b.beat()], ['01', '23'])
+  })
+
+  it('moves no partition for a heartbeat without a list, if its member has listed that partition', async () => {
+    const [a, b] = [new RawConsumer(one, 'taken', 'orders'), new RawConsumer(two, 'taken', 'orders')]
+    assert.deepEqual([await a.beat(), await b.beat(), await a.beat()], ['0123', '', '01'])
+    assert.deepEqual([await a.beat({ topicPartitions: null }), await b.beat()], ['01', ''])
   })
 
   it('rejects invalid requests with their cause, and matches a pattern without backtracking', async () => {

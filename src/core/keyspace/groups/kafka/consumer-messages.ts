@@ -50,7 +50,7 @@ export interface MemberStatus {
   readonly settings: ConsumerSettings
   readonly reads: readonly Subscription[]
   readonly assigned: StreamPartitions | null
-  /** The group has a later generation than `epoch`. */
+  /** The group has a later generation than `epoch`, or a postponed rebalance. */
   readonly isBehind: boolean
   /** The member has been told to release partitions, and has not confirmed that. */
   readonly isRevoking: boolean

@@ -40,7 +40,7 @@ export class ConsumerGroupReads {
     const { id, instance, previousEpoch, ...settings } = consumer
     const { generation: epoch, ...summary } = store.memberSummary(name, id)
     if (request.epoch !== epoch && request.epoch !== previousEpoch) return rejected('FENCED_MEMBER_EPOCH')
-    const { generation, filedMs } = store.load(name)!
+    const { generation, filedMs, kafka } = store.load(name)!
     return {
       kind: 'member',
       epoch,
@@ -48,7 +48,7 @@ export class ConsumerGroupReads {
       ...summary,
       assigned:
         request.showsAssignment || request.epoch !== epoch ? assignedTo(store.member(name, id)!) : null,
-      isBehind: epoch < generation,
+      isBehind: epoch < generation || kafka?.postponed !== undefined,
       // Heartbeats also apply the deadlines of other members, because the shard's own sweeps are seconds apart.
       renewalMs: Math.min(filedMs, store.beatOf(name, id).lastMs + consumerTimes(settings.sessionMs).renewMs),
     }
@@ -84,6 +84,7 @@ export class ConsumerGroupReads {
   }
 
   private stateOf(name: string, row: GroupRow): ConsumerGroupState {
+    if (row.kafka?.postponed !== undefined) return 'Reconciling'
     for (const { generation, isRevoking, isAwaiting } of this.store.memberSummaries(name))
       if (isRevoking || isAwaiting || (generation !== row.generation && generation !== awayEpoch))
         return 'Reconciling'

@@ -18,15 +18,18 @@
  * - A partition that was sent to a member goes to no other until that member has released it, has left or is removed.
  * - A repeated or delayed heartbeat or join releases nothing that its sender has received since.
  * - An epoch advances only after the member has shown that it knows the previous one, so a lost response fences no member.
+ * - As in Kafka, an epoch that takes partitions from a member gives it none, and is its last until it has released them all. Clients
+ *   depend on this order: one skips the committed offsets of a partition that arrives together with a revocation.
  */
+import { featureLevels } from '../../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../../base/lib/bytes.ts'
 import type { Keys } from '../../keys.ts'
-import { consumerTimes, largeGroupLimits, limits } from '../../limits.ts'
+import { consumerTimes, limits } from '../../limits.ts'
 import { Partitions } from '../../streams/partitions.ts'
 import { expireOffsets } from '../offset-retention.ts'
 import { hasRevocation, release } from '../rebalance.ts'
 import type { Rebalancer } from '../rebalancer.ts'
-import { type GroupRow, type MemberRow, type Members, partitionKey, throwFull } from '../rows.ts'
+import { type GroupRow, type MemberRow, type Members, partitionKey } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
 import {
   epochs,
@@ -47,17 +50,20 @@ import {
   type Outcome,
   rejected,
 } from './messages.ts'
+import { checkSize, PostponedRebalances } from './postponed.ts'
 import { type Consumer, consumerRows, kafkaRows } from './rows.ts'
 
 export class ConsumerGroups {
   private readonly keys: Keys
   private readonly store: GroupStore
   private readonly rebalancer: Rebalancer
+  private readonly postponed: PostponedRebalances
 
   constructor(keys: Keys, store: GroupStore, rebalancer: Rebalancer) {
     this.keys = keys
     this.store = store
     this.rebalancer = rebalancer
+    this.postponed = new PostponedRebalances(keys, store, rebalancer)
   }
 
   /** Applies a heartbeat that changes something. Throws GROUP_FULL, GROUPS_FULL. */
@@ -79,6 +85,7 @@ export class ConsumerGroups {
     // A join may leave no live member behind, so repeating it must not extend the grace period of those that have crashed.
     if (!isJoin || !row.isGraced) this.rebalancer.noteContact(name, row)
     this.evictReplaced(name, row, request.subscription?.replaced ?? [])
+    this.postponed.runIfDue(name, row)
     const result = isJoin
       ? this.join(name, row, request, request.subscription!)
       : request.epoch < 0
@@ -179,15 +186,22 @@ export class ConsumerGroups {
   ): ReconcileResult {
     const { store } = this
     const rows = consumerRows(this.keys.rows, name)
-    const members = store.loadMembers(name)
     const old = rows.get(id) ?? (instance === null ? undefined : holderOf(rows.all(), instance))
-    const member = old === undefined ? newMember(store.nowMs) : members.get(old.id)!
+    const member = old === undefined ? newMember(store.nowMs) : store.member(name, old.id)!
     const previousEpoch = member.generation
     const isRejoin = previousEpoch !== awayEpoch
-    if (old === undefined && members.size >= limits.kafkaMembersMax) return rejected('GROUP_MAX_SIZE_REACHED')
+    if (old === undefined && row.members >= limits.kafkaMembersMax) return rejected('GROUP_MAX_SIZE_REACHED')
     if (old !== undefined && old.instance !== instance) return rejected('FENCED_INSTANCE_ID')
-    if (old !== undefined && old.id !== id) {
-      if (isRejoin) return rejected('UNRELEASED_INSTANCE_ID')
+    const isSuccessor = old !== undefined && old.id !== id
+    if (isSuccessor && isRejoin) return rejected('UNRELEASED_INSTANCE_ID')
+    const consumer = { ...subscription.settings, id, instance, previousEpoch }
+    const reads = unionOf(subscription.reads)
+    // A member with other topics must lose the partitions of the former ones before it responds.
+    const isPostponed =
+      (old === undefined || isEqual(member.reads, reads)) &&
+      this.postponed.postponeJoin(name, row, consumer, reads)
+    const members: Members = isPostponed ? new Map() : store.loadMembers(name)
+    if (isSuccessor) {
       members.delete(old.id)
       store.removeMember(name, old.id)
     }
@@ -200,8 +214,12 @@ export class ConsumerGroups {
       holding.to = null
       if (!isRejoin) holding.from = row.generation + 1
     }
-    const consumer = { ...subscription.settings, id, instance, previousEpoch }
-    this.subscribe(name, row, members, consumer, subscription)
+    if (isPostponed) {
+      rows.put(consumer, id)
+      member.reads = reads
+      row.generation++
+      if (old === undefined) row.members++
+    } else this.subscribe(name, row, members, consumer, subscription)
     const { timeoutMs } = consumerTimes(consumer.sessionMs)
     store.beat(name, id, timeoutMs)
     store.file(name, row, Math.min(row.filedMs, store.nowMs + timeoutMs))
@@ -220,8 +238,8 @@ export class ConsumerGroups {
     const consumer = { ...found, ...subscription?.settings }
     const released = owned === null ? [] : releasedBy(member, epoch, owned)
     // Most of these heartbeats only advance the epoch, and need no other member.
-    const members: Members =
-      subscription !== null || released.length > 0 ? store.loadMembers(name) : new Map()
+    const needsOthers = subscription !== null || (released.length > 0 && !this.postponed.postpone(name, row))
+    const members: Members = needsOthers ? store.loadMembers(name) : new Map()
     members.set(found.id, member)
     if (released.length > 0) this.release(row, members, member, released)
     if (subscription !== null) this.subscribe(name, row, members, consumer, subscription)
@@ -237,12 +255,17 @@ export class ConsumerGroups {
     const consumer = findConsumer(this.keys, name, request)
     if ('error' in consumer) return consumer
     if (request.epoch === epochs.leave || consumer.instance === null) {
-      this.rebalancer.remove(name, row, [consumer.id])
+      if (this.postponed.postpone(name, row)) {
+        store.removeMember(name, consumer.id)
+        row.members--
+      } else this.rebalancer.remove(name, row, [consumer.id])
       return { kind: 'done', epoch: request.epoch }
     }
-    const members = store.loadMembers(name)
-    const member = members.get(consumer.id)!
+    const member = store.member(name, consumer.id)!
     const revoked = [...member.holds].flatMap(([key, { to }]) => (to === null ? [] : key))
+    const needsOthers = revoked.length > 0 && !this.postponed.postpone(name, row)
+    const members: Members = needsOthers ? store.loadMembers(name) : new Map()
+    members.set(consumer.id, member)
     if (revoked.length > 0) this.release(row, members, member, revoked)
     member.generation = awayEpoch
     consumerRows(this.keys.rows, name).put({ ...consumer, previousEpoch: awayEpoch }, consumer.id)
@@ -287,8 +310,14 @@ export class ConsumerGroups {
   private advance(name: string, row: GroupRow, consumer: Consumer, member: MemberRow): void {
     const { store } = this
     if (member.generation === row.generation || store.nowMs < row.kafka!.resumesMs) return
-    consumerRows(this.keys.rows, name).put({ ...consumer, previousEpoch: member.generation }, consumer.id)
+    const revokesFirst = this.keys.level >= featureLevels.revocationsFirst
     const wasRevoking = hasRevocation(member, member.generation)
+    if (revokesFirst && wasRevoking) return
+    consumerRows(this.keys.rows, name).put({ ...consumer, previousEpoch: member.generation }, consumer.id)
+    // The release starts a generation, so the response to the confirmation has these grants.
+    if (revokesFirst && hasRevocation(member, row.generation))
+      for (const holding of member.holds.values())
+        if (holding.from > member.generation) holding.from = row.generation + 1
     member.generation = row.generation
     if (wasRevoking || !hasRevocation(member, member.generation)) return
     member.revokedMs = store.nowMs
@@ -317,17 +346,4 @@ export function usesAny({ reads, holds }: MemberRow, streams: ReadonlySet<number
 
 function isSameSubscription(one: Consumer, other: Consumer): boolean {
   return one.user === other.user && one.pattern === other.pattern && isEqual(one.topics, other.topics)
-}
-
-/** Every rebalance reads all subscriptions. Throws GROUP_FULL. */
-function checkSize(consumers: readonly Consumer[], members: Members): void {
-  let [length, reads] = [0, 0]
-  for (const { id, topics, pattern } of consumers) {
-    length += topics.reduce((sum, topic) => sum + topic.length + 2, pattern.length)
-    reads += members.get(id)!.reads.length
-  }
-  if (length > limits.kafkaGroupBytesMax)
-    throwFull('bytes of subscriptions in this group', limits.kafkaGroupBytesMax)
-  if (reads > largeGroupLimits.consumerReadsMax)
-    throwFull('pairs of member and topic in this group', largeGroupLimits.consumerReadsMax)
 }
