@@ -15,11 +15,6 @@ export abstract class ChunkReader {
     return this.heldBytes
   }
 
-  /** The minimum size of the incomplete item. */
-  protected get needed(): number {
-    return this.neededBytes
-  }
-
   push(chunk: Buffer): void {
     this.parts = appended(this.parts, chunk)
     this.heldBytes += chunk.length

@@ -93,10 +93,6 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     return this.connection.pacedRead
   }
 
-  expectedBytes(): number {
-    return this.frames?.expectedBytes ?? 0
-  }
-
   concurrencyOf(request: Request): ConcurrencyClass {
     if (request instanceof Malformed || request.length < 2 || this.sasl.state !== 'idle')
       return exclusiveClass

@@ -231,10 +231,6 @@ export class RespClient implements PipelineProtocol<Request> {
     return this.parser.incompleteBytes
   }
 
-  expectedBytes(): number {
-    return this.parser.expectedBytes
-  }
-
   nameOf(request: Request): string {
     return (request.kind === 'command' && request.known?.name) || 'a request'
   }

@@ -72,13 +72,6 @@ export class RespParser extends ChunkReader {
     return this.held + this.wordsBytes
   }
 
-  /** An estimate of the size of that command: its missing arguments are assumed to be twice as long as those so far. */
-  get expectedBytes(): number {
-    if (this.missing === 0 || this.excess !== null) return 0
-    const known = this.wordsBytes + this.needed
-    return Math.ceil(known + (2 * (this.missing - 1) * known) / (this.wordCount + 1))
-  }
-
   protected read(bytes: Buffer, at: number): number {
     if (at === bytes.length) return at
     if (this.skippedBytes > 0) return this.skip(bytes, at)

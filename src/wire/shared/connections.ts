@@ -5,7 +5,7 @@
  * sent. Four files keep the total low. They cannot share a queue, because each learns a size at another time and has another remedy:
  *
  *     file                            the size is               while memory is short
- *     request-budget.ts               announced by the sender   the request waits in the socket
+ *     request-budget.ts               known as it arrives       the request waits in the socket
  *     read-budget.ts                  chosen by the node        a consumer's read shrinks
  *     node/routing/reply-budget.ts    known after the read      the reply is dropped, and the read runs again later
  *     slow-readers.ts                 already spent             a connection that takes nothing is closed

@@ -38,8 +38,8 @@ export function creditOf(
     if (isBetweenRequests) source.endRequest()
   }
   // The window admits this much, however small the requests are.
-  const bytes = Math.max(expectedBytes, grpcLimits.receiveWindowBytes)
-  if (!source.mayRead(heldBytes, bytes)) return source.isSmall(expectedBytes) ? 'narrow' : 'none'
+  if (!source.mayRead(heldBytes, grpcLimits.receiveWindowBytes))
+    return source.isSmall(expectedBytes) ? 'narrow' : 'none'
   if (isBetweenRequests) source.endRequest()
   return 'all'
 }

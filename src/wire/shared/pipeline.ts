@@ -74,8 +74,6 @@ export interface PipelineProtocol<Request> {
   readonly isDense?: boolean
   /** Passes each complete request to `Pipeline.enqueue`. Returns the bytes that it holds of an incomplete one. */
   parse(chunk: Buffer): number
-  /** The known or estimated size of the incomplete request. Defaults to what has arrived. */
-  expectedBytes?(): number
   /** Called after the last chunk of a client that has ended its input. */
   parseEnd?(): void
   /** Names the request in the report of a stall. It must contain no user data. */
@@ -462,8 +460,7 @@ export class Pipeline<Request> implements Session {
     const { source, incompleteBytes } = this
     // Few enough small requests are running. This is the common case, and it touches nothing that connections share.
     if (source.isSmall(incompleteBytes + length)) return true
-    // With nothing of the next request parsed, the reservation covers just this chunk.
-    if (source.mayRead(incompleteBytes, Math.max(length, this.protocol.expectedBytes?.() ?? 0))) return true
+    if (source.mayRead(incompleteBytes, length)) return true
     // The deadline for the first request must not close a client that this node holds back.
     this.connection.spoke()
     return false

@@ -1,20 +1,21 @@
 /**
- * Back-pressure on senders, for every protocol. A node reads a large request only after it has reserved memory for all of
- * it. Until then the request waits in the socket, or behind HTTP/2 flow control, where it costs nothing and cannot time out.
+ * Back-pressure on senders, for every protocol. An upload, which is a large request that has not arrived completely, reserves what it
+ * has sent and its next read, whatever size it announces. If that does not fit, the rest waits in the socket, or behind HTTP/2 flow
+ * control, where it costs nothing and cannot time out.
  *
- *   waiting ──fits──▶ reserved ──complete──▶ running ──response──▶ released
- *                      ▲    │ its sender is too slow, or it is larger than expected
- *                      │    ▼
- *                     suspended
+ *   waiting ◀──▶ reading ──complete──▶ running ──response──▶ released
  *
- * - Reserved and running requests share one limit per node, and a smaller one per connection. Connections take turns.
+ * - Uploads and running requests share one limit per node, and a smaller one per connection. Uploads that have started go first, and
+ *   connections take turns to start new ones.
  * - A source that holds little needs no reservation, so heartbeats and health checks never wait here.
- * - Nothing deadlocks: a reserved request can be read to its end, and a running one ends without further input. A request
- *   that exceeds the limit is read alone, and a slow sender loses its reservation to those who wait.
+ * - Uploads can fill a limit while none is complete. One of them, the *finisher*, is then read to its end beyond the limit. A running
+ *   request ends without further input, so nothing deadlocks.
+ * - The upload of a slow sender moves to a second pool of the same size (slow-uploads.ts), where it can delay only other slow ones.
  * - Other nodes are exempt. What they forward is bounded by their own budgets, and slowing them could form a cycle.
  */
 import type { Clock } from '../../base/lib/clock.ts'
 import type { ConnectionLimits } from './options.ts'
+import { SlowUploads } from './slow-uploads.ts'
 
 export const budgetLimits = {
   /** What a source may hold without a reservation, and how much of a request must arrive to count as progress. */
@@ -23,12 +24,10 @@ export const budgetLimits = {
   connectionBytesMax: 16 * 1024 * 1024,
   /** The node's limit does not fall below this as the cluster grows. */
   nodeBytesMin: 4 * 1024 * 1024,
-  /** While requests wait, a reservation without progress for this long is suspended. */
+  /** A sender is slow once it has been free to send one request for this long. While others wait, the node checks this often. */
   reviewMs: 250,
-  /** After this long without progress, it also stops delaying the other requests of its connection, such as a proxy's. */
+  /** After this long, it also stops delaying the other requests of its connection, such as a proxy's. */
   shareKeptMs: 1_000,
-  /** A request that outgrows a larger reservation than this is then read alone, so that it cannot do so again. */
-  retriedBytesMax: 256 * 1024,
 } as const
 
 const { smallBytes } = budgetLimits
@@ -37,18 +36,29 @@ const { smallBytes } = budgetLimits
 class Usage {
   runningBytes = 0
   reservedBytes = 0
+  finisher: RequestSource | null = null
 
-  /** A request that does not fit may be the only reserved one, while at most `runningMax` are running. */
-  admits(bytes: number, bytesMax: number, runningMax: number): boolean {
-    if (this.runningBytes + this.reservedBytes + bytes <= bytesMax) return true
-    return this.reservedBytes === 0 && this.runningBytes <= runningMax
+  fits(source: RequestSource, bytesMax: number): boolean {
+    const addedBytes = source.wantedBytes - source.bytes
+    return source === this.finisher || this.runningBytes + this.reservedBytes + addedBytes <= bytesMax
+  }
+
+  /** `isStuck`: the running requests may be waiting for this one. */
+  admits(source: RequestSource, bytesMax: number, isStuck: boolean): boolean {
+    if (this.fits(source, bytesMax)) return true
+    return this.finisher === null && this.runningBytes <= (isStuck ? 2 * bytesMax : bytesMax / 2)
+  }
+
+  release(source: RequestSource, bytes: number): void {
+    this.reservedBytes -= bytes
+    if (this.finisher === source) this.finisher = null
   }
 }
 
 /** One connection's part of the budget. */
 export class Share extends Usage {
   readonly close: (reason: string) => void
-  /** Oldest first. */
+  /** The sources that wait to start an upload, oldest first. */
   readonly waiting = new Set<RequestSource>()
 
   constructor(close: Share['close']) {
@@ -62,15 +72,21 @@ export class RequestSource {
   readonly share: Share
   /** Called when a source that had to wait may read on. */
   onReady: () => void = () => {}
-  /** `resuming`: it is suspended, and waits for a new reservation. */
-  state: 'idle' | 'waiting' | 'reserved' | 'suspended' | 'resuming' = 'idle'
-  /** The size of the reservation that it has or wants. */
+  state: 'idle' | 'waiting' | 'reading' = 'idle'
+  /** What it has reserved of the node's limit and of its share. The two are equal until its sender turns out to be slow. */
   bytes = 0
-  /** How much of the request had arrived at its latest progress, and when that was. */
+  shareBytes = 0
+  /** What had arrived at its latest call of `mayRead`, and that amount with its next read. */
   heldBytes = 0
+  wantedBytes = 0
+  /** How much of the request had arrived at its latest progress, and when that was. */
+  progressBytes = 0
   progressMs = 0
-  private shareBytes = 0
+  /** When its upload started, and when its latest wait started. A wait moves `sinceMs`, because it is not the sender's fault. */
+  sinceMs = 0
+  waitingSinceMs = 0
   private runningBytes = 0
+  private onClosed: (() => void) | null = null
   /** Null if the sender is exempt. */
   private readonly budget: RequestBudget | null
 
@@ -80,7 +96,7 @@ export class RequestSource {
   }
 
   get isWaiting(): boolean {
-    return this.state === 'waiting' || this.state === 'resuming'
+    return this.state === 'waiting'
   }
 
   /** Whether it may read a request of this size without a reservation. */
@@ -88,18 +104,29 @@ export class RequestSource {
     return this.runningBytes + bytes <= smallBytes
   }
 
-  /**
-   * Whether it may read more of a request of about `expectedBytes`, of which `heldBytes` have arrived. If not, `onReady` is
-   * called later.
-   */
-  mayRead(heldBytes: number, expectedBytes: number): boolean {
-    return this.budget?.reserve(this, heldBytes, expectedBytes) ?? true
+  /** Whether it may read up to `nextBytes` more of a request of which `heldBytes` have arrived. If not, `onReady` is called later. */
+  mayRead(heldBytes: number, nextBytes: number): boolean {
+    return this.budget?.reserve(this, heldBytes, nextBytes) ?? true
   }
 
-  /** Sets what it has reserved in its share. */
-  setShareBytes(bytes: number): void {
-    this.share.reservedBytes += bytes - this.shareBytes
-    this.shareBytes = bytes
+  /**
+   * Resolves once its running request may take `bytes` more, as it does when it is decoded, or once the source is closed. The request
+   * counts as an upload meanwhile, because it would otherwise wait for its own end.
+   */
+  async expand(bytes: number): Promise<void> {
+    const { budget, runningBytes } = this
+    if (budget === null) return
+    this.addRunning(-runningBytes)
+    budget.reopen(this, runningBytes)
+    const isOpen =
+      this.mayRead(runningBytes, bytes) ||
+      (await new Promise<boolean>(resolve => {
+        this.onReady = () => resolve(true)
+        this.onClosed = () => resolve(false)
+      }))
+    if (!isOpen || this.state === 'idle') return
+    this.endRequest()
+    this.addRunning(runningBytes + bytes)
   }
 
   /** The request is complete or abandoned. */
@@ -123,6 +150,7 @@ export class RequestSource {
   close(): void {
     this.endRequest()
     this.addRunning(-this.runningBytes)
+    this.onClosed?.()
   }
 }
 
@@ -133,12 +161,13 @@ export class RequestBudget {
   private readonly clock: Clock
   private readonly nodeCount: () => number
   private readonly node = new Usage()
-  /** The connections with waiting sources, in the order in which they are served. */
+  private readonly slow = new SlowUploads<RequestSource>()
+  private readonly reading = new Set<RequestSource>()
+  /** The connections that wait to start an upload, in the order in which they are served. */
   private readonly queue = new Set<Share>()
-  private readonly reserved = new Set<RequestSource>()
-  /** Includes those that are resuming, which go first because they already hold memory. */
-  private readonly suspended = new Set<RequestSource>()
-  private resuming = 0
+  /** The uploads that wait to continue, oldest first. They precede the queue, because they already hold memory. */
+  private readonly interrupted = new Set<RequestSource>()
+  private readonly slowWaiting = new Set<RequestSource>()
   private grantedMs = 0
   private isGrantDue = false
   private isReviewDue = false
@@ -161,7 +190,11 @@ export class RequestBudget {
   }
 
   private get isContended(): boolean {
-    return this.queue.size > 0 || this.resuming > 0
+    return this.queue.size > 0 || this.interrupted.size > 0
+  }
+
+  private get hasWaiting(): boolean {
+    return this.isContended || this.slowWaiting.size > 0
   }
 
   /** Whether running requests have expanded, as compressed ones do, to far more than the limits. */
@@ -175,103 +208,140 @@ export class RequestBudget {
     if (bytes < 0) this.grantSoon()
   }
 
-  reserve(source: RequestSource, heldBytes: number, expectedBytes: number): boolean {
+  reserve(source: RequestSource, heldBytes: number, nextBytes: number): boolean {
     if (source.isWaiting) return false
-    if (source.state !== 'idle') {
-      // A trickle does not take a reservation from others.
-      if (heldBytes < source.heldBytes + smallBytes) return true
-      source.heldBytes = heldBytes
-      source.progressMs = this.clock.now()
-      if (source.state === 'reserved') {
-        if (heldBytes <= source.bytes || source.bytes >= this.bytesMax) return true
-        if (source.bytes <= budgetLimits.retriedBytesMax) this.cancel(source)
-        else {
-          this.suspend(source)
-          source.bytes = this.bytesMax
-        }
-      }
+    const nowMs = this.clock.now()
+    if (source.state === 'idle') this.open(source, nowMs)
+    // A trickle is not progress.
+    if (heldBytes >= source.progressBytes + smallBytes) {
+      source.progressBytes = heldBytes
+      source.progressMs = nowMs
     }
-    if (source.state === 'suspended') {
-      source.state = 'resuming'
-      this.resuming++
-    } else {
-      source.bytes = Math.max(1, heldBytes, expectedBytes)
-      source.heldBytes = heldBytes
-      if (!this.isContended && this.fitsShare(source, false) && this.fitsNode(source, false)) {
-        this.grant(source)
-        return true
-      }
-      source.state = 'waiting'
+    source.heldBytes = heldBytes
+    source.wantedBytes = Math.max(1, source.bytes, heldBytes + nextBytes)
+    this.moveIfSlow(source, nowMs)
+    if (this.slow.has(source) ? this.slow.grow(source, heldBytes, this.bytesMax) : this.grantAtOnce(source))
+      return true
+    this.wait(source, nowMs)
+    return false
+  }
+
+  /** Makes an upload of a complete request, which already holds `bytes`. */
+  reopen(source: RequestSource, bytes: number): void {
+    this.open(source, this.clock.now())
+    this.setBytes(source, bytes)
+  }
+
+  cancel(source: RequestSource): void {
+    this.leaveState(source)
+    source.state = 'idle'
+    this.slow.delete(source)
+    this.releaseNode(source)
+    this.releaseShare(source)
+  }
+
+  private open(source: RequestSource, nowMs: number): void {
+    source.state = 'reading'
+    source.sinceMs = source.progressMs = nowMs
+    source.progressBytes = 0
+    this.reading.add(source)
+  }
+
+  private wait(source: RequestSource, nowMs: number): void {
+    this.reading.delete(source)
+    source.state = 'waiting'
+    source.waitingSinceMs = nowMs
+    if (this.slow.has(source)) {
+      this.releaseShare(source)
+      this.slowWaiting.add(source)
+    } else if (source.bytes > 0) this.interrupted.add(source)
+    else {
       source.share.waiting.add(source)
       this.queue.add(source.share)
     }
     this.waits++
     this.grantSoon()
     this.reviewLater()
-    return false
   }
 
-  cancel(source: RequestSource): void {
+  private endWait(source: RequestSource): void {
+    const nowMs = this.clock.now()
     this.leaveState(source)
-    source.state = 'idle'
-    source.setShareBytes(0)
-    this.grantSoon()
+    source.state = 'reading'
+    source.sinceMs += nowMs - source.waitingSinceMs
+    source.progressMs = nowMs
+    this.reading.add(source)
   }
 
   private leaveState(source: RequestSource): void {
-    const { share, state } = source
-    if (state === 'reserved') {
-      this.reserved.delete(source)
-      this.node.reservedBytes -= source.bytes
-    } else if (state === 'waiting') {
-      share.waiting.delete(source)
-      if (share.waiting.size === 0) this.queue.delete(share)
-    } else if (state !== 'idle') {
-      this.suspended.delete(source)
-      if (state === 'resuming') this.resuming--
-    }
+    if (this.reading.delete(source) || this.interrupted.delete(source) || this.slowWaiting.delete(source))
+      return
+    const { share } = source
+    share.waiting.delete(source)
+    if (share.waiting.size === 0) this.queue.delete(share)
+  }
+
+  /** While others wait, only an upload that has started may pass them, and it may not become a finisher. */
+  private grantAtOnce(source: RequestSource): boolean {
+    const { node, bytesMax, shareBytesMax } = this
+    const { share } = source
+    if (source.wantedBytes === source.bytes) return true
+    // The node's finisher must not wait for its share, whose finisher may be waiting for the node.
+    const isAdmitted =
+      source === node.finisher ||
+      (this.isContended
+        ? source.bytes > 0 && share.fits(source, shareBytesMax) && node.fits(source, bytesMax)
+        : share.admits(source, shareBytesMax, false) && node.admits(source, bytesMax, false))
+    if (isAdmitted) this.grant(source)
+    return isAdmitted
   }
 
   private grant(source: RequestSource): void {
-    this.leaveState(source)
-    source.state = 'reserved'
-    source.progressMs = this.grantedMs = this.clock.now()
-    this.reserved.add(source)
-    this.node.reservedBytes += source.bytes
-    source.setShareBytes(source.bytes)
+    if (!source.share.fits(source, this.shareBytesMax)) source.share.finisher ??= source
+    if (!this.node.fits(source, this.bytesMax)) this.node.finisher = source
+    this.setBytes(source, source.wantedBytes)
+    this.grantedMs = this.clock.now()
   }
 
-  /** The reservation stays in its share for now, so that a client that pauses does not start ever more requests. */
-  private suspend(source: RequestSource): void {
-    this.leaveState(source)
-    source.state = 'suspended'
-    this.suspended.add(source)
+  private setBytes(source: RequestSource, bytes: number): void {
+    this.node.reservedBytes += bytes - source.bytes
+    source.share.reservedBytes += bytes - source.shareBytes
+    source.bytes = source.shareBytes = bytes
   }
 
-  private fitsShare({ share, bytes }: RequestSource, isStuck: boolean): boolean {
-    const max = this.shareBytesMax
-    return share.admits(bytes, max, isStuck ? 2 * max : max / 2)
+  private releaseNode(source: RequestSource): void {
+    this.node.release(source, source.bytes)
+    source.bytes = 0
+    this.grantSoon()
   }
 
-  private fitsNode({ state, bytes }: RequestSource, isStuck: boolean): boolean {
-    const max = this.bytesMax
-    if (state !== 'resuming' && this.suspendedBytes() >= max) return false
-    return this.node.admits(bytes, max, isStuck ? 2 * max : max / 2)
+  private releaseShare(source: RequestSource): void {
+    source.share.release(source, source.shareBytes)
+    source.shareBytes = 0
   }
 
-  private suspendedBytes(): number {
-    let bytes = 0
-    for (const { heldBytes } of this.suspended) bytes += heldBytes
-    return bytes
+  /** Returns false if the sender is slow, but the pool of slow uploads is full. */
+  private moveIfSlow(source: RequestSource, nowMs: number): boolean {
+    const ageMs = nowMs - source.sinceMs
+    if (ageMs < budgetLimits.reviewMs) return true
+    if (!this.slow.has(source)) {
+      if (!this.slow.grow(source, source.heldBytes, this.bytesMax)) return false
+      this.releaseNode(source)
+    }
+    // It stays in its share for longer, so that a client that pauses does not start ever more requests.
+    if (ageMs >= budgetLimits.shareKeptMs) this.releaseShare(source)
+    return true
   }
 
   /** Deferred, so that no source is entered from within another, and a complete request counts as running by then. */
   private grantSoon(): void {
-    if (this.isGrantDue || !this.isContended) return
+    if (this.isGrantDue || !this.hasWaiting) return
     this.isGrantDue = true
     setImmediate(() => {
       this.isGrantDue = false
-      const granted: RequestSource[] = []
+      const { slow, bytesMax } = this
+      const granted = [...this.slowWaiting].filter(source => slow.grow(source, source.heldBytes, bytesMax))
+      for (const source of granted) this.endWait(source)
       for (let source = this.grantNext(false); source !== null; source = this.grantNext(false))
         granted.push(source)
       for (const source of granted) source.onReady()
@@ -281,23 +351,26 @@ export class RequestBudget {
   /** No request passes one that waits for the node's limit, so a large one is not starved. */
   private grantNext(isStuck: boolean): RequestSource | null {
     const source = this.nextInLine(isStuck)
-    if (source === null || !this.fitsNode(source, isStuck)) return null
+    if (source === null || !this.node.admits(source, this.bytesMax, isStuck)) return null
+    this.endWait(source)
     this.grant(source)
     if (this.queue.delete(source.share)) this.queue.add(source.share)
     return source
   }
 
   private nextInLine(isStuck: boolean): RequestSource | null {
-    if (this.resuming > 0) for (const source of this.suspended) if (source.state === 'resuming') return source
-    for (const { waiting } of this.queue) {
-      const [oldest] = waiting
-      if (this.fitsShare(oldest!, isStuck)) return oldest!
+    const { shareBytesMax } = this
+    for (const source of this.interrupted)
+      if (source.share.admits(source, shareBytesMax, isStuck)) return source
+    for (const share of this.queue) {
+      const [oldest] = share.waiting
+      if (share.admits(oldest!, shareBytesMax, isStuck)) return oldest!
     }
     return null
   }
 
   private reviewLater(): void {
-    if (this.isReviewDue || !this.isContended) return
+    if (this.isReviewDue || !this.hasWaiting) return
     this.isReviewDue = true
     // The sockets are read first, or a pause of this node would make every sender look slow.
     this.clock.after(budgetLimits.reviewMs, () => setImmediate(() => this.review()))
@@ -305,19 +378,17 @@ export class RequestBudget {
 
   private review(): void {
     this.isReviewDue = false
-    if (!this.isContended) return
+    if (!this.hasWaiting) return
     const nowMs = this.clock.now()
-    const sinceMs = nowMs - budgetLimits.reviewMs
-    for (const source of this.reserved) if (source.progressMs <= sinceMs) this.suspend(source)
-    for (const source of this.suspended)
-      if (source.progressMs <= nowMs - budgetLimits.shareKeptMs) source.setShareBytes(0)
+    let isSlowPoolFull = this.slowWaiting.size > 0
+    for (const source of this.reading) if (!this.moveIfSlow(source, nowMs)) isSlowPoolFull = true
     const { stalledMsMax } = this.limits
-    if (this.suspendedBytes() >= this.bytesMax)
-      for (const { state, progressMs, share } of this.suspended)
-        if (state === 'suspended' && progressMs <= nowMs - stalledMsMax)
+    if (isSlowPoolFull)
+      for (const { progressMs, share } of this.reading)
+        if (progressMs <= nowMs - stalledMsMax)
           share.close(`it stopped for ${stalledMsMax} ms in the middle of a request while others waited`)
     // Running requests can wait for one that is unread, as the members of a Kafka group do for each other.
-    if (this.grantedMs <= sinceMs) this.grantNext(true)?.onReady()
+    if (this.grantedMs <= nowMs - budgetLimits.reviewMs) this.grantNext(true)?.onReady()
     this.grantSoon()
     this.reviewLater()
   }

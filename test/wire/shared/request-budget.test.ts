@@ -41,12 +41,12 @@ describe('the request budget', () => {
     for (const name of ['a1', 'a2']) assert.equal(sourceOf(name, share).mayRead(0, mebibyte), false)
     sourceOf('b').mayRead(0, 2 * mebibyte)
     sourceOf('c').mayRead(0, mebibyte / 16)
-    first.addRunning(-2 * mebibyte)
+    first.addRunning(-mebibyte)
     await settle()
     assert.deepEqual(ready, ['a1'])
     first.close()
     await settle()
-    assert.deepEqual(ready, ['a1', 'b', 'c'])
+    assert.deepEqual(ready, ['a1', 'b', 'c', 'a2'])
   })
 
   it('reads requests that exceed it one at a time', async () => {
@@ -76,23 +76,63 @@ describe('the request budget', () => {
     assert.deepEqual(ready, ['a'])
   })
 
-  it('gives the reservation of a slow sender to the next, and serves it first when it resumes', async () => {
-    const { clock, ready, closed, sourceOf } = setUp()
-    const [slow, b, c] = [sourceOf('slow'), sourceOf('b'), sourceOf('c')]
-    for (const source of [slow, b, c]) source.mayRead(0, bytesMax)
-    assert.ok(slow.mayRead(1, bytesMax))
-    await clock.pass(reviewMs)
-    assert.deepEqual(ready, ['b'])
-    assert.equal(slow.mayRead(mebibyte, bytesMax), false)
-    b.close()
+  it('reads one upload to its end if incomplete ones fill it', async () => {
+    const { ready, sourceOf } = setUp()
+    const [a, b, c] = [sourceOf('a'), sourceOf('b'), sourceOf('c')]
+    for (const source of [a, b]) assert.ok(source.mayRead(bytesMax / 2, 0))
+    assert.ok(a.mayRead(bytesMax / 2, mebibyte))
+    assert.deepEqual([c.mayRead(0, mebibyte), b.mayRead(bytesMax / 2, mebibyte)], [false, false])
+    assert.ok(a.mayRead(3 * bytesMax, mebibyte))
+    a.close()
     await settle()
-    assert.deepEqual([ready, closed], [['b', 'slow'], []])
+    assert.deepEqual(ready, ['b', 'c'])
+  })
+
+  it('lets no number of slow senders delay a fast one, until they have sent as much as it holds', async () => {
+    const { clock, sourceOf } = setUp()
+    const slow = Array.from({ length: 20 }, (_, i) => sourceOf(String(i)))
+    const large = sourceOf('large')
+    for (let step = 1; step <= 20; step++) {
+      for (const source of slow) assert.ok(source.mayRead(step * 10_000, 10_000))
+      assert.ok(large.mayRead(step * step * 100_000, 10_000))
+      const fast = sourceOf('fast')
+      assert.ok(fast.mayRead(0, mebibyte))
+      fast.close()
+      await clock.pass(100)
+    }
+  })
+
+  it('lets the largest of the slow uploads finish first if they fill their pool', async () => {
+    const { clock, ready, sourceOf } = setUp()
+    const [a, b] = [sourceOf('a'), sourceOf('b')]
+    for (const source of [a, b]) source.mayRead(mebibyte, 0)
+    await clock.pass(reviewMs)
+    assert.ok(b.mayRead(mebibyte, 0))
+    assert.deepEqual([a.mayRead(2 * bytesMax, 0), b.mayRead(bytesMax + 1, 0)], [true, false])
+    assert.ok(sourceOf('fast').mayRead(0, mebibyte))
+    assert.ok(a.mayRead(3 * bytesMax, 0))
+    a.close()
+    await settle()
+    assert.deepEqual(ready, ['b'])
+  })
+
+  it('lets requests that do not fit together expand one after the other', async () => {
+    const { running } = setUp()
+    const sources = [running(mebibyte), running(mebibyte), running(mebibyte)]
+    const expanded: number[] = []
+    const all = sources.map((source, i) => source.expand(bytesMax).then(() => expanded.push(i)))
+    for (const [i, source] of sources.entries()) {
+      await settle()
+      assert.equal(expanded.length, i + 1)
+      source.close()
+    }
+    await Promise.all(all)
   })
 
   it('lets a stopped request delay the others of its connection only briefly', async () => {
     const { clock, ready, sourceOf } = setUp()
     const share = new Share(assert.fail)
-    for (const name of ['stopped', 'next']) sourceOf(name, share).mayRead(0, bytesMax / 2)
+    for (const name of ['stopped', 'next']) sourceOf(name, share).mayRead(0, bytesMax)
     await clock.pass(budgetLimits.shareKeptMs - reviewMs)
     assert.deepEqual(ready, [])
     await clock.pass(reviewMs)
@@ -101,11 +141,13 @@ describe('the request budget', () => {
 
   it('disconnects senders that have stopped only if they fill it and another waits', async () => {
     const { clock, ready, closed, sourceOf } = setUp()
-    const stopped = sourceOf('stopped')
-    stopped.mayRead(0, 2 * bytesMax)
-    stopped.mayRead(bytesMax, 2 * bytesMax)
+    const [stopped, next] = [sourceOf('stopped'), sourceOf('next')]
+    for (const source of [stopped, next]) source.mayRead(mebibyte, 0)
+    stopped.mayRead(2 * bytesMax, 0)
     await clock.pass(connectionLimits.stalledMsMax / 2)
-    sourceOf('next').mayRead(0, mebibyte)
+    stopped.mayRead(2 * bytesMax + 1, 0)
+    next.mayRead(mebibyte, 0)
+    assert.equal(next.mayRead(bytesMax + 1, 0), false)
     await clock.pass(connectionLimits.stalledMsMax / 2 - reviewMs)
     assert.deepEqual([ready, closed], [[], []])
     await clock.pass(reviewMs)
@@ -115,27 +157,28 @@ describe('the request budget', () => {
     assert.deepEqual(ready, ['next'])
   })
 
-  it('completes every request within a bound, although their sizes are underestimated', async () => {
+  it('completes every request within a bound of memory, whatever the speeds of their senders', async () => {
     const { clock, closed, sourceOf } = setUp()
     const random = new Prng(1)
     const sizeMax = 6 * mebibyte
     const senders = Array.from({ length: 40 }, (_, i) => ({
       source: sourceOf(String(i)),
       size: 1 + random.below(sizeMax),
+      step: mebibyte >> (2 + 2 * random.below(3)),
       held: 0,
       isDone: false,
     }))
     let peak = 0
     for (let round = 0; senders.some(({ isDone }) => !isDone); round++) {
-      assert.ok(round < 2_000, 'no deadlock')
+      assert.ok(round < 10_000, 'no deadlock')
       for (const each of senders) {
-        const { source, size, held } = each
+        const { source, size, step, held } = each
         if (each.isDone) continue
         if (held === size) {
           each.isDone = random.below(4) === 0
           if (each.isDone) source.close()
-        } else if (source.mayRead(held, size / 4)) {
-          each.held = Math.min(size, held + mebibyte / 4)
+        } else if (source.mayRead(held, step)) {
+          each.held = Math.min(size, held + step)
           if (each.held < size) continue
           source.endRequest()
           source.addRunning(size)

@@ -14,12 +14,6 @@ export class FrameSplitter {
     return this.bytes + this.chunks.length * chunkOverheadBytes
   }
 
-  /** The size of the incomplete frame, or 0 while that is unknown. */
-  get expectedBytes(): number {
-    const [first] = this.chunks
-    return first === undefined || first.length < sizeBytes ? 0 : sizeBytes + first.readUInt32BE()
-  }
-
   push(chunk: Buffer): void {
     this.chunks.push(chunk)
     this.bytes += chunk.length
