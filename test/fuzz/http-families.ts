@@ -4,6 +4,7 @@ import { systemClock } from '../../src/base/lib/clock.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
 import { RejectionReporter } from '../../src/base/net/rejections.ts'
 import type { IncomingRequest } from '../../src/wire/http/exchange.ts'
+import { Query } from '../../src/wire/http/query.ts'
 import { httpService } from '../../src/wire/http/routes.ts'
 import { CallMemory, type Connection, Connections } from '../../src/wire/shared/connections.ts'
 import { connectionLimits, type ProtocolOptions } from '../../src/wire/shared/options.ts'
@@ -192,11 +193,14 @@ function requestOf(random: Prng, connection: Connection, signal: AbortSignal): I
   return {
     method: one(['GET', 'GET', 'PUT', 'POST', 'DELETE', 'HEAD', 'PATCH', '']),
     path: random.below(8) === 0 ? one(paths) + noise() : one(paths),
-    query,
+    query: new Query(`${query}${random.below(8) === 0 ? `&${one(queries)}=%ff` : ''}`),
     signal,
     connection,
     memory: uncounted,
-    isOrdered: false,
+    limitLifetime: () => {},
+    noteWaiting: () => {},
+    overlapRead: () => undefined,
+    reserve: async () => {},
     header: name => given.get(name),
     body: async () => body,
   }

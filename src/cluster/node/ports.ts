@@ -51,6 +51,8 @@ export interface Call {
   /** What is left of that time, on an attempt of a script. The attempt is dropped if it still waits in a queue after it. */
   readonly startWithinMs?: number | undefined
   readonly signal?: AbortSignal
+  /** Called when a blocking pop or read has found nothing and starts to wait. */
+  readonly onWait?: () => void
   /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
   readonly access?: ScriptAccess
   /** Absent: the call is not for the slow log. A node sets it when it receives a forwarded call. */

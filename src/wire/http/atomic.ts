@@ -2,9 +2,7 @@
 
 import { fieldsOfRecord, NoRecord, recordFields, recordForm, recordOf } from '../../base/api/json/record.ts'
 import { invalid } from '../../base/errors.ts'
-import { toUtf8 } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
-import type { Pausable } from '../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
 import { atomicArgs } from '../../core/commands/server/atomic.ts'
@@ -13,15 +11,19 @@ import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../core/commands/table.ts'
 import { commandLimits } from '../../core/keyspace/limits.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
-import { commandBodyBytesMax, wordsOf } from './command.ts'
+import { commandBodyBytesMax } from './command.ts'
+import { commandsOf, type GivenCommand } from './command-words.ts'
 import type { HttpRequest } from './exchange.ts'
-import { fieldsOf, jsonOfBody } from './fields.ts'
+import { fieldsOf } from './fields.ts'
+import { jsonOfBody } from './json-body.ts'
+import { numberText } from './json-numbers.ts'
 import { databaseOf, databaseQuery } from './query.ts'
 import { atomicJson, respondWith } from './reply-json.ts'
 import { idempotency, type Run, sessionOf } from './run.ts'
 import type { Route } from './service.ts'
 
-const parsing = 'parsing a transaction'
+const accepted = `{"operations": […]} with 1 to ${commandLimits.operationsMax} commands and appends`
+const operationForms = '["SET", "key", "value"], "SET key value" or {"stream": "name", "value": "text"}'
 
 export function atomicRoute(run: Run, clock: Clock): Route {
   const budget = turnBudgetOf(clock)
@@ -35,15 +37,18 @@ export function atomicRoute(run: Run, clock: Clock): Route {
     produces: ['application/json'],
     need: 'client',
     async serve(request) {
+      const listed = parse(await jsonOfBody(request, commandBodyBytesMax, accepted, clock))
+      const parsed = await commandsOf(
+        request,
+        listed.filter(({ given }) => !isAppend(given)),
+        operationForms,
+        clock,
+      )
       const operations: Operation[] = []
-      const body = await jsonOfBody(await request.body(commandBodyBytesMax), clock)
-      for (const [i, given] of parse(body).entries()) {
-        if (i > 0 && budget.isSpent) await budget.pause(parsing)
-        const where = `operation ${i + 1}`
-        const isAppend = typeof given === 'object' && given !== null && !Array.isArray(given)
-        operations.push(
-          await (isAppend ? appendOf(given, where, request) : budget.run(parsing, commandOf(given, where))),
-        )
+      let next = 0
+      for (const { given, where } of listed) {
+        if (operations.length > 0 && budget.isSpent) await budget.pause('parsing a transaction')
+        operations.push(isAppend(given) ? await appendOf(given, where, request) : parsed[next++]!)
       }
       const { command, args } = operations[0]!
       const checked = withoutLongKeys(command, args, commands)
@@ -56,21 +61,15 @@ export function atomicRoute(run: Run, clock: Clock): Route {
   }
 }
 
-function parse(body: unknown): readonly unknown[] {
-  const accepted = `{"operations": […]} with 1 to ${commandLimits.operationsMax} commands and appends`
+function parse(body: unknown): readonly GivenCommand[] {
   const { operations } = fieldsOf(body, ['operations'], 'the body')
   const count = Array.isArray(operations) ? operations.length : 0
   if (count === 0 || count > commandLimits.operationsMax) throw invalid('body', accepted)
-  return operations as readonly unknown[]
+  return (operations as unknown[]).map((given, i) => ({ given, where: `operation ${i + 1}` }))
 }
 
-function* commandOf(given: unknown, where: string): Pausable<Operation> {
-  const accepted = '["SET", "key", "value"], "SET key value" or {"stream": "name", "value": "text"}'
-  const args = yield* wordsOf(given, () => invalid(where, accepted))
-  const name = args.shift()
-  if (name === undefined) throw invalid(where, accepted)
-  return { command: toUtf8(name), args }
-}
+const isAppend = (given: unknown): given is object =>
+  typeof given === 'object' && given !== null && !Array.isArray(given) && numberText(given) === null
 
 async function appendOf(given: object, where: string, request: HttpRequest): Promise<Operation> {
   const { streams } = request.principal.service

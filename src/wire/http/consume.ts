@@ -2,6 +2,7 @@
  * `GET /streams/NAME/records` returns a page of JSON lines, as `consume -o json` prints them, with a `Link` header for
  * the next page. With `Accept: text/event-stream` it follows the stream instead. It reads all partitions unless
  * `?partition=` is given. The cursor, used in links and event IDs, lists the next offset of each partition: `0:12,1:9`.
+ * A page starts with the partition that its cursor lists first. The link of a full page lists the next one first, so all get a turn.
  */
 import { setMaxListeners } from 'node:events'
 import { readHeaders, recordJson } from '../../base/api/json/record.ts'
@@ -105,7 +106,10 @@ async function page(
   const lines: string[] = []
   const next = new Map<number, number>()
   let bytesLeft = pageBytes
-  for (const { location, offset } of starts) {
+  const first = Number(/^(\d+):/.exec(resumedFrom(request) ?? '')?.[1] ?? 0)
+  const ordered = rotated(starts, first)
+  let nextFirst = 0
+  for (const { location, offset } of ordered) {
     let at = offset
     while (lines.length < max && bytesLeft > 0) {
       const bytesMax = Math.min(consumeLimits.readBytes, bytesLeft)
@@ -122,13 +126,23 @@ async function page(
       await turnBudgetOf(clock).run('sending records', work)
     }
     next.set(location.partition, at)
+    if (at > offset && (lines.length >= max || bytesLeft <= 0)) nextFirst = location.partition + 1
   }
-  query.set('from', cursorText(next))
+  const entries = rotated(starts, nextFirst).map(
+    ({ location: { partition } }) => `${partition}:${next.get(partition)}`,
+  )
+  query.set('from', entries.join(','))
   return {
     status: 200,
     headers: { 'content-type': 'application/x-ndjson', link: `<${path}?${query}>; rel="next"` },
     body: Buffer.from(lines.join('')),
   }
+}
+
+/** Moves the partitions below `first` to the end. */
+function rotated(starts: readonly Start[], first: number): Start[] {
+  const isBelow = ({ location }: Start) => location.partition < first
+  return [...starts.filter(each => !isBelow(each)), ...starts.filter(isBelow)]
 }
 
 /** Waits until the stream has more than `count` partitions, and then sends the new ones from their first record. */

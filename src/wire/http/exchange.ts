@@ -1,8 +1,11 @@
 /** The request and response types that routes use, independent of the HTTP version. */
 import { jsonText } from '../../base/api/json/text.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Lifetime } from '../../base/net/http2/stream.ts'
+import type { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Principal } from '../auth/principal.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
+import type { Query } from './query.ts'
 
 /** A request whose caller has been authorized for its route. */
 export interface HttpRequest extends IncomingRequest {
@@ -15,13 +18,21 @@ export interface IncomingRequest {
    * The raw, percent-encoded path without the query. URL normalization would change keys such as `..`.
    */
   readonly path: string
-  readonly query: URLSearchParams
+  readonly query: Query
   readonly connection: Connection
   readonly memory: CallMemory
-  /** Whether the requests of its connection must start in their order. */
-  readonly isOrdered: boolean
-  /** Aborts when the client disconnects. */
+  /** Aborts when the request is canceled or its lifetime ends. That is `client` for GET and HEAD, and otherwise `work`. */
   readonly signal: AbortSignal
+  limitLifetime(lifetime: Lifetime): void
+  /** The request only waits from now on, possibly without limit. It holds up no later one, and ends with the client's input. */
+  noteWaiting(): void
+  /**
+   * Lets the reads that are pipelined behind this one start, and returns what keeps them in order. The caller must queue its read at
+   * once. Returns undefined if there is no pipeline.
+   */
+  overlapRead(): CallOrder | undefined
+  /** Waits until the request may take this much memory besides its body (shared/request-budget.ts). */
+  reserve(bytes: number): Promise<void>
   /** `name` must be in lower case. */
   header(name: string): string | undefined
   /** Reads the whole body. Throws TOO_LARGE. */

@@ -2,7 +2,7 @@
  * Converts errors to responses. The kind determines the status. The code and facts are in the body, so clients need not
  * match on text.
  */
-import { type ErrorCode, type ErrorKind, RoundhouseError } from '../../base/errors.ts'
+import { type ErrorCode, type ErrorKind, invalid, RoundhouseError } from '../../base/errors.ts'
 import { factsOf } from '../../base/net/grpc/status.ts'
 import { type HttpResponse, json } from './exchange.ts'
 
@@ -45,6 +45,8 @@ export function failure(error: unknown, more: object = {}): HttpResponse {
     retry,
   )
 }
+
+export const truncatedBody = () => invalid('request', 'a complete body, but this one was truncated')
 
 /** Builds the response for an HTTP-level error that has no RoundhouseError. */
 export function errorResponse(

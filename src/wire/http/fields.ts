@@ -1,13 +1,10 @@
 /** Rejects parts of a request that no route reads, if ignoring them could silently change the request's effect. */
 import { unescape as decodePath } from 'node:querystring'
 import { invalid, type RoundhouseError } from '../../base/errors.ts'
-import type { Clock } from '../../base/lib/clock.ts'
 import { nearest } from '../../base/lib/nearest.ts'
-import { type Pausable, runToEnd } from '../../base/lib/pausable.ts'
-import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { parseDuration, parseSize } from '../../base/lib/units.ts'
 import type { IncomingRequest } from './exchange.ts'
-import { parsingJson } from './long-json.ts'
+import { decodedJson } from './json-body.ts'
 
 const nameCharsMax = 100
 const ignoredBodyBytesMax = 64 * 1024
@@ -62,29 +59,29 @@ export function fieldsOf(
   return given as Record<string, unknown>
 }
 
-/** Returns undefined if the body is not JSON. */
-export function jsonOfBody(body: Buffer, clock: Clock): Promise<unknown> {
-  return Promise.resolve(turnBudgetOf(clock).run('parsing a JSON body', jsonOf(body)))
-}
-
-function* jsonOf(body: Buffer): Pausable<unknown> {
-  try {
-    return yield* parsingJson(body)
-  } catch {
-    return undefined
-  }
-}
-
 /** A route, and the matches of its path's `:name` and `*`, still percent-encoded. */
 export interface Target {
-  readonly route: { readonly method: string; readonly path: string; readonly query?: object }
+  readonly route: {
+    readonly method: string
+    readonly path: string
+    readonly query?: object
+    readonly binary?: readonly string[]
+  }
   readonly parts: readonly string[]
 }
 
 /** A read without any parameter has nothing to misspell, and monitoring tools add their own. */
 export function checkQuery({ query }: IncomingRequest, target: Target): void {
-  const { method, query: known = {} } = target.route
+  const { method, query: known = {}, binary = [] } = target.route
   const isRead = method === 'GET'
+  for (const name in known) {
+    if (query.isText(name)) continue
+    if (!binary.includes(name)) throw invalid(`query parameter "${name}"`, 'UTF-8')
+    // As text, different values would look alike below.
+    const [first, ...others] = query.bytesOf(name)
+    if (!isRead && others.some(each => !each.equals(first!)))
+      throw invalid(`query parameter "${name}"`, 'one value')
+  }
   for (const [name, value] of query) {
     if (Object.hasOwn(known, name)) {
       if (isRead || isSame(name, value, query.get(name)!)) continue
@@ -110,7 +107,9 @@ export function hasBody(request: IncomingRequest): boolean {
 /** For a write that takes no body: its parameters must not be there by mistake, as JSON or as the form of `curl -d`. */
 export async function checkNoBody(request: IncomingRequest, target: Target): Promise<void> {
   const body = await request.body(ignoredBodyBytesMax)
-  const json = runToEnd(jsonOf(body))
+  const json: unknown = await decodedJson(request, body, ignoredBodyBytesMax)
+    .then(text => JSON.parse(text.toString()))
+    .catch(() => undefined)
   const fields: [string, unknown][] =
     json === undefined
       ? [...new URLSearchParams(body.toString())].filter(([, value]) => value !== '')

@@ -2,17 +2,17 @@
  * Serves the HTTP routes over HTTP/2, which browsers, curl and Prometheus negotiate with TLS. They share connections
  * with gRPC and receive every request that gRPC does not claim.
  */
-import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { RoundhouseError } from '../../base/errors.ts'
 import { errorCodes } from '../../base/net/http2/frame.ts'
-import { encodeHeaders, type HeaderList } from '../../base/net/http2/hpack.ts'
+import { encodeHeaders, type HeaderList, headerOf } from '../../base/net/http2/hpack.ts'
 import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
-import type { CallMemory, Connection } from '../shared/connections.ts'
+import type { Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
-import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
-import { failure } from './failure.ts'
+import { failure, truncatedBody } from './failure.ts'
 import { sinkOf } from './response-sink.ts'
+import { ServedRequest } from './served-request.ts'
 import type { Responder } from './service.ts'
 
 const grpcPath = /^\/\w+(\.\w+)+\/\w+$/
@@ -21,7 +21,7 @@ export class Http2Requests implements RequestService {
   private readonly service: Responder
   private readonly messageTimeoutMs: number
   /** The streaming responses in progress. */
-  private readonly followed = new Set<Abandonment>()
+  private readonly followed = new Set<ServedRequest>()
 
   constructor(service: Responder, messageTimeoutMs: number) {
     this.service = service
@@ -47,50 +47,37 @@ export class Http2Requests implements RequestService {
   }
 
   endStreams(): void {
-    for (const each of this.followed) each.abort()
+    for (const each of this.followed) each.endLifetime('input')
   }
 }
 
-class Http2Exchange implements IncomingRequest, StreamReceiver {
-  readonly method: string
-  readonly path: string
-  readonly connection: Connection
-  readonly memory: CallMemory
-  readonly isOrdered = false
+class Http2Exchange extends ServedRequest implements IncomingRequest, StreamReceiver {
   private readonly stream: Stream
   private readonly list: HeaderList
-  private readonly queryText: string
-  private readonly followed: Set<Abandonment>
-  private readonly abandonment = new Abandonment()
+  private readonly followed: Set<ServedRequest>
   private hasResponded = false
   private readonly parts: Buffer[] = []
   private bytes = 0
   private isComplete = false
-  private isClosed = false
+  /** Whether no more of the request can arrive. */
+  private isInputOver = false
   /** Wakes the reader of the body. */
   private changed: () => void = () => {}
 
-  constructor(stream: Stream, headers: HeaderList, connection: Connection, followed: Set<Abandonment>) {
+  constructor(stream: Stream, headers: HeaderList, connection: Connection, followed: Set<ServedRequest>) {
+    super(headerOf(headers, ':method')!, headerOf(headers, ':path') ?? '/', connection)
     this.stream = stream
     this.list = headers
-    this.connection = connection
     this.followed = followed
-    this.memory = connection.startCall()
-    const target = this.header(':path') ?? '/'
-    const end = target.indexOf('?')
-    this.method = this.header(':method')!
-    this.path = end < 0 ? target : target.slice(0, end)
-    this.queryText = end < 0 ? '' : target.slice(end + 1)
     // Flow control holds back the body until a route reads it.
     stream.hold()
   }
 
-  get query(): URLSearchParams {
-    return new URLSearchParams(this.queryText)
-  }
+  /** The streams of a connection have no order. */
+  overlapRead(): undefined {}
 
-  get signal(): AbortSignal {
-    return this.abandonment.signal
+  noteWaiting(): void {
+    this.limitLifetime('input')
   }
 
   header(name: string): string | undefined {
@@ -107,7 +94,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
       const bytes = Math.max(declared, this.bytes)
       if (bytes > bytesMax) throw new RoundhouseError('TOO_LARGE', { what: 'body', bytes, max: bytesMax })
       if (this.isComplete) return Buffer.concat(this.parts.splice(0))
-      if (this.isClosed) throw invalid('request', 'a complete body, but this one was truncated')
+      if (this.isInputOver) throw truncatedBody()
       await new Promise<void>(resolve => {
         this.changed = resolve
       })
@@ -120,7 +107,8 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     if (follow !== undefined) {
       memory.responded(0)
       stream.respond(encodeHeaders(list))
-      this.followed.add(this.abandonment)
+      this.followed.add(this)
+      this.limitLifetime('input')
       const out = sinkOf(this.signal, memory, (bytes, onTaken) => stream.write(bytes, onTaken))
       void follow(out).then(() => stream.finish(null))
       return
@@ -146,7 +134,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
 
   wantsCredit(isNarrow: boolean): Credit {
     if (this.hasResponded) return 'none'
-    const expected = Number(this.header('content-length') ?? 2 * this.bytes)
+    const expected = Number(this.header('content-length') ?? this.bytes)
     return creditOf(this.stream, this.memory, isNarrow, this.bytes, expected)
   }
 
@@ -161,11 +149,17 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     if (!this.isComplete) this.stream.reset(errorCodes.none)
   }
 
+  inputEnded(): void {
+    this.isInputOver = true
+    this.endLifetime('input')
+    this.changed()
+  }
+
   closed(): void {
-    this.isClosed = true
-    this.followed.delete(this.abandonment)
+    this.isInputOver = true
+    this.followed.delete(this)
     this.memory.close()
-    if (!this.hasResponded) this.abandonment.abort()
+    if (!this.hasResponded) this.endLifetime('work')
     this.changed()
   }
 }

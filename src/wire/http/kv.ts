@@ -10,9 +10,9 @@ import { largeLimits } from '../../core/keyspace/limits.ts'
 import type { HttpRequest, HttpResponse } from './exchange.ts'
 import { errorResponse } from './failure.ts'
 import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } from './preconditions.ts'
-import { databaseQuery } from './query.ts'
+import { bytesOfPart, databaseQuery } from './query.ts'
 import { idempotency, type Run } from './run.ts'
-import { bytesOfPart, type Route } from './service.ts'
+import type { Route } from './service.ts'
 
 /** Values are always served as bytes, so that stored HTML cannot run in this node's origin. */
 const bytesType = { 'content-type': 'application/octet-stream' }

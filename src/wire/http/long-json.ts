@@ -19,10 +19,19 @@ const isCloser = (byte: number | undefined) => byte === closeArray || byte === c
 /** Receives each member of the outermost object with its text. */
 type OnMember = (name: string, source: Buffer) => void
 
+export interface JsonOptions {
+  readonly onMember?: OnMember
+  /** Replaces JSON.parse for texts of at most a window, and for numbers. */
+  readonly parse?: (text: string) => unknown
+}
+
 /** Returns what JSON.parse returns for the UTF-8 text. Throws SyntaxError. */
-export function* parsingJson(body: Buffer, onMember?: OnMember): Pausable<unknown> {
-  if (onMember === undefined && body.length <= jsonLimits.windowBytes) return JSON.parse(body.toString())
-  const parser = new LongJson(body, onMember)
+export function* parsingJson(
+  body: Buffer,
+  { onMember, parse = JSON.parse }: JsonOptions = {},
+): Pausable<unknown> {
+  if (onMember === undefined && body.length <= jsonLimits.windowBytes) return parse(body.toString())
+  const parser = new LongJson(body, onMember, parse)
   const value = yield* parser.value(1)
   if ((yield* parser.peek()) !== undefined) parser.fail()
   return value
@@ -31,9 +40,11 @@ export function* parsingJson(body: Buffer, onMember?: OnMember): Pausable<unknow
 class LongJson {
   private readonly body: Buffer
   private readonly onMember: OnMember | undefined
+  private readonly parse: (text: string) => unknown
   private at = 0
 
-  constructor(body: Buffer, onMember: OnMember | undefined) {
+  constructor(body: Buffer, onMember: OnMember | undefined, parse: LongJson['parse']) {
+    this.parse = parse
     this.onMember = onMember
     this.body = body
   }
@@ -73,7 +84,7 @@ class LongJson {
   /** Returns one or more items. */
   private *items(depth: number): Pausable<readonly unknown[]> {
     const text = yield* this.window()
-    return text === null ? [yield* this.value(depth + 1)] : JSON.parse(`[${text}]`)
+    return text === null ? [yield* this.value(depth + 1)] : (this.parse(`[${text}]`) as unknown[])
   }
 
   /** Returns an object with one or more members. */
@@ -81,7 +92,7 @@ class LongJson {
     const onMember = depth === 1 ? this.onMember : undefined
     yield* this.peek()
     const text = onMember === undefined ? yield* this.window() : null
-    if (text !== null) return JSON.parse(`{${text}}`)
+    if (text !== null) return this.parse(`{${text}}`) as object
     const name = yield* this.scalar()
     if (typeof name !== 'string' || (yield* this.peek()) !== colon) this.fail()
     const from = ++this.at
@@ -136,6 +147,7 @@ class LongJson {
       if (steps % (4 * jsonLimits.windowBytes) === 0) yield
     }
     this.at = at
-    return JSON.parse(body.toString('utf8', from, at))
+    const text = body.toString('utf8', from, at)
+    return isString ? JSON.parse(text) : this.parse(text)
   }
 }

@@ -28,6 +28,7 @@ import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
 import { failure } from './failure.ts'
 import { isLikeOption, unknownField } from './fields.ts'
+import { decodedJson } from './json-body.ts'
 import { parsingJson } from './long-json.ts'
 import { integerOf } from './query.ts'
 import { idempotency, inShare, sessionOf, traceOf } from './run.ts'
@@ -54,6 +55,7 @@ export function produceRoute({ messageTimeoutMs, clock }: ProtocolOptions): Rout
       key: 'Key for records that have none',
       partition: 'Target partition; by default, chosen by key or round-robin',
     },
+    binary: ['key'],
     headers: idempotency,
     locate: locateStream,
     takes: ['application/x-ndjson', 'application/json', 'application/octet-stream'],
@@ -120,11 +122,11 @@ function responseOf(stream: string, settled: readonly PromiseSettledResult<Produ
 }
 
 async function recordsOf(request: HttpRequest, budget: TurnBudget): Promise<GivenRecord[]> {
-  const body = await request.body(bodyBytesMax)
-  const key = request.query.get('key')
-  const common = key === null ? undefined : Buffer.from(key)
+  const raw = await request.body(bodyBytesMax)
+  const [common] = request.query.bytesOf('key')
   const type = request.header('content-type') ?? ''
-  if (!jsonTypes.test(type)) return [{ value: body, key: common, headers: [], type: 0 }]
+  if (!jsonTypes.test(type)) return [{ value: raw, key: common, headers: [], type: 0 }]
+  const body = await decodedJson(request, raw, bodyBytesMax)
   const whole = /^application\/json\b/i.test(type) ? await budget.run(parsing, wholeOf(body)) : null
   const records = whole ?? (await budget.run(parsing, linesOf(body)))
   return records.map(record => ({ ...record, key: record.key ?? common }))
@@ -145,10 +147,11 @@ function* recordAt(text: Buffer, line: number): Pausable<GivenRecord> {
 function* parseLong(text: Buffer): Pausable<unknown> {
   if (!isUtf8(text)) throw new NoRecord('it is not UTF-8')
   const sources = new Map<string, Buffer>()
+  const onMember = (name: string, source: Buffer) => {
+    if (name === 'key' || name === 'value') sources.set(name, source)
+  }
   try {
-    const given = (yield* parsingJson(text, (name, source) => {
-      if (name === 'key' || name === 'value') sources.set(name, source)
-    })) as Record<string, unknown>
+    const given = (yield* parsingJson(text, { onMember })) as Record<string, unknown>
     for (const [name, source] of sources) if (isJsonText(given[name])) given[name] = source.toString().trim()
     return given
   } catch (error) {
@@ -187,10 +190,23 @@ function* linesOf(body: Buffer): Pausable<GivenRecord[]> {
       records.push(yield* recordAt(line, number))
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
-      throw invalid(`line ${number} (${error.reason})`, recordForm)
+      throw layoutError(line, number) ?? invalid(`line ${number} (${error.reason})`, recordForm)
     }
   }
   return records
+}
+
+/** Explains an invalid line if the cause is that the body does not consist of JSON lines. */
+function layoutError(line: Buffer, number: number): Error | null {
+  const start = line.toString('utf8', 0, 64).replace(/^[ \t\r]+/, '')
+  const cause = (what: string, accepted: string) => invalid(`line ${number} (${what})`, accepted)
+  if (start.startsWith('['))
+    return cause('it starts a JSON array', `one record per line without [ ] or commas, as from jq -c '.[]'`)
+  if (start.startsWith('\ufeff'))
+    return cause('it starts with a byte order mark', 'one only at the start of the body')
+  // A CR that ends a CRLF is the last byte, and JSON strings cannot contain one.
+  if (line.subarray(0, -1).includes(0x0d)) return cause('it has CR line endings', 'LF or CRLF')
+  return null
 }
 
 async function grouped(

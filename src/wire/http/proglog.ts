@@ -10,7 +10,8 @@ import { decodeStored } from '../../core/keyspace/streams/record.ts'
 import { defaultStream } from '../../core/metadata/streams.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
-import { fieldsOf, jsonOfBody } from './fields.ts'
+import { fieldsOf } from './fields.ts'
+import { jsonOfBody, parsedJson } from './json-body.ts'
 import { idempotency, inShare, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
 import { indexResponse } from './web-ui/files.ts'
@@ -36,7 +37,7 @@ export function proglogRoutes(
       need: 'client',
       async serve(request) {
         const { streams } = request.principal.service
-        const { record } = parse(await jsonOfBody(await request.body(bodyBytesMax), clock), 'record')
+        const { record } = parse(await jsonOfBody(request, bodyBytesMax, 'a JSON object', clock), 'record')
         // Proglog's clients send every field of their record type, although the server assigns the others.
         const { value: given } = fieldsOf(record, ['value'], 'the record', ['offset', 'term', 'type'])
         const value = typeof given === 'string' ? bytesOfBase64(given) : null
@@ -70,7 +71,10 @@ export function proglogRoutes(
           const isBrowser = /\btext\/html\b/i.test(request.header('accept') ?? '')
           return isBrowser ? indexResponse(request) : text(help)
         }
-        const { offset } = parse(await jsonOfBody(body, clock), 'offset')
+        const { offset } = parse(
+          await parsedJson(request, body, bodyBytesMax, 'a JSON object', clock),
+          'offset',
+        )
         if (typeof offset !== 'number' || !Number.isSafeInteger(offset) || offset < 0)
           throw invalid('offset', '{"offset": 0}')
         const location = await streams.find(defaultStream, 0)

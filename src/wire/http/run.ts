@@ -1,14 +1,17 @@
 /** Runs commands on behalf of routes. */
 
 import { viewHeader } from '../../base/api/slow-calls.ts'
-import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { invalid } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../cluster/node/ports.ts'
+import type { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { commands } from '../../core/commands/table.ts'
 import { mayBlock } from '../shared/lanes.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { HttpRequest } from './exchange.ts'
 import { databaseOf } from './query.ts'
+import { callerGone } from './served-request.ts'
 
 export type Run = (
   request: HttpRequest,
@@ -19,13 +22,18 @@ export type Run = (
 
 export function runner({ messageTimeoutMs }: ProtocolOptions): Run {
   return (request, command, args, read = 'linearizable') => {
+    const order = request.overlapRead()
     const execute = async () =>
-      await request.principal.service.execute(new HttpCall(request, command, args, read, messageTimeoutMs))
+      await request.principal.service.execute(
+        new HttpCall(request, command, args, read, messageTimeoutMs, order),
+      )
     const name = command.toUpperCase()
     const isBlocking = mayBlock(name, () => args)
-    if (isBlocking) request.memory.unreserve()
-    // In a pipeline, it must not start before the earlier requests that wait for their share.
-    return isBlocking && !request.isOrdered ? execute() : inShare(request, name, execute)
+    // A blocking pop must take no element for a client that has gone.
+    if (isBlocking || commands.get(name)?.access === 'read') request.limitLifetime('client')
+    if (!isBlocking) return inShare(request, name, execute)
+    request.memory.unreserve()
+    return execute()
   }
 }
 
@@ -37,9 +45,9 @@ export function inShare<Result>(
 ): Promise<Result> {
   return new Promise((resolve, reject) =>
     request.memory.takeShare(
-      request.isOrdered ? '' : kind,
+      kind,
       () => resolve(start()),
-      () => reject(new RoundhouseError('NOT_READY', { why: 'the caller has gone' })),
+      () => reject(callerGone()),
     ),
   )
 }
@@ -57,6 +65,8 @@ class HttpCall implements Call {
   readonly shard = null
   readonly timeoutMs: number
   readonly trace: Trace
+  readonly order?: CallOrder
+  readonly onWait = () => this.request.noteWaiting()
   private readonly request: HttpRequest
 
   constructor(
@@ -65,6 +75,7 @@ class HttpCall implements Call {
     args: readonly Bytes[],
     read: Call['read'],
     timeoutMs: number,
+    order: CallOrder | undefined,
   ) {
     this.command = command
     this.args = args
@@ -73,6 +84,7 @@ class HttpCall implements Call {
     this.session = sessionOf(request)
     this.timeoutMs = timeoutMs
     this.trace = traceOf(request)
+    if (order !== undefined) this.order = order
     this.request = request
   }
 

@@ -26,6 +26,8 @@ export interface Route {
   /** The supported query parameters and headers, each with its description. */
   readonly query?: Readonly<Record<string, string>>
   readonly headers?: Readonly<Record<string, string>>
+  /** The query parameters that it reads as bytes. All others must be UTF-8. */
+  readonly binary?: readonly string[]
   /** Content types of the request and response bodies. */
   readonly takes?: readonly string[]
   readonly produces?: readonly string[]
@@ -126,7 +128,7 @@ export class HttpService {
       const allow = existing.map(({ route }) => route.method).join(', ')
       return errorResponse(405, 'METHOD_NOT_ALLOWED', `${path} supports only ${allow}`, { allow })
     }
-    // The connection may have closed while the password was checked.
+    // The node may have closed the connection while the password was checked.
     if (connection.socket.destroyed) return errorResponse(400, 'CLOSED', 'the connection is closed')
     // Storing a part as if it were the whole would destroy the value (RFC 9110, section 14.5).
     if (method === 'PUT' && request.header('content-range') !== undefined)
@@ -197,12 +199,4 @@ function partsOf(pattern: string, path: string): string[] | null {
     else if (each !== given[i]) return null
   }
   return parts
-}
-
-/** Percent-decodes a path segment to bytes, preserving `%2F` and invalid UTF-8. */
-export function bytesOfPart(part: string): Buffer {
-  return Buffer.from(
-    part.replace(/%([0-9a-fA-F]{2})/g, (_, code: string) => String.fromCharCode(Number.parseInt(code, 16))),
-    'latin1',
-  )
 }

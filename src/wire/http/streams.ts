@@ -9,8 +9,8 @@ import { checkedPartitioner, streamLimits } from '../../core/metadata/streams.ts
 import { compressionOf, withCompression } from '../../core/metadata/topic-configs.ts'
 import { type HttpRequest, json } from './exchange.ts'
 import { failedCondition, preconditionFailed, preconditionsOf } from './preconditions.ts'
-import { integerOf } from './query.ts'
-import { bytesOfPart, type Route } from './service.ts'
+import { bytesOfPart, integerOf } from './query.ts'
+import type { Route } from './service.ts'
 
 export function streamRoutes(): readonly Route[] {
   return [

@@ -1,7 +1,6 @@
 /** `GET /subscribe`: published messages as server-sent events. */
 import { messageJson } from '../../base/api/json/message.ts'
 import { keepAliveMs } from '../../base/api/pubsub/keep-alive.ts'
-import { fromUtf8 } from '../../base/lib/bytes.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { MessageFormat } from '../shared/shared-messages.ts'
 import { publishedMessageOf, Subscription } from '../shared/subscription.ts'
@@ -25,6 +24,7 @@ export function subscribeRoute({ clock }: ProtocolOptions): Route {
     path: '/subscribe',
     summary: 'Streams the messages that are published to channels, as events',
     query: { channel: 'A channel; may be repeated', pattern: 'A glob pattern of channels; may be repeated' },
+    binary: ['channel', 'pattern'],
     produces: ['text/event-stream'],
     need: 'client',
     async serve({ method, principal, connection, query, signal }) {
@@ -41,8 +41,8 @@ export function subscribeRoute({ clock }: ProtocolOptions): Route {
         clock,
         memory,
         format,
-        channels: query.getAll('channel').map(fromUtf8),
-        patterns: query.getAll('pattern').map(fromUtf8),
+        channels: query.bytesOf('channel'),
+        patterns: query.bytesOf('pattern'),
         signal: ended.signal,
       }).catch((error: unknown) => {
         end()

@@ -3,7 +3,7 @@
 import { changeJson } from '../../base/api/json/change.ts'
 import { cursorText, parseCursor } from '../../base/api/watch-cursor.ts'
 import { invalid, isError } from '../../base/errors.ts'
-import { fromLatin1, fromUtf8 } from '../../base/lib/bytes.ts'
+import { fromLatin1 } from '../../base/lib/bytes.ts'
 import { sendInIncrements } from '../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import type { WatchOptions } from '../../cluster/node/watch/ports.ts'
@@ -28,6 +28,7 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       from: 'Resume after the event with this ID',
       ...databaseQuery,
     },
+    binary: ['key', 'prefix'],
     headers: { 'Last-Event-ID': 'Position to resume from; overrides `from`' },
     produces: ['text/event-stream'],
     need: 'client',
@@ -79,15 +80,16 @@ function eventOf(shard: number, { index, key, timeMs, ...change }: Change): Even
 
 function optionsOf(request: HttpRequest): WatchOptions {
   const { query, signal } = request
-  const [key, prefix] = [query.get('key'), query.get('prefix')]
+  const [key = null] = query.bytesOf('key')
+  const [prefix = null] = query.bytesOf('prefix')
   if ((key === null) === (prefix === null))
     throw invalid('query', '?key=KEY or ?prefix=PREFIX; an empty prefix matches every key')
   const text = resumedFrom(request)
   const cursor = text === null ? undefined : parseCursor(text)
   if (cursor === null) throw invalid('cursor', 'the id of an event')
   return {
-    key: key === null ? null : fromUtf8(key),
-    prefix: prefix === null ? null : fromUtf8(prefix),
+    key,
+    prefix,
     database: databaseOf(query),
     from:
       cursor === undefined

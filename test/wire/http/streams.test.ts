@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { gzipSync } from 'node:zlib'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { until } from '../grpc/harness.ts'
@@ -25,6 +26,55 @@ describe('streams over HTTP', () => {
     const response: Record<string, unknown> = { status, ...(JSON.parse(text) as object) }
     return response
   }
+
+  it('give every partition a turn in their pages, starting from a sorted cursor too', async () => {
+    await h.call('PUT', '/streams/turns?partitions=3')
+    for (const partition of [0, 1, 2])
+      await produce(`/streams/turns/records?partition=${partition}`, '{"value": "v"}\n'.repeat(3))
+    const seen: string[] = []
+    for (let page = 0, path = '/streams/turns/records?max=2&from=0:0,1:0,2:0'; page < 6; page++) {
+      const { text, headers } = await h.call('GET', path)
+      seen.push(
+        linesOf(text)
+          .map(({ partition, offset }) => `${partition}:${offset}`)
+          .join(' '),
+      )
+      path = /<(.*)>/.exec(headers.link as string)![1]!
+    }
+    assert.deepEqual(seen, ['0:0 0:1', '1:0 1:1', '2:0 2:1', '0:2 1:2', '2:2', ''])
+    await h.call('DELETE', '/streams/turns')
+  })
+
+  it('decode JSON lines, and store any other body and the key exactly', async () => {
+    await h.call('PUT', '/streams/exact')
+    const gzip = { 'content-encoding': 'gzip' }
+    const body = gzipSync('\ufeff{"value": "a"}\r\n')
+    await h.call('POST', '/streams/exact/records?key=M%C3%BCller', { ...ndjson, ...gzip }, body)
+    await h.call('POST', '/streams/exact/records?key=%FF', gzip, body)
+    assert.deepEqual(
+      linesOf((await h.call('GET', '/streams/exact/records')).text).map(({ key, value }) => [key, value]),
+      [
+        ['Müller', 'a'],
+        [{ base64: '/w==' }, { base64: body.toString('base64') }],
+      ],
+    )
+    const rejected = [
+      ['', '{"value": 1}\r{"value": 2}\r', /CR line endings/],
+      ['', '[{"value": 1}]', /JSON array/],
+      ['', '[\n{"value": 1}\n]', /JSON array/],
+      ['', '{"value": 1}\n\ufeff{"value": 2}', /line 2 .*byte order mark/],
+      ['', '{"value": "\\udc00"}', /unpaired surrogate/],
+      ['?key=%FF&key=%FE', '{"value": 1}', /one value/],
+      ['?partition=%FF', '{"value": 1}', /UTF-8/],
+    ] as const
+    for (const [query, lines, cause] of rejected)
+      for (const type of ['application/json', 'application/x-ndjson']) {
+        const response = await produce(`/streams/exact/records${query}`, lines, { 'content-type': type })
+        assert.equal(response.status, 400)
+        assert.match(JSON.stringify(response), cause)
+      }
+    await h.call('DELETE', '/streams/exact')
+  })
 
   it('honor If-Match and If-None-Match, which test whether they exist', async () => {
     const status = async (method: string, header: string, tags: string, below = '') =>
@@ -271,7 +321,8 @@ describe('GET /watch', () => {
   it('sends an event that reports missed changes and where to resume', async () => {
     const { watches } = h.service
     watches.onNext = () => new RoundhouseError('COMPACTED', { shard: 0, after: 1, start: 5, cursor: '0:9' })
-    const source = openEvents(h.port, '/watch?key=a&from=0:1')
+    const source = openEvents(h.port, '/watch?key=%FF&from=0:1')
+    await until('it is opened', () => watches.opened.at(-1)?.key?.[0] === 0xff)
     await until('its end', () => source.isOver)
     assert.deepEqual([source.events[0]!.name, source.events[0]!.id], ['compacted', '0:9'])
   })

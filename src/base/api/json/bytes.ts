@@ -13,9 +13,15 @@ export function jsonOf(bytes: Uint8Array): JsonBytes {
   return utf8Of(bytes) ?? { base64: Buffer.from(bytes).toString('base64') }
 }
 
+/** JSON can spell half of a surrogate pair, which has no UTF-8 form and would be stored as U+FFFD. */
+export const isUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text)
+
+/** Completes an error message about a text that is not `isUnicode`. */
+export const unpairedSurrogate = 'has an unpaired surrogate such as \\ud800, which is not Unicode text'
+
 /** The inverse of `jsonOf`. Returns null if `given` has neither form. */
 export function bytesOfJson(given: unknown): Buffer | null {
-  if (typeof given === 'string') return Buffer.from(given)
+  if (typeof given === 'string') return isUnicode(given) ? Buffer.from(given) : null
   const base64 = (given as { readonly base64?: unknown } | null)?.base64
   return typeof base64 === 'string' ? bytesOfBase64(base64) : null
 }

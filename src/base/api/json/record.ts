@@ -1,5 +1,5 @@
 /** The JSON form of a record, one object per line. `produce --json` and HTTP read it, and `consume -o json` prints it. */
-import { bytesOfJson, type JsonBytes, jsonOf } from './bytes.ts'
+import { bytesOfJson, isUnicode, type JsonBytes, jsonOf, unpairedSurrogate } from './bytes.ts'
 import { keepJsonText } from './fields.ts'
 
 /** The parts of a record that a producer supplies. */
@@ -96,7 +96,10 @@ export function recordOf(given: unknown): GivenRecord {
     return reject('its type is not an unsigned 32-bit integer')
   if (typeof headers !== 'object' || headers === null) return reject('its headers are not an object')
   const bytesOf = (each: unknown, description: string): Buffer =>
-    bytesOfJson(each) ?? reject(`its ${description} is neither a string nor valid {"base64": "…"}`)
+    bytesOfJson(each) ??
+    reject(
+      `its ${description} ${typeof each === 'string' ? unpairedSurrogate : 'is neither a string nor valid {"base64": "…"}'}`,
+    )
   const {
     producer_timestamp_ms: producerTimestampMs,
     null_value: isNull = value === null ? true : undefined,
@@ -106,6 +109,7 @@ export function recordOf(given: unknown): GivenRecord {
     return reject('its producer_timestamp_ms is not a number of milliseconds since 1970')
   if (isNull !== undefined && typeof isNull !== 'boolean') return reject('its null_value is not a boolean')
   const pairs = headerPairs(headers)
+  if (!pairs.every(([name]) => isUnicode(name))) return reject(`the name of a header ${unpairedSurrogate}`)
   if (!Array.isArray(nulls) || !nulls.every(index => isBelow(index, pairs.length)))
     return reject('its null_headers is not a list of indexes of its headers')
   const nullSet = nulls.length === 0 ? null : new Set<number>(nulls)

@@ -97,7 +97,7 @@ export function waitForElement(service: Ports, wait: ElementWait): Promise<Bytes
 
 async function blockingPop(service: Ports, name: string, call: Call): Promise<CallResult> {
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
-  const { database } = call
+  const { database, onWait } = call
   const { type, keys, waitMs, plain } = checkedPop(name, call.args, database)
   checkMove(service, plain, database)
   const step = stepOf(call)
@@ -107,7 +107,7 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
     return result.reply.kind === 'nil' ? null : result
   }
   const signal = call.signal ?? new AbortController().signal
-  const result = await service.pops.take({ type, keys, database, isReady, pop }, waitMs, signal)
+  const result = await service.pops.take({ type, keys, database, isReady, pop, onWait }, waitMs, signal)
   return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
 }
 
@@ -125,7 +125,8 @@ async function blockingRead(service: Ports, name: string, call: Call): Promise<C
     service.execute({ ...step, command, args, trace: command === name ? call.trace : undefined }),
   )
   if (started.kind === 'done') return started.result
-  const result = await service.pops.take({ ...started.pop, database: call.database }, started.waitMs, signal)
+  const { database, onWait } = call
+  const result = await service.pops.take({ ...started.pop, database, onWait }, started.waitMs, signal)
   return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
 }
 

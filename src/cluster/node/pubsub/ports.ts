@@ -89,6 +89,8 @@ export interface WaitingPop<Result> {
   readonly pop: () => Promise<Result | null>
   /** `pop` only reports an element; the client removes it in a separate request. */
   readonly isDeferred?: true
+  /** Called once if there is no element yet. It may abort the signal. */
+  readonly onWait?: (() => void) | undefined
 }
 
 export interface PopService {

@@ -63,6 +63,7 @@ export class WaitingPops implements PopService {
     if (signal.aborted) return null
     const isFirst = !names.some(name => this.queues.get(name)?.hasWaiters)
     const found = isReady && isFirst ? await pop.pop() : null
+    if (found === null) pop.onWait?.()
     if (found !== null || signal.aborted) return found
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (this.waiters.size >= waitersMax)

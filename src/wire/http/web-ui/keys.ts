@@ -5,7 +5,7 @@ import { hasCode, invalid } from '../../../base/errors.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import { type HttpRequest, json } from '../exchange.ts'
-import { jsonOfBody } from '../fields.ts'
+import { jsonOfBody } from '../json-body.ts'
 import { databaseOf, databaseQuery } from '../query.ts'
 import { runner } from '../run.ts'
 import type { Route } from '../service.ts'
@@ -39,14 +39,16 @@ export function keyFactsRoute(options: ProtocolOptions): Route {
     async serve(request) {
       // An invalid database fails the request, not each key.
       databaseOf(request.query)
-      const keys = parseKeys(await jsonOfBody(await request.body(bodyBytesMax), options.clock))
+      const keys = parseKeys(await jsonOfBody(request, bodyBytesMax, accepted, options.clock))
       return json(await Promise.all(keys.map(key => factsOf(request, key))))
     },
   }
 }
 
+const accepted = `a JSON list of up to ${keyFactsMax} keys`
+
 function parseKeys(given: unknown): Bytes[] {
-  const malformed = () => invalid('body', `a JSON list of up to ${keyFactsMax} keys`)
+  const malformed = () => invalid('body', accepted)
   if (!Array.isArray(given) || given.length > keyFactsMax) throw malformed()
   return given.map(each => {
     const key = bytesOfJson(each)

@@ -298,6 +298,14 @@ describe('words of a line', () => {
     for (const line of ['"', "a 'b", 'a\\']) assert.throws(() => splitWords(line), UnfinishedLine)
   })
 
+  it('can consist of more pieces than one increment joins', () => {
+    assert.deepEqual(splitWords(`a ${'b\\ '.repeat(10_000)} ${"''".repeat(10_000)}`), [
+      'a',
+      'b '.repeat(10_000),
+      '',
+    ])
+  })
+
   it('survive single quoting with any content', () => {
     const quoted = (word: string) => `'${word.replaceAll("'", "'\\''")}'`
     fc.assert(
