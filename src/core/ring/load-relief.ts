@@ -14,11 +14,19 @@ export interface LoadedReplicas extends Omit<Replicas, 'mayRelieve'> {
   mayMoveForLoad(shard: number, from: number, to: number): boolean
 }
 
-interface Step {
+interface Change {
   readonly shard: number
   readonly leader: number
   /** The move of a replica, if any. */
   readonly move: { readonly from: number; readonly to: number } | null
+}
+
+/** A change, and what it would do to the present loads. */
+interface Step extends Change {
+  /** The distinct nodes that it affects, and what it adds to each. */
+  readonly nodes: number[]
+  readonly changes: number[]
+  readonly copies: number
 }
 
 /** Nodes shed load down to this multiple of the mean. */
@@ -101,57 +109,67 @@ export class LoadRelief {
     const { byNode } = this.loads
     let best: Step[] | null = null
     let bestScore = 0
-    const consider = (steps: Step[], movedLoad: number) => {
-      const score = this.scoreOf(steps, node, byNode[node]! - gainMin * movedLoad)
+    const consider = (first: Step, second: Step | null, loadMax: number) => {
+      const score = this.scoreOf(first, second, node, loadMax)
       if (score <= bestScore) return
-      best = steps
+      best = second === null ? [first] : [first, second]
       bestScore = score
     }
+    /** By receiver. Nothing moves during this call, so its steps are the same after each first step. */
+    const onward: { readonly steps: readonly Step[]; readonly cost: number }[] = []
+    const stepsOnward = (receiver: number) => {
+      const before = this.tried
+      onward[receiver] ??= { steps: this.stepsOff(receiver, mayCopy, node), cost: this.tried - before }
+      // Every use is charged. All releases must exhaust the budget at the same step, or they would choose different targets.
+      this.tried = before + onward[receiver].cost
+      return onward[receiver].steps
+    }
     for (const first of this.stepsOff(node, mayCopy)) {
-      const changes = this.changesOf([first])
-      const movedLoad = -changes.get(node)!
+      const movedLoad = -changeOf(first, node)
       if (movedLoad <= 0) continue
-      if (!isPair) consider([first], movedLoad)
+      const loadMax = byNode[node]! - gainMin * movedLoad
+      if (!isPair) consider(first, null, loadMax)
       else if (this.tried < stepBudget.pairs)
-        for (const [receiver, change] of changes)
-          for (const second of change > 0 ? this.stepsOff(receiver, mayCopy, node) : [])
-            if (second.shard !== first.shard) consider([first, second], movedLoad)
+        for (const [i, receiver] of first.nodes.entries())
+          for (const second of first.changes[i]! > 0 ? stepsOnward(receiver) : [])
+            if (second.shard !== first.shard) consider(first, second, loadMax)
     }
     return best
   }
 
-  /** The fall of the sum of the squared loads, discounted for copies. It is 0 unless giver and receivers end within `loadMax`. */
-  private scoreOf(steps: readonly Step[], giver: number, loadMax: number): number {
+  /**
+   * The fall of the sum of the squared loads, discounted for copies. It is 0 unless giver and receivers end within `loadMax`.
+   * A search calls this for every pair of steps, so it allocates nothing.
+   */
+  private scoreOf(first: Step, second: Step | null, giver: number, loadMax: number): number {
     this.tried++
+    const { byNode } = this.loads
+    const count = first.nodes.length
     let fall = 0
-    for (const [node, change] of this.changesOf(steps)) {
-      const load = this.loads.byNode[node]!
+    for (let i = 0; i < count + (second?.nodes.length ?? 0); i++) {
+      const node = i < count ? first.nodes[i]! : second!.nodes[i - count]!
+      if (i >= count && first.nodes.includes(node)) continue
+      const change = (i < count ? first.changes[i]! : 0) + (second === null ? 0 : changeOf(second, node))
+      const load = byNode[node]!
       if ((change > 0 || node === giver) && load + change > loadMax) return 0
       fall -= change * (2 * load + change)
     }
-    // Redirecting or canceling a planned replica copies nothing more.
-    const { table } = this
-    const copies = steps.filter(
-      ({ shard, move }) => move && table.hasData(shard, move.from) && !table.hasData(shard, move.to),
-    )
-    return fall / (1 + 2 * copies.length)
+    return fall / (1 + 2 * (first.copies + (second?.copies ?? 0)))
   }
 
-  /** What the steps, which are of different shards, add to each node. */
-  private changesOf(steps: readonly Step[]): Map<number, number> {
-    const changes = new Map<number, number>()
-    const add = (node: number, load: number) => changes.set(node, (changes.get(node) ?? 0) + load)
-    const { loads } = this
-    for (const { shard, leader, move } of steps) {
-      const { followerLoad } = loads.busy.get(shard)!
-      const before = loads.leaders.get(shard)!
-      add(before, followerLoad - loads.asLeader(shard, before))
-      add(leader, loads.asLeader(shard, leader) - followerLoad)
-      if (move === null) continue
-      add(move.from, -followerLoad)
-      add(move.to, followerLoad)
-    }
-    return changes
+  private stepOf(shard: number, leader: number, move: Change['move']): Step {
+    const { loads, table } = this
+    const { followerLoad } = loads.busy.get(shard)!
+    const before = loads.leaders.get(shard)!
+    // Redirecting or canceling a planned replica copies nothing more.
+    const isCopy = move !== null && table.hasData(shard, move.from) && !table.hasData(shard, move.to)
+    const changes = [followerLoad - loads.asLeader(shard, before)]
+    const step = { shard, leader, move, nodes: [before], changes, copies: Number(isCopy) }
+    addChange(step, leader, loads.asLeader(shard, leader) - followerLoad)
+    if (move === null) return step
+    addChange(step, move.from, -followerLoad)
+    addChange(step, move.to, followerLoad)
+    return step
   }
 
   /** The steps that take a leadership or a replica from the node. `partner` is offered replicas however busy it is. */
@@ -162,12 +180,12 @@ export class LoadRelief {
       const current = loads.leaders.get(shard)!
       const nodes = table.replicas[shard]!
       const successors = current === node ? nodes.filter(each => each !== node) : []
-      for (const leader of successors) steps.push({ shard, leader, move: null })
+      for (const leader of successors) steps.push(this.stepOf(shard, leader, null))
       if (!mayCopy) continue
       for (const from of [node, ...successors])
         for (const to of this.takersOf(shard, from, partner)) {
           const leaders = current !== node ? [current] : from === node ? [to, ...successors] : [to]
-          for (const leader of leaders) steps.push({ shard, leader, move: { from, to } })
+          for (const leader of leaders) steps.push(this.stepOf(shard, leader, { from, to }))
         }
     }
     return steps
@@ -211,8 +229,22 @@ export class LoadRelief {
     this.undos.push(() => this.overloads.delete(shard))
   }
 
-  private apply({ shard, leader, move }: Step): void {
+  private apply({ shard, leader, move }: Change): void {
     if (move !== null) this.table.move(shard, move.from, move.to)
     this.loads.appoint(shard, leader, this.table.replicas[shard]!)
+  }
+}
+
+function changeOf({ nodes, changes }: Step, node: number): number {
+  for (let i = 0; i < nodes.length; i++) if (nodes[i] === node) return changes[i]!
+  return 0
+}
+
+function addChange({ nodes, changes }: Step, node: number, load: number): void {
+  const at = nodes.indexOf(node)
+  if (at !== -1) changes[at]! += load
+  else {
+    nodes.push(node)
+    changes.push(load)
   }
 }

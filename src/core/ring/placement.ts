@@ -26,7 +26,7 @@ import { NodeLoads } from './loads.ts'
 import { type Pin, pinsInEffect } from './pins.ts'
 import type { Overload } from './relief.ts'
 import { ReplicaTable } from './replica-table.ts'
-import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'
+import { type Hash64, ringOf, vNodeCountDefault } from './ring.ts'
 import { ByteLoads, type PlacementSizes } from './sizes.ts'
 import { zoneLimitsFor } from './zones.ts'
 
@@ -107,7 +107,7 @@ export function computePlacement(input: PlacementInput): Placement {
   const shardsToday = Array.from({ length: shardCount }, (_, shard) => today[shard] ?? unplaced)
   if (nodes.length === 0) return { voterCount, shards: shardsToday }
 
-  const ring = new Ring(nodes, input.vNodeCount ?? vNodeCountDefault, input.hash64)
+  const ring = ringOf(nodes, input.vNodeCount ?? vNodeCountDefault, input.hash64)
   const indexOf = new Map(nodes.map((node, index) => [node.nodeId, index]))
   const indexesOf = (shard: ShardPlacement) => [
     ...new Set(shard.replicas.flatMap(nodeId => indexOf.get(nodeId) ?? [])),

@@ -98,6 +98,17 @@ export class Ring {
   }
 }
 
+/** By hash function. A rebalancing computes the placement of the same nodes after every change of the metadata. */
+const latestRings = new WeakMap<Hash64, { readonly key: string; readonly ring: Ring }>()
+
+/** Like the constructor, but reuses the latest ring if it has the same tokens. */
+export function ringOf(nodes: readonly RingNode[], vNodeCount: number, hash64: Hash64): Ring {
+  const key = JSON.stringify([vNodeCount, nodes.map(({ nodeId, weight }) => [nodeId, weight])])
+  if (latestRings.get(hash64)?.key !== key)
+    latestRings.set(hash64, { key, ring: new Ring(nodes, vNodeCount, hash64) })
+  return latestRings.get(hash64)!.ring
+}
+
 function tokenCount(weight: number, vNodeCount: number): number {
   assert(Number.isFinite(weight) && weight > 0, `weight ${weight} is not a positive number`)
   return Math.min(tokensPerNodeMax, Math.max(1, Math.round(vNodeCount * weight)))

@@ -404,7 +404,10 @@ export class Controller {
       await this.admit(metadata)
       await this.raiseLevel(metadata)
       await this.openOperations(metadata)
-      this.spreadLeaders(metadata)
+      // Until the target is recorded, choosing the leaders would repeat the whole search for it.
+      const { lastPlan } = this
+      if (lastPlan?.metadata !== metadata || lastPlan.plan.target.unrecorded === undefined)
+        this.spreadLeaders(metadata)
     } catch (error) {
       this.options.log.debug('planning interrupted', { error: (error as Error).message })
     } finally {
