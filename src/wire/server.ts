@@ -10,6 +10,7 @@ import { KafkaProtocol } from './kafka/protocol.ts'
 import { LoggerheadProtocol } from './loggerhead/protocol.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
 import { RespProtocol } from './resp/protocol.ts'
+import { redirectClients } from './resp/redirect-clients.ts'
 import { AddressChooser } from './shared/advertised.ts'
 import { BalancerPort } from './shared/balancer-port.ts'
 import { Connections } from './shared/connections.ts'
@@ -36,6 +37,8 @@ export interface Server {
    * Serves the shared port's protocols, or only the named one. Returns the port. Rejects with PORT_IN_USE or CONFIG.
    */
   listen(host: string, port: number, protocol?: string): Promise<number>
+  /** Directs the clients of the Redis Cluster port to other nodes. Call it once this node has handed over its shards. */
+  redirectClients(): Promise<void>
   /**
    * Stops listening and tells clients to go elsewhere, but serves the calls that they start before they notice.
    * Resolves when they have left, or after `graceMs`. Other nodes stay connected.
@@ -125,6 +128,7 @@ export function createServer(given: ServerOptions): Server {
         port,
         name === undefined ? protocols : [...protocols, ...apart].filter(protocol => protocol.name === name),
       ),
+    redirectClients: () => redirectClients(redis.map, redis.clients, clock),
     drain,
     close: async graceMs => {
       await drain(graceMs)

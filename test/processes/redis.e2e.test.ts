@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process'
 import { describe, it, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { Redis, Cluster as RedisCluster } from 'ioredis'
+import { createCluster } from 'redis'
 import { RedisConnection } from '../core/commands/redis/real-redis.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
@@ -111,6 +112,55 @@ describe('Redis Cluster clients of three nodes', () => {
       const { stdout } = await run('redis-benchmark', [...where, '-n', '300', '-t', 'set,get', '-q'])
       assert.match(stdout, /Cluster has 3 master nodes/)
       assert.match(stdout, /GET: [\d.]+ requests per second/)
+    }),
+  )
+
+  it(
+    'fail no call when a node stops, whether they are busy, idle, blocked or subscribed',
+    shared(async (cluster, t) => {
+      await cluster.settled()
+      const victim = cluster.node(3)
+      const nodes = cluster.nodes.map(node => ({ host: '127.0.0.1', port: portOf(node) }))
+      const connect = () => createCluster({ rootNodes: nodes.map(socket => ({ socket })) }).connect()
+      const [busy, idle, subscriber] = await Promise.all([connect(), connect(), connect()])
+      const ioredis = new RedisCluster(nodes, { shardedSubscribers: true })
+      const blocked = new RedisCluster(nodes)
+      t.after(() => {
+        for (const each of [busy, idle, subscriber]) each.destroy()
+        for (const each of [ioredis, blocked]) each.disconnect()
+      })
+      const own = open(t, portOf(victim))
+      const tags = Array.from({ length: 40 }, (_, i) => `{${i}}`)
+      const isOwn = await Promise.all(
+        tags.map(tag =>
+          own.exists(tag).then(
+            () => true,
+            () => false,
+          ),
+        ),
+      )
+      const tag = tags[isOwn.indexOf(true)]!
+      const popped = blocked.blpop(`${tag}list`, 0)
+      await eventually('it blocks', 10_000, async () => /blocked_clients:1/.test(await own.info()) || null)
+      own.disconnect()
+      const receivers = new Set<string>()
+      await subscriber.sSubscribe(tag, () => receivers.add('node-redis'))
+      await ioredis.on('smessage', () => receivers.add('ioredis')).ssubscribe(tag)
+
+      let isOver = false
+      const count = async (client: { incr(key: string): Promise<number> }, key: string) => {
+        for (let expected = 1; !isOver; expected++) assert.equal(await client.incr(key), expected)
+      }
+      const counting = [0, 1, 2].flatMap(i => [count(busy, `${tag}a${i}`), count(ioredis, `${tag}b${i}`)])
+      await Promise.all([...counting, victim.stop().finally(() => (isOver = true))])
+
+      // Both have subscribed elsewhere before the node has exited.
+      assert.equal(await idle.sPublish(tag, 'hello'), 2)
+      await eventually('both receive it', 10_000, async () => receivers.size === 2 || null)
+      await idle.rPush(`${tag}list`, 'item')
+      assert.deepEqual(await popped, [`${tag}list`, 'item'])
+      victim.start()
+      await cluster.settled()
     }),
   )
 

@@ -35,7 +35,7 @@ import { Transactions } from './transactions/transactions.ts'
 import { Watches } from './watch/watches.ts'
 
 const pollIntervalMs = 50
-/** Time limits of a graceful stop: for leadership transfer, and in total, including the final checkpoints. */
+/** Time limits of a graceful stop: for leadership transfer, and for that and the final checkpoints together. */
 const handOverMsMax = 2_000
 const stopMsMax = 3_500
 /** A shard waits for all elections that run beside its own, so a stopping node hands over in waves of at least a few replicas. */
@@ -129,10 +129,13 @@ export class Node extends FeatureParts implements NodeService, PeerService {
   }
 
   /**
-   * Transfers leadership and stops. The node keeps forwarding calls until `lastCalls` resolves, while clients are
-   * directed to other nodes. The caller owns the journal, state store and peers, and must close them.
+   * Transfers leadership and stops. The node serves everything until `redirectClients` resolves, and keeps
+   * forwarding calls until `lastCalls` does. The caller owns the journal, state store and peers, and must close them.
    */
-  async stop(lastCalls = async (): Promise<void> => {}): Promise<void> {
+  async stop(
+    lastCalls = async (): Promise<void> => {},
+    redirectClients?: () => Promise<void>,
+  ): Promise<void> {
     if (this.isStopping) return
     const { clock } = this.options
     const startedMs = clock.now()
@@ -142,6 +145,9 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     this.host.elections.isStandingDown = true
     this.heartbeats.announceStop()
     await this.handOver(startedMs + handOverMsMax)
+    const leftMs = startedMs + stopMsMax - clock.now()
+    if (redirectClients !== undefined) await redirectClients()
+    const untilMs = clock.now() + leftMs
     // Readers that were sent away earlier would find that this node still leads their shards.
     this.streams.tails.stop()
     this.watches.stop()
@@ -150,8 +156,8 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     const drained = lastCalls()
     // Stop this only after the protocols have ended their own waits in the way that their clients expect.
     this.pops.stop()
-    await Promise.all([drained, this.host.checkpointer.checkpointAll(startedMs + stopMsMax)])
-    await this.router.transactions.steps.drain(startedMs + stopMsMax)
+    await Promise.all([drained, this.host.checkpointer.checkpointAll(untilMs)])
+    await this.router.transactions.steps.drain(untilMs)
     this.eventLog.stop('it was restarted after a shutdown')
     this.isStopping = true
     this.intervals.stop()

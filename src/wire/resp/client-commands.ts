@@ -131,6 +131,14 @@ const client: Run<RedisValue> = (client, [first, ...args]) => {
     case 'UNBLOCK':
       principal.authorize('operate', 'unblock clients')
       return unblock(client, args.map(toLatin1))
+    case 'MAINT_NOTIFICATIONS': {
+      // Only the cluster port sends any. Its one notification has no use for the options that may follow.
+      if (client.mode !== 'cluster') break
+      const wanted = toLatin1(args[0] ?? Buffer.alloc(0)).toLowerCase()
+      if (wanted !== 'on' && wanted !== 'off') throw new RespError('ERR syntax error')
+      client.wantsMaintenancePushes = wanted === 'on'
+      return ok
+    }
     case 'NO-EVICT':
     case 'NO-TOUCH': {
       if (args.length !== 1) wrongArity(`client|${subcommand.toLowerCase()}`)

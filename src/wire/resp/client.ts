@@ -74,6 +74,9 @@ export class RespClient implements PipelineProtocol<Request> {
   isNoTouch = false
   /** Only CLIENT LIST shows it. In Redis, it exempts a connection from `maxmemory-clients`, which a node does not have. */
   isNoEvict = false
+  /** CLIENT MAINT_NOTIFICATIONS, and the slot of the latest command with keys. Both are for redirect-clients.ts. */
+  wantsMaintenancePushes = false
+  lastSlot: number | null = null
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingPort<RespClient> | null = null
   /** The latest known command that has started, from `fullNameOf`, and when the latest command started. */
@@ -155,7 +158,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.clientName = ''
     this.database = 0
     this.replies = 'on'
-    this.isNoTouch = this.isNoEvict = false
+    this.isNoTouch = this.isNoEvict = this.wantsMaintenancePushes = false
     this.transaction = null
     this.watched = new Map()
   }

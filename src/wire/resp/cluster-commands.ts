@@ -7,7 +7,7 @@ import type { ClusterStatus } from '../../cluster/node/control/ports.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import type { RespClient } from './client.ts'
-import type { ClusterMap, MapNode } from './cluster-map.ts'
+import { type ClusterMap, type MapNode, rangesText } from './cluster-map.ts'
 import {
   container,
   describe,
@@ -81,7 +81,7 @@ function line(node: MapNode, isMyself: boolean, { epoch }: ClusterMap, client: R
   const address = `${hostFor(client, node)}:${node.port}@0`
   const flags = `${isMyself ? 'myself,' : ''}master${node.isUp ? '' : ',fail'}`
   const link = node.isUp ? 'connected' : 'disconnected'
-  const ranges = node.ranges.map(([from, to]) => (to - from === 1 ? `${from}` : `${from}-${to - 1}`))
+  const ranges = rangesText(node)
   return [node.redisId, address, flags, '-', 0, node.lastContactAtMs, epoch, link, ...ranges].join(' ')
 }
 
@@ -111,6 +111,10 @@ function info(nodes: readonly MapNode[], { epoch }: ClusterMap, { shards }: Clus
 /** The host at which this client can reach the node. */
 export function hostFor({ connection }: RespClient, node: MapNode): string {
   return splitAddress(advertisedAddress(node, connection.addressKind)).host
+}
+
+export function movedError(client: RespClient, slot: number, node: MapNode): RespError {
+  return new RespError(`MOVED ${slot} ${hostFor(client, node)}:${node.port}`)
 }
 
 const of = (text: string, summary: string) => describe(text, 'cluster', summary)

@@ -9,10 +9,10 @@ import type { NodeStatus, ShardStatus } from '../../cluster/node/control/ports.t
 import type { NodeAddresses } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 
-/** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down. */
+/** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down or stopping. */
 const settledMs = 2_000
 /** Minimum interval between reads of the cluster status. */
-const freshMs = 100
+export const freshMs = 100
 /** The same for a command that this node serves itself, which is correct however old the map is. */
 const servedFreshMs = 500
 
@@ -35,9 +35,16 @@ interface Lead {
   sinceMs: number
 }
 
+/** The steps of this node's stop (redirect-clients.ts). */
+type StopStep = 'announcing' | 'redirecting'
+
 export class ClusterMap {
   private readonly service: NodeView
   private readonly clock: Clock
+  private readonly isStopping: (nodeId: string) => boolean
+  private stopStep: StopStep | null = null
+  /** The nodes that clients should leave, and are never redirected to. */
+  private avoided = new Set<string>()
   private readonly leads = new Map<number, Lead>()
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
@@ -45,9 +52,16 @@ export class ClusterMap {
   private readMs = Number.NEGATIVE_INFINITY
   epoch = 0
 
-  constructor(service: NodeView, clock: Clock) {
+  constructor(service: NodeView, clock: Clock, isStopping: (nodeId: string) => boolean = () => false) {
+    this.isStopping = isStopping
     this.service = service
     this.clock = clock
+  }
+
+  /** Gives this node's slots to others, except those of shards that it still leads. */
+  leave(step: StopStep): void {
+    this.stopStep = step
+    this.refresh(0)
   }
 
   /** Returns the nodes that have a Redis Cluster port, this node first. */
@@ -65,10 +79,10 @@ export class ClusterMap {
   }
 
   private redirectOf(slot: number): MapNode | null {
-    if (this.shardCount === 0) return null
+    if (this.shardCount === 0 || this.stopStep === 'announcing') return null
     const lead = this.leads.get(shardOfSlot(slot, this.shardCount))
-    if (lead === undefined || lead.next !== null || lead.shown === this.service.nodeId) return null
-    return this.byId.get(lead.shown ?? '') ?? null
+    if (lead?.shown == null || lead.shown === this.service.nodeId || this.avoided.has(lead.shown)) return null
+    return lead.next === null || this.stopStep !== null ? (this.byId.get(lead.shown) ?? null) : null
   }
 
   /** True if the map assigns the slot to this node. */
@@ -106,6 +120,11 @@ export class ClusterMap {
     const { nodes, shards, shardCount, epoch } = this.service.status()
     const speaking = nodes.filter(({ redisClusterPort = 0 }) => redisClusterPort > 0)
     const up = new Set(speaking.filter(isUp).map(({ nodeId }) => nodeId))
+    const isAvoided = ({ nodeId, isUnreachable }: NodeStatus) =>
+      nodeId === this.service.nodeId
+        ? this.stopStep !== null
+        : isUnreachable === true || this.isStopping(nodeId)
+    this.avoided = new Set(speaking.filter(isAvoided).map(({ nodeId }) => nodeId))
     const slots = new Map<string, [number, number][]>()
     for (const shard of shards) {
       const owner = this.ownerOf(shard, up, nowMs)
@@ -143,13 +162,19 @@ export class ClusterMap {
       lead.next = leader
       lead.sinceMs = nowMs
     }
-    const isShownUp = lead.shown !== null && up.has(lead.shown)
-    if (lead.next !== null && (!isShownUp || nowMs - lead.sinceMs >= settledMs)) {
+    const isUsable = (node: string | null) =>
+      node !== null && up.has(node) && (node === leader || !this.avoided.has(node))
+    if (lead.next !== null && (!isUsable(lead.shown) || nowMs - lead.sinceMs >= settledMs)) {
       lead.shown = lead.next
       lead.next = null
-    } else if (!isShownUp) lead.shown = voters.find(node => up.has(node)) ?? [...up][0] ?? null
+    } else if (!isUsable(lead.shown)) lead.shown = [...voters, ...up].find(isUsable) ?? [...up][0] ?? null
     return lead.shown
   }
+}
+
+/** The node's slots as `5` or `0-8191`. */
+export function rangesText({ ranges }: MapNode): string[] {
+  return ranges.map(([from, to]) => (to - from === 1 ? `${from}` : `${from}-${to - 1}`))
 }
 
 /** A node's ID in Redis's form: 40 hexadecimal digits. */

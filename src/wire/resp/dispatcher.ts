@@ -25,7 +25,7 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { RespClient } from './client.ts'
 import { ClientTotals } from './client-totals.ts'
-import { hostFor } from './cluster-commands.ts'
+import { movedError } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
 import { CommandStats } from './command-stats.ts'
 import { concurrencyOf, neverQueued } from './concurrency.ts'
@@ -77,7 +77,7 @@ export class Dispatcher {
     this.slowLog = options.slowLog
     this.options = options
     this.expiryCounts = new ExpiryCounts(options.clock)
-    this.map = new ClusterMap(options.node, options.clock)
+    this.map = new ClusterMap(options.node, options.clock, options.sentinel?.isStopping)
     this.sentinel = new Sentinel(options, this.clients)
     this.own = new Map(ownCommands.map(command => [command.info.name.toUpperCase(), command]))
     for (const name of [...commands.keys(), ...this.own.keys()]) {
@@ -267,7 +267,8 @@ export class Dispatcher {
     if (keys.some((key, i) => i > 0 && slotOf(key) !== slot))
       throw new RespError("CROSSSLOT Keys in request don't hash to the same slot")
     const node = this.map.elsewhere(slot)
-    if (node !== null) throw new RespError(`MOVED ${slot} ${hostFor(client, node)}:${node.port}`)
+    if (node !== null) throw movedError(client, slot, node)
+    client.lastSlot = slot
   }
 
   /** Throws if the command is unknown or its arguments are invalid. */

@@ -61,6 +61,13 @@ function* confirmEach(
   return confirmed
 }
 
+/** Ends the subscriptions to the chosen shard channels, and notifies the client. */
+export function endSharded(client: RespClient, isChosen: (name: string) => boolean): Pausable<RespReply> {
+  const { subscriptions } = client
+  const names = [...subscriptions.names('sharded')].filter(isChosen)
+  return confirmEach(client, unsubscribed('sharded'), names, name => subscriptions.remove('sharded', name))
+}
+
 const keyspaceStart = '_'.charCodeAt(0)
 
 const subscribe =
