@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Tests docker-compose.yml end to end. It builds the image, starts three nodes, and reaches them from the host and from
 # inside the network, also with Kafka clients. It then adds a fourth node, kills processes with -9, recreates all
-# containers on their volumes, removes a node, and deletes a volume. Finally it tests docker-compose.tls.yml. The script
-# needs kcat. It prints each check, exits with status 0 only if all of them pass, and always removes its containers,
-# volumes and network.
+# containers on their volumes, lets addresses change hands, removes a node, and deletes a volume. Finally it tests
+# docker-compose.tls.yml. The script needs kcat. It prints each check, exits with status 0 only if all of them pass, and
+# always removes its containers, volumes and network.
 #
 #   PORT1 … PORT6       host ports (default: 8081 … 8086, or other ports if one is in use)
 #   NODE_IMAGE          base image (default: node:24-bookworm-slim, if it is present or can be pulled)
@@ -292,6 +292,39 @@ so 'the 500 keys from the named volumes' holds "$p2"
 is 'brokers in the new network' 'node1:8080 node2:8080 node3:8080 node4:8080' "$(kafka_inside node4:8080 brokers)"
 is 'the Kafka records' "$(seq 0 23 | xargs)" "$(kafka "$p4" -C -t news -e | sort -n | xargs)"
 
+# --- Addresses change hands -----------------------------------------------------------------------------------------
+
+ip_of() { inspect '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$1"; }
+# The engine gives a container the lowest free address when it starts, so the order of the starts decides.
+by_address() { for node in "$@"; do echo "$(ip_of "$node") $node"; done | sort -V | cut -d ' ' -f 2 | xargs; }
+
+say 'node2 and node3 restart, and exchange their addresses'
+read -r low high <<<"$(by_address node2 node3)"
+addresses="$(ip_of "$low") $(ip_of "$high")"
+quiet compose stop node2 node3
+for node in "$high" "$low"; do quiet docker start "$(container "$node")"; done
+is "the addresses of $high and $low" "$addresses" "$(ip_of "$high") $(ip_of "$low")"
+for port in "$p1" "$p2" "$p3" "$p4"; do within 60 "$port sees four members" alive "$port" 4; done
+within 60 'every shard has a leader and three voters' whole "$p1"
+load 4 "127.0.0.1:$p2"
+for port in "$p1" "$p3"; do so "the 500 keys through $port" holds "$port"; done
+
+say 'a new node takes the address of a stopped one'
+address=$(ip_of node3)
+quiet compose stop node3
+quiet compose up -d --no-build node5
+is 'the address of node5' "$address" "$(ip_of node5)"
+within 90 'node5 is alive, and node3 is not' judge "$p1" \
+  "s.nodes.filter(n => n.state === 'alive').map(n => n.node_id).sort().join() === 'node1,node2,node4,node5'"
+load 5 "127.0.0.1:$p1"
+quiet compose start node3
+for port in "$p1" "$p3"; do within 60 "$port sees five members" alive "$port" 5; done
+so 'the 500 keys through node3, at its new address' holds "$p3"
+so 'leave node5 completes' watched leave node5 --node "127.0.0.1:$p1"
+within 30 'its container exits' exited node5
+quiet compose --profile all rm -f node5
+quiet docker volume rm "${COMPOSE_PROJECT_NAME}_node5"
+
 # --- A node leaves --------------------------------------------------------------------------------------------------
 
 say 'leave node4'
@@ -328,7 +361,7 @@ quiet compose up -d --no-build node1
 within 60 'node1 is rejected' logged node1 'its volume was lost or swapped'
 within 60 'node1 is restarted' restarts node1 2
 so 'node1 has not bootstrapped a cluster' not logged node1 'bootstrapped a cluster'
-load 4 "127.0.0.1:$p2,127.0.0.1:$p3"
+load 6 "127.0.0.1:$p2,127.0.0.1:$p3"
 is 'the same cluster' "$cluster" "$(look "$p3" s.cluster_id)"
 for port in "$p2" "$p3"; do so "the 500 keys through $port" holds "$port"; done
 

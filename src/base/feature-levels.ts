@@ -207,4 +207,6 @@ export const featureLevels = {
   revocationsFirst: 13,
   /** A large group of that protocol rebalances once for many joins, leaves and releases. */
   postponedRebalances: 13,
+  /** The event `wrong_node`. */
+  wrongNodeEvents: 13,
 } as const

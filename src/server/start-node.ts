@@ -1,4 +1,3 @@
-import { lookup } from 'node:dns/promises'
 import { statSync } from 'node:fs'
 import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
@@ -15,6 +14,8 @@ import { openFilesMax } from '../base/lib/open-files.ts'
 import { systemRandom } from '../base/lib/prng.ts'
 import { turnBudgetOf } from '../base/lib/turn-budget.ts'
 import { programVersion } from '../base/lib/version.ts'
+import { LookupProcess } from '../base/net/lookup-process.ts'
+import { names } from '../base/net/names.ts'
 import { CertificateWatch } from '../base/net/tls/certificate-watch.ts'
 import { namesHost } from '../base/net/tls/certificates.ts'
 import { firstExpiryMs, loadNodeCertificates, pathsOf } from '../base/net/tls/node-certificates.ts'
@@ -88,6 +89,8 @@ let ownMemory: Memory | null = null
 export function startNodeProcess(settings: Settings, log: Logger): Promise<RunningNode> {
   if (ownMemory === null) {
     lowerHelperPriority()
+    const lookups = new LookupProcess(systemClock, log)
+    names.lookup = name => lookups.lookup(name)
     const limitBytes = memoryLimitOf(settings.memoryBytes, cgroupMemoryBytes(), totalmem())
     log.info('memory limit', { bytes: Number.isFinite(limitBytes) ? limitBytes : 'none' })
     const plan = planMemory(limitBytes)
@@ -161,9 +164,7 @@ async function bind(
       { path },
     )
   const dns = splitAddress(settings.clusterDns)
-  // Use the system resolver, which honors search domains and the hosts file.
-  const clusterName =
-    dns === undefined ? null : new ClusterName(dns.host, name => lookup(name, { all: true }))
+  const clusterName = dns === undefined ? null : new ClusterName(dns.host, name => names.resolve(name))
   const addressesBehind = async (name: ClusterName) =>
     (await name.refresh()).map(address => joinAddress(address, dns?.port ?? settings.port))
   const tls = await openTls(settings, log, opened, clusterName)
@@ -281,6 +282,7 @@ async function bind(
   const peers = new GrpcPeers({
     identity,
     addressOf: id => node?.addressOf(id) ?? null,
+    nodeAt: address => node?.nodes.nodeAt(address) ?? null,
     clock: systemClock,
     random: systemRandom,
     ...(tls === null ? {} : { credentials: tls.channel }),
@@ -412,6 +414,7 @@ async function bind(
   const server = createServer({
     service: node,
     peerService: node,
+    identity,
     isKeyed: name =>
       ['first', 'all', 'alternate', 'pair'].includes(commands.get(name.toUpperCase())?.keys ?? ''),
     messageTimeoutMs: settings.messageTimeoutMs,
@@ -511,7 +514,7 @@ async function bind(
     const alive = setInterval(() => {}, graceMs)
     try {
       await server.balancerPort.close()
-      await node.stop(() => server.drain(graceMs))
+      await node.stop(() => server.drain(graceMs), server.redirectClients)
       await close()
     } finally {
       clearInterval(alive)

@@ -9,6 +9,7 @@ import { packedLimitsOf, setPackedLimits } from '../core/keyspace/packed-limits.
 import { drawLimits, type LimitValues, setLimits } from '../support/limits/shrink.ts'
 import { AbortedTransfers } from './aborted-transfers.ts'
 import { runAccident } from './accidents.ts'
+import { runAddresses } from './addresses.ts'
 import { SimArchive } from './archive/archive.ts'
 import { leaveBehind } from './behind.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
@@ -220,10 +221,16 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   return wrong === null ? result : { ...result, violations: [wrong] }
 }
 
+const seedsPerAddresses = 16
+
 /** Runs the seed's scenarios on clusters with the usual limits, if it has any. Returns what went wrong, or null. */
 async function runWithUsualLimits(seed: number): Promise<string | null> {
   if (seed % seedsPerFailover === firstFailoverSeed) {
     const wrong = await runFailover(Math.floor(seed / seedsPerFailover))
+    if (wrong !== null) return wrong
+  }
+  if (seed % seedsPerAddresses === seedsPerAddresses - 1) {
+    const wrong = await runAddresses(Math.floor(seed / seedsPerAddresses))
     if (wrong !== null) return wrong
   }
   if (seed % seedsPerCache === firstCacheSeed) {

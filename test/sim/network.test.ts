@@ -17,7 +17,7 @@ describe('the simulated transport', () =>
     }) as unknown as Endpoint['service']
     const endpoint = (address: string) => ({
       address,
-      identity: () => me,
+      identity: () => ({ ...me, nodeId: address.split(':')[0]! }),
       service: both,
       soon: (ms: number, run: () => void) => world.at(ms, run),
       isPaused: false,

@@ -8,10 +8,12 @@ import type {
   PeerService,
   Peers,
   Transfer,
+  WrongNode,
 } from '../../src/cluster/node/ports.ts'
 import type { Service } from '../../src/cluster/node/service.ts'
 import type { PeerMessage, RoundFrame } from '../../src/cluster/shard/ports.ts'
 import { payloadBytes } from '../../src/core/raft/types.ts'
+import { unaddressedMethods } from '../../src/wire/peer/addressee.ts'
 import type { World } from './world.ts'
 
 /** A process as the network sees it. */
@@ -62,7 +64,8 @@ interface Stream {
 
 /**
  * A simulated network that loses, duplicates, delays and reorders frames. Any two addresses can be partitioned, also in
- * one direction only, or clogged, which delays all traffic until the clog ends.
+ * one direction only, or clogged, which delays all traffic until the clog ends. An address is a name, which may lead one caller
+ * to another machine or to none.
  */
 export class SimNetwork {
   readonly faults: NetworkFaults = { ...goodNetwork }
@@ -76,6 +79,11 @@ export class SimNetwork {
   /** The `from>to` pairs that are partitioned, and when the clog of others ends. */
   private readonly partitioned = new Set<string>()
   private readonly clogs = new Map<string, number>()
+  /** By `from>name`, what the caller's DNS returns instead of the right machine, and until when. */
+  private readonly wrongNames = new Map<
+    string,
+    { readonly target: Endpoint | undefined; readonly untilMs: number }
+  >()
   /** The time by which all delayed traffic has arrived, even if the cause ended earlier. */
   clearAtMs = 0
   private readonly streams = new Map<string, Stream>()
@@ -100,6 +108,17 @@ export class SimNetwork {
 
   at(address: string): Endpoint | undefined {
     return this.endpoints.get(address)
+  }
+
+  /** The machine that a caller reaches at an address. */
+  resolve(from: string, address: string): Endpoint | undefined {
+    const wrong = this.wrongNames.size === 0 ? undefined : this.wrongNames.get(`${from}>${address}`)
+    return wrong !== undefined && this.world.nowMs < wrong.untilMs ? wrong.target : this.at(address)
+  }
+
+  /** For `ms`, the name leads the caller to `target`, as a late DNS does. Without one, its lookup does not end or fails. */
+  misresolve(from: string, name: string, target: Endpoint | undefined, ms: number): void {
+    this.wrongNames.set(`${from}>${name}`, { target, untilMs: this.world.nowMs + ms })
   }
 
   disconnect(from: string, to: string): void {
@@ -226,8 +245,12 @@ export class SimNetwork {
     })
   }
 
-  peersOf(self: Endpoint, addressOf: (node: string) => string | null): Peers {
-    const peers = new SimPeers(this, self, addressOf)
+  peersOf(
+    self: Endpoint,
+    addressOf: (node: string) => string | null,
+    nodeAt: SimPeers['nodeAt'] = () => null,
+  ): Peers {
+    const peers = new SimPeers(this, self, addressOf, nodeAt)
     this.transports.set(self.address, peers)
     return peers
   }
@@ -243,10 +266,18 @@ class SimPeers implements Peers {
   private readonly network: SimNetwork
   private readonly self: Endpoint
   private readonly addressOf: (node: string) => string | null
+  readonly nodeAt: (address: string) => string | null
+  private readonly wrongNodeListeners: ((wrong: WrongNode) => void)[] = []
   private readonly listeners: ((node: string) => void)[] = []
   private isClosed = false
 
-  constructor(network: SimNetwork, self: Endpoint, addressOf: (node: string) => string | null) {
+  constructor(
+    network: SimNetwork,
+    self: Endpoint,
+    addressOf: (node: string) => string | null,
+    nodeAt: SimPeers['nodeAt'],
+  ) {
+    this.nodeAt = nodeAt
     this.network = network
     this.self = self
     this.addressOf = addressOf
@@ -257,12 +288,12 @@ class SimPeers implements Peers {
     network.onSend?.(self.address, sent)
     const to = this.addressOf(node)
     if (this.isClosed || to === null || network.isLost(self.address, to)) return
-    const target = network.at(to)
+    const target = network.resolve(self.address, to)
     if (target === undefined) return
     const frame = sent.filter(({ message }) => !network.isKindLost(message.kind))
     if (frame.length === 0) return
     const deliver = () =>
-      this.deliver(node, target, trafficClass, (service, from) => service.receive(from, frame))
+      this.deliver(node, to, target, trafficClass, (service, from) => service.receive(from, frame))
     const waitMs = trafficClass === 'appends' ? network.transmit(to, bytesOf(frame)) : 0
     if (waitMs === 0) deliver()
     else self.soon(waitMs, deliver)
@@ -277,17 +308,18 @@ class SimPeers implements Peers {
     const to = this.addressOf(node)
     if (this.isClosed || to === null || network.isLost(self.address, to) || network.isKindLost('round'))
       return
-    const target = network.at(to)
+    const target = network.resolve(self.address, to)
     if (target === undefined) return
-    if (frame.kind === 'response' && frame.number <= oldRoundsMax)
+    if (frame.kind === 'response' && frame.number <= oldRoundsMax && target.identity().nodeId === node)
       network.oldResponses.set(`${nodeId}>${node} ${frame.number}`, () =>
         target.soon(0, () => target.service?.receiveRound(nodeId, frame)),
       )
-    this.deliver(node, target, 'control', (service, from) => service.receiveRound(from, frame))
+    this.deliver(node, to, target, 'control', (service, from) => service.receiveRound(from, frame))
   }
 
   private deliver(
     node: string,
+    address: string,
     target: Endpoint,
     trafficClass: TrafficClass,
     receive: (service: PeerService, from: string) => void,
@@ -298,7 +330,7 @@ class SimPeers implements Peers {
     if (copies === 2) network.counters.duplicated++
     const arrive = () => {
       const { service } = target
-      if (service === null) return
+      if (service === null || this.isWrongNode(node, address, target)) return
       try {
         service.admit(identity)
       } catch {
@@ -309,6 +341,16 @@ class SimPeers implements Peers {
     network.carry(self.address, target, trafficClass, arrive)
     if (copies === 2) network.carry(self.address, target, trafficClass, arrive, true)
     if (target.service === null) this.refuse(node, target)
+  }
+
+  /** The receiver's check of the addressee, whose failure the sender learns. */
+  private isWrongNode(node: string | null, address: string, target: Endpoint): boolean {
+    const reached = target.identity().nodeId
+    if (node === null || node === reached) return false
+    this.self.soon(0, () => {
+      for (const listener of this.wrongNodeListeners) listener({ node, address, reached })
+    })
+    return true
   }
 
   refuse(node: string, { address }: Endpoint): void {
@@ -323,6 +365,7 @@ class SimPeers implements Peers {
     address: string,
     timeoutMs: number,
     run: (service: Service & PeerService) => Promise<Response> | Response,
+    addressee = this.nodeAt(address),
   ): Promise<Response> {
     const { network, self } = this
     return new Promise((resolve, reject) => {
@@ -337,7 +380,7 @@ class SimPeers implements Peers {
           reject(new RoundhouseError('DEADLINE', { afterMs: timeoutMs, what: `no answer from ${address}` })),
         ),
       )
-      const target = network.at(address)
+      const target = network.resolve(self.address, address)
       const fail = () =>
         self.soon(network.delay(address, self.address), () =>
           settle(() => reject(new RoundhouseError('UNREACHABLE', { address, why: 'connection refused' }))),
@@ -354,6 +397,10 @@ class SimPeers implements Peers {
       const arrive = () => {
         const { service } = target
         if (service === null) return fail()
+        if (this.isWrongNode(addressee, address, target)) {
+          const error = new RoundhouseError('UNREACHABLE', { address, why: 'it leads to another node' })
+          return respond(() => reject(error))
+        }
         Promise.resolve()
           .then(() => run(service))
           .then(
@@ -369,11 +416,18 @@ class SimPeers implements Peers {
 
   request(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
     const identity = this.self.identity()
-    return this.exchange('ask', address, timeoutMs, service => service.handleRequest(identity, method, body))
+    const addressee = unaddressedMethods.includes(method) ? null : this.nodeAt(address)
+    return this.exchange(
+      'ask',
+      address,
+      timeoutMs,
+      service => service.handleRequest(identity, method, body),
+      addressee,
+    )
   }
 
   heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat> {
-    return this.exchange('heartbeat', address, timeoutMs, service => service.heartbeat(heartbeat))
+    return this.exchange('heartbeat', address, timeoutMs, service => service.heartbeat(heartbeat), null)
   }
 
   execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
@@ -392,6 +446,10 @@ class SimPeers implements Peers {
 
   onRefused(listener: (node: string) => void): void {
     this.listeners.push(listener)
+  }
+
+  onWrongNode(listener: (wrong: WrongNode) => void): void {
+    this.wrongNodeListeners.push(listener)
   }
 
   async close(): Promise<void> {

@@ -299,7 +299,11 @@ export class SimMachine {
         wrong => invariants.violated(`${this.nodeId}: ${wrong}`),
       )
     }
-    const peers = network.peersOf(this.endpoint, node => this.node?.addressOf(node) ?? null)
+    const peers = network.peersOf(
+      this.endpoint,
+      node => this.node?.addressOf(node) ?? null,
+      address => this.node?.nodes.nodeAt(address) ?? null,
+    )
     const node = new Node({
       nodeId: this.nodeId,
       storeId: this.storeId,

@@ -1,6 +1,7 @@
 /** The SDK's client. Credentials, region and endpoint come from the standard `AWS_*` sources. */
 import { createHash } from 'node:crypto'
 import { S3 } from '@aws-sdk/client-s3'
+import { lookupHost } from '../../base/net/names.ts'
 import { httpsAgentOf } from './https-agent.ts'
 
 const socketsMax = 64
@@ -55,7 +56,7 @@ async function createClient(silenceMsMax: number): Promise<S3> {
   // The warning is about future versions of the library, and would go to the standard error of every command.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true'
   const { config } = new S3({})
-  const agent = { keepAlive: true, maxSockets: socketsMax, timeout: silenceMsMax }
+  const agent = { keepAlive: true, maxSockets: socketsMax, timeout: silenceMsMax, lookup: lookupHost }
   const client = new S3({
     ...providerOptions,
     // Other stores ignore the region, and AWS redirects to the right one.

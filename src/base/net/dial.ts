@@ -5,6 +5,7 @@
 import { connect, type Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
 import { splitAddress } from './address.ts'
+import { lookupNode } from './names.ts'
 
 /**
  * Calls `done` once, with a socket or an error (ECONNREFUSED means that no process is listening). Returns a function
@@ -15,7 +16,7 @@ export function dial(
   credentials: ChannelCredentials,
   done: (error: NodeJS.ErrnoException | null, socket: Socket | null) => void,
 ): () => void {
-  const socket = connect({ ...splitAddress(address), autoSelectFamily: true })
+  const socket = connect({ ...splitAddress(address), autoSelectFamily: true, lookup: lookupNode })
   let isOver = false
   const fail = (error: NodeJS.ErrnoException) => {
     if (isOver) return

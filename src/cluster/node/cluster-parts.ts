@@ -26,6 +26,7 @@ import { SilentLeaders } from './event-log/silent-leaders.ts'
 import type { NodeOptions } from './node-options.ts'
 import type { Pauses } from './pauses.ts'
 import { callPeer } from './peer-methods.ts'
+import type { WrongNode } from './ports.ts'
 import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
 import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
@@ -232,6 +233,7 @@ export abstract class ClusterParts {
           : this.eventLog.note(replicaEvent(nodeId, notice)),
       onLeader: replica => {
         this.leaderWaits.changed(replica.group)
+        if (replica.leaderNode === null) this.leaderWaits.noteUnknown(replica.group)
         this.heartbeats.leaderChanged(replica)
         if (replica.leaderNode === null && replica.writes.isWaiting) this.deposed.add(replica)
       },
@@ -354,6 +356,7 @@ export abstract class ClusterParts {
       pace: this.pace,
       reachability: this.reachability,
       onLeader: shard => this.leaderWaits.changed(shard),
+      onWrongNode: wrong => this.reachedWrongNode(wrong),
       operations: () => this.operations(),
       loadMeter: this.loadMeter,
       storedBytes: () => this.sizes.storedBytes(),
@@ -364,6 +367,7 @@ export abstract class ClusterParts {
       this.reachability.refused(node)
       this.observer.refused(node)
     })
+    peers.onWrongNode?.(wrong => this.reachedWrongNode(wrong))
   }
 
   protected abstract fail(error: Error): void
@@ -386,6 +390,13 @@ export abstract class ClusterParts {
       else if (!this.view.hasQuorum(group))
         writes.abandonUpTo(Number.POSITIVE_INFINITY, `this node has lost the quorum of shard ${group}`)
     }
+  }
+
+  private reachedWrongNode(wrong: WrongNode): void {
+    // The member may have announced a new address since the call was sent.
+    if (this.nodes.lastAddressOf(wrong.node) !== wrong.address) return
+    this.reachability.misdirected(wrong.node)
+    this.observer.reachedWrongNode(wrong)
   }
 
   private reportFailure(node: string, group: number, receiver: number): void {

@@ -108,6 +108,7 @@ export abstract class FeatureParts extends ClusterParts {
       // A stopping node refuses connections, but still responds on the open ones.
       isGone: node => context.isSilent(node) && this.detector.view.member(node)?.isStopping !== true,
       hasRefused: node => this.reachability.hasRefused(node),
+      probe: node => this.heartbeats.probe(node),
       leaderWaits: this.leaderWaits,
       catalog: (command, args, session) => this.fences.execute(command, args, session),
       pauses: this.pauses,

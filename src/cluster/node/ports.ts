@@ -168,6 +168,14 @@ export interface OtherNodes {
   readonly others: () => readonly string[]
 }
 
+/** A connection to a member's address has reached another node. */
+export interface WrongNode {
+  readonly node: string
+  readonly address: string
+  /** The ID of that node, or a description if it belongs to no cluster or another one. */
+  readonly reached: string
+}
+
 /** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
 export interface Peers extends Outbox {
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
@@ -181,6 +189,8 @@ export interface Peers extends Outbox {
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes>
   /** Called when a reconnect to a node is refused, which proves that its process is down and leads no shard. */
   onRefused(listener: (node: string) => void): void
+  /** Called for every connection that is closed because it has reached the wrong node. */
+  onWrongNode?(listener: (wrong: WrongNode) => void): void
   /** Ends the backoff of the connections to a node that is known to be running again. */
   redial?(node: string): void
   close(): Promise<void>

@@ -22,8 +22,10 @@ import type { Respond, ServerMethod } from '../../base/net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../base/net/grpc/status.ts'
 import { type HeaderList, headerOf } from '../../base/net/http2/hpack.ts'
 import type { Credit, Lifetime, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
+import type { Identity } from '../../cluster/node/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
+import { addresseeHeader, reachedHeader, reachedInstead } from '../peer/addressee.ts'
 import { peerMethods } from '../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
@@ -103,8 +105,10 @@ export class GrpcCalls implements RequestService {
   /** By path, the function that loads the method's service. */
   private readonly later = new Map<string, () => void>()
   private readonly checkCluster: ClusterCheck
+  private readonly identity: (() => Identity) | undefined
 
-  constructor(checkCluster: ClusterCheck = () => {}) {
+  constructor(checkCluster: ClusterCheck = () => {}, identity?: () => Identity) {
+    this.identity = identity
     this.checkCluster = checkCluster
   }
 
@@ -163,7 +167,13 @@ export class GrpcCalls implements RequestService {
     const deadlineMs = deadlineOf(headerOf(headers, 'grpc-timeout'))
     if (deadlineMs === null)
       return reject(stream, memory, statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
-    // This precedes authentication: another cluster has other users, and a client would take a denial as final.
+    // These checks precede authentication: another cluster has other users, and a caller would take a denial as final.
+    const addressee = headerOf(headers, addresseeHeader)
+    const reached = addressee && this.identity && reachedInstead(addressee, this.identity())
+    if (reached) {
+      const details = 'the call is addressed to another node'
+      return reject(stream, memory, statusWith(status.UNAVAILABLE, details, { [reachedHeader]: reached }))
+    }
     const clusterId = headerOf(headers, clusterHeader)
     try {
       if (clusterId !== undefined) this.checkCluster(clusterId, path)

@@ -35,7 +35,10 @@ export class GrpcService implements RequestService {
 
   constructor(options: ProtocolOptions, connections: Connections) {
     const { node, clock, onUnexpected } = options
-    this.calls = new GrpcCalls(clusterCheckOf(() => node.status().clusterId))
+    this.calls = new GrpcCalls(
+      clusterCheckOf(() => node.status().clusterId),
+      options.identity,
+    )
     this.health = new Health(() => node.isServing(), clock)
     const clusterNode = new ClusterNodeHandlers(options)
     const log = new LogHandlers(options)

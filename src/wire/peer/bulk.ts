@@ -20,9 +20,11 @@ import { decodeMessage, encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import { ClientConnection } from '../../base/net/http2/client-connection.ts'
 import { errorCodes } from '../../base/net/http2/frame.ts'
 import { requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
+import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import type { Transfer } from '../../cluster/node/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
+import { type Addressee, addresseeHeader, reachedHeader } from './addressee.ts'
 import { writeTransfer } from './call-codec.ts'
 import { channelOptions } from './channel.ts'
 
@@ -32,6 +34,8 @@ const receiveWindowBytes = 8 * 1024 * 1024
 
 export interface BulkStreamOptions {
   readonly address: string
+  /** Absent if it is not known which member has the address. */
+  readonly addressee?: Addressee | undefined
   readonly credentials: ChannelCredentials
   readonly proof: string | null
   readonly clock: Clock
@@ -90,7 +94,7 @@ export class BulkStream {
   }
 
   private connected(socket: Socket): void {
-    const { address, credentials, proof } = this.options
+    const { address, addressee, credentials, proof } = this.options
     this.connection = new ClientConnection(socket, {
       receiveWindowBytes,
       isInputTransient: true,
@@ -98,9 +102,12 @@ export class BulkStream {
       onClosed: reason => this.close(reason ?? 'the connection broke'),
     })
     const more = proof === null ? [] : [peerHeader, proof]
+    if (addressee !== undefined) more.push(addresseeHeader, addressee.header)
     this.stream = this.connection.request(requestBlock(path, address, credentials._isSecure(), more), {
       headers: list => {
         const status = statusIn(list)
+        const reached = headerOf(list, reachedHeader)
+        if (reached !== undefined) addressee?.onWrongNode(reached)
         if (status !== null) this.close(status.text || 'the peer ended the stream')
       },
       data: bytes => this.received(bytes),

@@ -24,9 +24,11 @@ import { GrpcReader } from '../../base/net/grpc/reader.ts'
 import { ClientConnection } from '../../base/net/http2/client-connection.ts'
 import { errorCodes } from '../../base/net/http2/frame.ts'
 import { requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
+import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import type { Call, CallResult } from '../../cluster/node/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
+import { type Addressee, addresseeHeader, reachedHeader } from './addressee.ts'
 import { malformedFrame } from './byte-source.ts'
 import { decodeResponses, inFlightCallsMax, PackedWriter } from './call-messages.ts'
 import { channelOptions } from './channel.ts'
@@ -47,6 +49,8 @@ export const callStreamLimits = {
 
 export interface CallStreamOptions {
   readonly address: string
+  /** Absent if it is not known which member has the address. */
+  readonly addressee?: Addressee | undefined
   readonly credentials: ChannelCredentials
   readonly proof: string | null
   /** A node of another cluster, which may have taken over the address, rejects the stream. Empty until this node has joined. */
@@ -133,13 +137,14 @@ export class CallStream {
   }
 
   private connected(socket: Socket): void {
-    const { address, credentials, proof, clusterId } = this.options
+    const { address, addressee, credentials, proof, clusterId } = this.options
     this.connection = new ClientConnection(socket, {
       receiveWindowBytes: channelOptions['grpc-node.flow_control_window'],
       onSettings: () => {},
       onClosed: reason => this.close(reason ?? 'the connection broke'),
     })
     const more = proof === null ? [] : [peerHeader, proof]
+    if (addressee !== undefined) more.push(addresseeHeader, addressee.header)
     if (clusterId !== '') more.push(clusterHeader, clusterId)
     const ended = () => this.close('the peer ended the stream')
     this.stream = this.connection.request(
@@ -147,6 +152,8 @@ export class CallStream {
       {
         headers: list => {
           const status = statusIn(list)
+          const reached = headerOf(list, reachedHeader)
+          if (reached !== undefined) addressee?.onWrongNode(reached)
           if (status !== null) this.close(status.text || status.name)
           else if (this.state === 'dialing') {
             this.state = 'open'
@@ -237,7 +244,7 @@ export class CallStream {
    * Stops sending. Calls in flight still get responses: a node that is shutting down waits for them as it does for any
    * client's calls.
    */
-  private end(): void {
+  end(): void {
     if (this.state !== 'open') return
     this.state = 'ending'
     this.stream!.finish(null)

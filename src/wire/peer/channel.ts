@@ -17,9 +17,11 @@ import {
 import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { type RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { HandshakeLimit } from '../../base/net/grpc/handshake-limit.ts'
+import { targetOf } from '../../base/net/grpc/name-resolver.ts'
 import { remoteErrorOf } from '../../base/net/grpc/status.ts'
 import { encodedBytesMax } from '../../core/commands/machine/call-codec.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
+import { type Addressee, addresseeHeader, describeReached, reachedHeader } from './addressee.ts'
 
 export const channelOptions = {
   // Do not share connections between channels, or bulk data would end up on the main connection.
@@ -32,8 +34,6 @@ export const channelOptions = {
   'grpc.enable_channelz': 0,
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 1000,
-  // A restarted container may have a new address under the same name.
-  'grpc.dns_min_time_between_resolutions_ms': 1000,
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5_000,
   'grpc.keepalive_permit_without_calls': 1,
@@ -73,7 +73,7 @@ export class Channel {
     this.now = now
     this.idleSinceMs = now()
     this.createdAtMs = now()
-    this.client = new Client(address, new HandshakeLimit(credentials), channelOptions)
+    this.client = new Client(targetOf(address), new HandshakeLimit(credentials), channelOptions)
     this.watch()
   }
 
@@ -134,6 +134,7 @@ export class Channel {
     request: Buffer,
     timeoutMs: number,
     proof: string | null,
+    addressee?: Addressee,
     clusterId = '',
   ): Promise<Buffer> {
     return new Promise((resolve, reject) => {
@@ -141,6 +142,7 @@ export class Channel {
       const deadline = Date.now() + timeoutMs
       const headers = new Metadata()
       if (proof !== null) headers.set(peerHeader, proof)
+      if (addressee !== undefined) headers.set(addresseeHeader, addressee.header)
       if (clusterId !== '') headers.set(clusterHeader, clusterId)
       this.client.makeUnaryRequest(
         path,
@@ -153,8 +155,12 @@ export class Channel {
           if (error === null || remoteErrorOf(error) !== null) this.recordResponse()
           else if (error.code === status.DEADLINE_EXCEEDED) this.recordTimeout()
           end()
-          if (error === null) resolve(response!)
-          else reject(this.failure(error, neverSent(), path, timeoutMs))
+          if (error === null) return resolve(response!)
+          const [reached] = error.metadata.get(reachedHeader).map(String)
+          if (reached === undefined) return reject(this.failure(error, neverSent(), path, timeoutMs))
+          addressee?.onWrongNode(reached)
+          const why = `the address leads to ${describeReached(reached)}`
+          reject(new RoundhouseError('UNREACHABLE', { address: this.address, why }))
         },
       )
     })
@@ -231,6 +237,12 @@ export class Channels {
   renew(address: string): void {
     const channel = this.byAddress.get(address)
     if (channel?.isDoubtful) this.drop(channel)
+  }
+
+  /** Makes the next call resolve the name again and use a new connection. */
+  disconnect(address: string): void {
+    const channel = this.byAddress.get(address)
+    if (channel !== undefined) this.drop(channel)
   }
 
   closeUnused(idleMs: number): void {

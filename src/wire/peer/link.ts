@@ -7,7 +7,8 @@
  *       │ ECONNREFUSED: the process is definitely not running         ▲
  *       └─────────────────────────────────────────────────────────────┘
  *
- * Messages sent while dialing are queued until the link opens, because a late vote is better than another election.
+ * Messages sent while dialing are queued until the peer has admitted the link, because a late vote is better than another
+ * election. Until then, the connection may lead to the wrong node (addressee.ts).
  */
 
 import type { Socket } from 'node:net'
@@ -19,10 +20,12 @@ import { writeMessage, writeParts } from '../../base/net/grpc/frame.ts'
 import { ClientConnection } from '../../base/net/http2/client-connection.ts'
 import { errorCodes } from '../../base/net/http2/frame.ts'
 import { requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
+import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../../cluster/shard/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
+import { type Addressee, addresseeHeader, nodeOfWrongHost, reachedHeader } from './addressee.ts'
 import type { Channels } from './channel.ts'
 import { type EncodedFrame, encodeHandshake, type TrafficClass, trafficClasses } from './frames.ts'
 import { callOn } from './link-call.ts'
@@ -57,6 +60,7 @@ export interface LinkCounters {
 
 export interface LinkOptions {
   readonly address: string
+  readonly addressee: () => Addressee
   readonly credentials: ChannelCredentials
   readonly proof: () => string | null
   /** Overrides `linkLimits.queuedBytesMax`. */
@@ -104,7 +108,7 @@ export class Link {
   private readonly headersByPath = new Map<string, Buffer>()
   private readonly encoder = new FrameEncoder()
   private open: Open | null = null
-  /** Frames queued during a dial, or null if no dial is in progress. */
+  /** Frames that wait until the peer has admitted the link, or null if the link is admitted or waits to dial. */
   private early: Early[] | null = null
   private queuedBytes = 0
   private failures = 0
@@ -163,6 +167,11 @@ export class Link {
     this.dial()
   }
 
+  /** Closes the connection, if there is one. The next dial resolves the name again. */
+  disconnect(reason: string): void {
+    if (this.open !== null) this.lose(reason)
+  }
+
   close(): void {
     this.isClosed = true
     this.drop()
@@ -170,8 +179,8 @@ export class Link {
 
   private write(trafficClass: TrafficClass, frame: LinkFrame): void {
     this.queuedBytes += frame.bytes
-    if (this.open === null) this.early!.push({ trafficClass, frame })
-    else this.writeTo(this.open, trafficClass, frame)
+    if (this.early !== null) this.early.push({ trafficClass, frame })
+    else this.writeTo(this.open!, trafficClass, frame)
   }
 
   private writeTo(open: Open, trafficClass: TrafficClass, { parts, bytes }: LinkFrame): void {
@@ -196,6 +205,8 @@ export class Link {
       }
       this.lose(error!.message)
       if (error!.code === 'ECONNREFUSED') onRefused()
+      const reached = nodeOfWrongHost(error!)
+      if (reached !== null) this.options.addressee().onWrongNode(reached)
     })
     const cancelTimeout = clock.after(linkLimits.dialTimeoutMs, () => {
       abortDial()
@@ -234,12 +245,16 @@ export class Link {
       })
     }
     alive()
-    const early = this.early!
+    for (const trafficClass of trafficClasses)
+      writeMessage(open.streams[trafficClass], encodeHandshake(identity(), trafficClass))
+  }
+
+  private admitted(open: Open): void {
+    const early = this.early ?? []
     this.early = null
-    for (const trafficClass of trafficClasses) {
-      const handshake = encodeHandshake(identity(), trafficClass)
-      this.write(trafficClass, { parts: [handshake], bytes: handshake.length })
-    }
+    open.isAdmitted = true
+    this.failures = 0
+    this.reportedReason = null
     for (const { trafficClass, frame } of early) this.writeTo(open, trafficClass, frame)
   }
 
@@ -251,13 +266,12 @@ export class Link {
     const stream = connection.request(this.headersOf(framesPath), {
       headers: list => {
         const status = statusIn(list)
-        if (status !== null) reason = status.text || status.name
-        else if (this.open?.connection === connection) {
-          // The peer sends its response headers once it has admitted this node.
-          this.open.isAdmitted = true
-          this.failures = 0
-          this.reportedReason = null
-        }
+        const reached = headerOf(list, reachedHeader)
+        if (this.open?.connection !== connection) return
+        // The peer sends its response headers once it has admitted this node.
+        if (status === null) this.admitted(this.open)
+        else if (reached === undefined) reason = status.text || status.name
+        else this.options.addressee().onWrongNode(reached)
       },
       data: () => {},
       complete: lost,
@@ -269,7 +283,8 @@ export class Link {
   private headersOf(path: string): Buffer {
     const { credentials } = this.options
     const proof = this.options.proof()
-    const more = proof === null ? [] : [peerHeader, proof]
+    const more = [addresseeHeader, this.options.addressee().header]
+    if (proof !== null) more.push(peerHeader, proof)
     const headers =
       this.headersByPath.get(path) ?? requestBlock(path, this.address, credentials._isSecure(), more)
     this.headersByPath.set(path, headers)

@@ -1,6 +1,7 @@
 /**
  * The transport to other nodes. Raft frames go over links, addressed by node ID. Requests, gossip, forwarded calls and
- * snapshot chunks are sent by address. Connections are opened on first use and closed when no longer needed.
+ * snapshot chunks are sent by address, and only the member that has the address accepts them (addressee.ts). Connections
+ * are opened on first use and closed when no longer needed.
  */
 
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
@@ -17,9 +18,24 @@ import type { Clock } from '../../base/lib/clock.ts'
 import { extended } from '../../base/lib/extended.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
-import type { Call, CallResult, Heartbeat, Identity, Peers, Transfer } from '../../cluster/node/ports.ts'
+import type {
+  Call,
+  CallResult,
+  Heartbeat,
+  Identity,
+  Peers,
+  Transfer,
+  WrongNode,
+} from '../../cluster/node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../../cluster/shard/ports.ts'
 import { isLargeWrite } from '../../core/commands/machine/large-writes.ts'
+import {
+  type Addressee,
+  addresseeText,
+  describeReached,
+  reachedInstead,
+  unaddressedMethods,
+} from './addressee.ts'
 import type { Verdict } from './admission.ts'
 import { BulkStream } from './bulk.ts'
 import { readResponse, writeRequest } from './call-codec.ts'
@@ -34,6 +50,8 @@ export interface GrpcPeersOptions {
   readonly identity: () => Identity
   /** Returns a node's peer address as host:port, or null if it is not a member. */
   readonly addressOf: (node: string) => string | null
+  /** The reverse of `addressOf`. Returns null unless exactly one member has the address. */
+  readonly nodeAt?: (address: string) => string | null
   readonly clock: Clock
   readonly random: Random
   /** Defaults to insecure credentials. */
@@ -71,6 +89,7 @@ export class GrpcPeers implements Peers {
   /** The proof of each peer that has rejected the preferred one. A reload returns to the preferred one. */
   private readonly fallbacks = new WeakMap<readonly string[], Map<string, string>>()
   private readonly refusedListeners: ((node: string) => void)[] = []
+  private readonly wrongNodeListeners: ((wrong: WrongNode) => void)[] = []
   private readonly counters: LinkCounters = { messagesDropped: 0, connects: 0 }
   private cancelSweep: () => void = () => {}
   private isClosed = false
@@ -105,7 +124,14 @@ export class GrpcPeers implements Peers {
       body,
     })
     try {
-      const response = await this.callAsNode(address, '/roundhouse.v1.Peer/Ask', request, timeoutMs)
+      const addressee = unaddressedMethods.includes(method) ? undefined : this.addresseeAt(address)
+      const response = await this.callAsNode(
+        address,
+        '/roundhouse.v1.Peer/Ask',
+        request,
+        timeoutMs,
+        addressee,
+      )
       return decodeResponse(address, () => decodeMessage(AskResponse, response).body)
     } catch (error) {
       const why = isError(error, 'UNREACHABLE') ? await this.options.explain?.(address) : null
@@ -130,7 +156,7 @@ export class GrpcPeers implements Peers {
       throw error
     }
     this.options.onVerdict?.(address, 'accepted', null)
-    return decodeResponse(address, () => {
+    const received = decodeResponse(address, () => {
       const response = decodeMessage(HeartbeatResponse, bytes)
       return {
         clusterId: response.clusterId,
@@ -139,6 +165,46 @@ export class GrpcPeers implements Peers {
         clusterMs: toSafeInteger(response.clusterMs, 'cluster_ms'),
       }
     })
+    this.checkSender(address, received)
+    return received
+  }
+
+  /** A response to a heartbeat identifies its sender, whatever its release. */
+  private checkSender(address: string, { clusterId, view: [sender] }: Heartbeat): void {
+    const addressee = this.addresseeAt(address)
+    if (addressee === undefined || sender === undefined) return
+    const reached = reachedInstead(addressee.header, { clusterId, nodeId: sender.nodeId })
+    // A process that has just started withholds its cluster's ID.
+    if (reached !== null) addressee.onWrongNode(clusterId === '' ? sender.nodeId : reached)
+  }
+
+  private addresseeAt(address: string): Addressee | undefined {
+    const node = this.options.nodeAt?.(address) ?? null
+    return node === null ? undefined : this.addressee(node, address)
+  }
+
+  private addressee(node: string, address: string): Addressee {
+    return {
+      header: addresseeText({ clusterId: this.options.identity().clusterId, nodeId: node }),
+      onWrongNode: reached => {
+        // A certificate can identify the right node and still lack its host name.
+        if (reached !== node) this.disconnect({ node, address, reached: describeReached(reached) })
+      },
+    }
+  }
+
+  /** Closes the connections that may lead to the wrong node. Each new one resolves the name again. */
+  private disconnect(wrong: WrongNode): void {
+    const { node, address, reached } = wrong
+    const reason = `the address leads to ${reached}`
+    this.links.get(node)?.disconnect(reason)
+    // A node that has taken over the address itself is still reached on these.
+    if (this.options.addressOf(reached) !== address) {
+      this.channels.disconnect(address)
+      this.callStreams.get(address)?.end()
+      this.bulk.get(address)?.close(reason)
+    }
+    for (const listener of this.wrongNodeListeners) listener(wrong)
   }
 
   private async verdictOf(address: string, error: unknown): Promise<Verdict> {
@@ -162,18 +228,23 @@ export class GrpcPeers implements Peers {
     path: string,
     request: Buffer,
     timeoutMs: number,
+    addressee?: Addressee,
   ): Promise<Buffer> {
     const proofs = this.options.proofs?.() ?? []
     const first = this.proofFor(address)
     const others = proofs.filter(each => each !== first)
     for (let proof = first; ; proof = others.shift()!) {
       try {
-        const response = await this.channels.to(address).unary(path, request, timeoutMs, proof)
+        const response = await this.channels.to(address).unary(path, request, timeoutMs, proof, addressee)
         if (proof !== first)
           this.fallbacks.set(proofs, new Map(this.fallbacks.get(proofs)).set(address, proof!))
         return response
       } catch (error) {
-        if (others.length === 0 || !hasCode(error, 'NOT_A_PEER')) throw error
+        if (others.length > 0 && hasCode(error, 'NOT_A_PEER')) continue
+        // Nothing tells who has rejected the call, and the name may lead to a better node by the next attempt.
+        if (addressee === undefined && hasCode(error, 'NOT_READY', 'NOT_A_PEER'))
+          this.channels.disconnect(address)
+        throw error
       }
     }
   }
@@ -188,6 +259,7 @@ export class GrpcPeers implements Peers {
     const { clock } = this.options
     const stream: CallStream = new CallStream({
       address,
+      addressee: this.addresseeAt(address),
       clock,
       proof: this.proofFor(address),
       clusterId: this.options.identity().clusterId,
@@ -212,6 +284,7 @@ export class GrpcPeers implements Peers {
         request,
         call.timeoutMs + graceMs,
         this.proofFor(address),
+        this.addresseeAt(address),
         this.options.identity().clusterId,
       )
       .then(
@@ -231,13 +304,19 @@ export class GrpcPeers implements Peers {
     const proof = this.proofFor(address)
     const { credentials } = this
     const onEnd = () => this.bulk.delete(address)
-    const stream = this.bulk.get(address) ?? new BulkStream({ address, credentials, proof, clock, onEnd })
+    const stream =
+      this.bulk.get(address) ??
+      new BulkStream({ address, addressee: this.addresseeAt(address), credentials, proof, clock, onEnd })
     this.bulk.set(address, stream)
     return stream.fetch(transfer, timeoutMs)
   }
 
   onRefused(listener: (node: string) => void): void {
     this.refusedListeners.push(listener)
+  }
+
+  onWrongNode(listener: (wrong: WrongNode) => void): void {
+    this.wrongNodeListeners.push(listener)
   }
 
   redial(node: string): void {
@@ -283,6 +362,7 @@ export class GrpcPeers implements Peers {
     const onLost = (reason: string) => this.options.onLost?.(node, address, reason)
     const link = new Link({
       address,
+      addressee: () => this.addressee(node, address),
       queuedBytesMax: this.options.queuedBytesMax,
       credentials,
       proof: () => this.proofFor(address),

@@ -3,11 +3,11 @@
  * outside. A protocol that tells a client about other nodes must give it addresses of one kind, the kind that it can reach.
  * It passes `Connection.addressKind` to `advertisedAddress`.
  */
-import { lookup } from 'node:dns/promises'
 import { readFileSync } from 'node:fs'
 import { BlockList, isIP, isIPv6 } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { splitAddress } from '../../base/net/address.ts'
+import { addressesOf } from '../../base/net/names.ts'
 
 export type AddressKind = 'peer' | 'client'
 
@@ -106,7 +106,7 @@ function isIn(networks: readonly string[], ip: string): boolean {
 }
 
 const systemNetwork: HostNetwork = {
-  resolve: async name => (await lookup(name, { all: true }).catch(() => [])).map(({ address }) => address),
+  resolve: addressesOf,
   interfaces: () =>
     orNone(() =>
       Object.values(networkInterfaces()).flatMap(all => all?.flatMap(({ cidr }) => cidr ?? []) ?? []),

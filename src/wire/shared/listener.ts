@@ -6,7 +6,6 @@
  * To add a protocol, implement `Protocol`, list it in server.ts, and add it to the conformance suite in test/wire/conformance.
  */
 
-import { lookup } from 'node:dns/promises'
 import { type AddressInfo, createServer as createTcpServer, isIP, type Server, type Socket } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { createServer as createTlsServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
@@ -14,6 +13,7 @@ import { RoundhouseError } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { departureOf } from '../../base/net/departure.ts'
+import { addressesOf } from '../../base/net/names.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
 import { writeInPieces } from '../../base/net/tls/write-in-pieces.ts'
@@ -334,11 +334,6 @@ function protocolOf(head: Buffer, protocols: readonly Protocol[]): Protocol | nu
     if (isIts !== false) return isIts ? protocol : null
   }
   return undefined
-}
-
-async function addressesOf(name: string): Promise<string[]> {
-  const found = await lookup(name, { all: true }).catch(() => [])
-  return found.map(({ address }) => address)
 }
 
 function contextOf({ server }: NodeCertificates): SecureContextOptions {

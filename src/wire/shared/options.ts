@@ -6,7 +6,7 @@ import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
 import type { ShardRates } from '../../cluster/node/control/ports.ts'
 import type { NodeService } from '../../cluster/node/node-service.ts'
 import type { Pauses } from '../../cluster/node/pauses.ts'
-import type { PeerService } from '../../cluster/node/ports.ts'
+import type { Identity, PeerService } from '../../cluster/node/ports.ts'
 import type { ReplyBudget } from '../../cluster/node/routing/reply-budget.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
 import type { AccessControl } from '../auth/access.ts'
@@ -68,6 +68,8 @@ export interface ProtocolOptions {
   readonly clock: Clock
   /** Called with errors other than RoundhouseError, which are bugs. The caller gets INTERNAL. */
   readonly onUnexpected: (error: unknown) => void
+  /** Who this node is. With it, a call that another node has addressed to a third one is rejected. */
+  readonly identity?: () => Identity
   /** Whether this is the first process with its data directory. */
   readonly isNewNode?: boolean
   /** Host names that HTTP requests may use besides those of the members. `.example.com` covers all subdomains. */

@@ -12,6 +12,7 @@ export const clusterEventKinds = {
   node_up: { topic: 'liveness', severity: 'info' },
   node_paused: { topic: 'pauses', severity: 'warning', since: featureLevels.pauseEvents },
   election: { topic: 'elections', severity: 'warning', since: featureLevels.pauseEvents },
+  wrong_node: { topic: 'addresses', severity: 'warning', since: featureLevels.wrongNodeEvents },
   node_joined: { topic: 'membership', severity: 'info' },
   node_left: { topic: 'membership', severity: 'info' },
   quorum_lost: { topic: 'health', severity: 'error' },

@@ -4,6 +4,7 @@
  */
 import { connect as connectPlain } from 'node:net'
 import { connect } from 'node:tls'
+import { lookupNode } from '../names.ts'
 import type { Certificates } from './certificates.ts'
 import { tlsOptions } from './channel.ts'
 
@@ -63,7 +64,7 @@ function tryHandshake(
       ? { ...tlsOptions(host, noCertificates), ca: [], rejectUnauthorized: false }
       : tlsOptions(host, tls)
   return new Promise(resolve => {
-    const socket = connect({ ...options, port, timeout: probeMsMax }, () => end('secure'))
+    const socket = connect({ ...options, port, lookup: lookupNode, timeout: probeMsMax }, () => end('secure'))
     const end = (result: 'secure' | HandshakeFailure | null) => {
       socket.destroy()
       resolve(result)
@@ -78,7 +79,7 @@ function tryHandshake(
 
 function acceptsPlaintext(host: string, port: number): Promise<boolean> {
   return new Promise(resolve => {
-    const socket = connectPlain({ host, port, timeout: probeMsMax })
+    const socket = connectPlain({ host, port, lookup: lookupNode, timeout: probeMsMax })
     const end = (speaks: boolean) => {
       socket.destroy()
       resolve(speaks)

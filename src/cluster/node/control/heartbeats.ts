@@ -12,7 +12,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
-import type { Heartbeat } from '../ports.ts'
+import type { Heartbeat, WrongNode } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { LoadMeter } from './load-meter.ts'
@@ -44,6 +44,7 @@ interface HeartbeatsOptions {
   readonly reachability: Reachability
   /** Called when gossip has named a new leader of a shard. */
   readonly onLeader: (shard: number) => void
+  readonly onWrongNode: (wrong: WrongNode) => void
   /** The calls and reads of records that this node has served since it started. */
   readonly operations: () => number
   readonly storedBytes: () => number
@@ -62,6 +63,8 @@ export class Heartbeats {
   private readonly stuck = new StuckReplicas()
   private isSearching = false
   private isAnnouncementDue = false
+  /** The tick in which `probe` last turned to all members. */
+  private probedAllTick = -1
   /** As of the last round. */
   private operations = 0
   /** The state that was last logged. */
@@ -99,9 +102,11 @@ export class Heartbeats {
     const { probe, changes } = detector.tick(node.clock.now())
     nodes.logChanges(changes)
     // In a large cluster, a peer would otherwise stay unreachable until it is drawn again.
-    const doubted = nodes.others.filter(each => reachability.isInDoubt(each) && detector.isResponsive(each))
+    const doubted = nodes.others.filter(
+      each => (reachability.isInDoubt(each) || reachability.hasMissed(each)) && detector.isResponsive(each),
+    )
     for (const nodeId of new Set([...probe, ...doubted])) {
-      const address = nodes.addressOf(nodeId)
+      const address = nodes.lastAddressOf(nodeId)
       if (address === null) continue
       membership.checkRemoval(address, detector.view.self.heartbeat)
       this.send(nodeId, address)
@@ -135,32 +140,36 @@ export class Heartbeats {
     const left = [...addresses]
     for (let tried = 0; tried < searchAddressesMax && left.length > 0; tried++) {
       const [address] = left.splice(node.random.below(left.length), 1)
-      this.exchange(address!).then(
-        response => this.receive(response),
-        () => {},
-      )
+      void this.exchange(address!)
     }
   }
 
-  private exchange(address: string): Promise<Heartbeat> {
-    const { peers, heartbeatIntervalMs } = this.options.node
-    return peers.heartbeat(address, this.heartbeat(), heartbeatIntervalMs * 2)
+  /** Resolves with the member that has responded, or with null if none has. */
+  private exchange(address: string): Promise<string | null> {
+    const { node, detector, nodes, reachability } = this.options
+    return node.peers.heartbeat(address, this.heartbeat(), node.heartbeatIntervalMs * 2).then(
+      response => {
+        this.receive(response)
+        const [sender] = response.view
+        // A node of another cluster, or a member with a new directory, may have a member's ID.
+        if (sender === undefined || sender.storeId !== detector.view.member(sender.nodeId)?.storeId)
+          return null
+        nodes.noteResponse(sender.nodeId, address)
+        if (nodes.addressOf(sender.nodeId) === address) reachability.responded(sender.nodeId)
+        return sender.nodeId
+      },
+      () => null,
+    )
   }
 
   private send(nodeId: string, address: string): void {
     const { detector, reachability } = this.options
     reachability.called(nodeId)
-    this.exchange(address).then(
-      response => {
-        // The response may come from another node at this address, or from the member with a new directory. Neither is a
-        // sign that the member is alive.
-        const [sender] = response.view
-        const { storeId } = detector.view.member(nodeId) ?? {}
-        detector.noteCall(nodeId, sender?.nodeId === nodeId && sender.storeId === storeId)
-        this.receive(response)
-      },
-      () => detector.noteCall(nodeId, false),
-    )
+    void this.exchange(address).then(responder => {
+      detector.noteCall(nodeId, responder === nodeId)
+      if (responder === null) reachability.missed(nodeId)
+      else if (responder !== nodeId) this.options.onWrongNode({ node: nodeId, address, reached: responder })
+    })
   }
 
   sendToAll(): void {
@@ -169,7 +178,7 @@ export class Heartbeats {
 
   private sendTo(nodeIds: Iterable<string>): void {
     for (const nodeId of nodeIds) {
-      const address = this.options.nodes.addressOf(nodeId)
+      const address = this.options.nodes.lastAddressOf(nodeId)
       if (address !== null) this.send(nodeId, address)
     }
   }
@@ -186,6 +195,15 @@ export class Heartbeats {
     if (!isLeader || group === metaGroup || this.isAnnouncementDue || nodes.others.length === 0) return
     this.isAnnouncementDue = true
     node.clock.after(announceMs, () => this.announceLeads())
+  }
+
+  /** Finds out whether a node that is slow to respond can be reached, and if it stays silent, whether any other can. */
+  probe(nodeId: string): void {
+    const { host, nodes, reachability } = this.options
+    if (reachability.isQuiet(nodeId)) this.sendTo([nodeId])
+    if (!reachability.isLate(nodeId) || this.probedAllTick === host.ticks) return
+    this.probedAllTick = host.ticks
+    this.sendTo(nodes.others.filter(each => reachability.isQuiet(each)))
   }
 
   private announceLeads(): void {
@@ -227,7 +245,10 @@ export class Heartbeats {
       if (wallMs > 0) clusterClock.receive(sender.nodeId, wallMs, clusterMs)
       reachability.heard(sender.nodeId)
       // A node that has restarted may soon lead, and its followers must then be able to reach it.
-      if (sender.incarnation > known.incarnation) node.peers.redial?.(sender.nodeId)
+      if (sender.incarnation > known.incarnation) {
+        node.peers.redial?.(sender.nodeId)
+        reachability.responded(sender.nodeId)
+      }
     }
     const elected = sender.leads.filter(
       ({ shard, term }) => term > (detector.view.leaderHint(shard)?.term ?? 0),
@@ -240,7 +261,7 @@ export class Heartbeats {
     if (this.isMetadataStale() && sender.nodeId !== node.nodeId) nodes.note([sender])
     for (const change of changes) {
       const isMoved = change.kind === 'address' && change.nodeId !== node.nodeId
-      const address = isMoved ? nodes.addressOf(change.nodeId) : null
+      const address = isMoved ? nodes.lastAddressOf(change.nodeId) : null
       // The node that moved may know neither this node's address nor the cluster time.
       if (address !== null) this.send(change.nodeId, address)
     }

@@ -410,7 +410,7 @@ export class Membership {
     callPeer(this.options.peers, address, 'cluster', {}, requestTimeoutMs).then(
       response => {
         if (response.hasLeft) this.parent.onLeft()
-        else this.wasMember = true
+        else if (response.clusterId === this.clusterId) this.wasMember = true
       },
       () => {
         // A later heartbeat tries another node.

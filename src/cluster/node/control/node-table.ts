@@ -18,6 +18,8 @@ export class NodeTable {
   private readonly isDiskHung: () => boolean
   /** Addresses from the metadata, or from heartbeats while the metadata is stale. */
   private readonly addresses = new Map<string, { readonly peer: string; readonly client: string }>()
+  /** For a member whose address another member advertises too, and responds at: that member. */
+  private readonly successors = new Map<string, string>()
 
   constructor(
     options: NodeOptions,
@@ -63,6 +65,7 @@ export class NodeTable {
     for (const node of nodes) {
       if (node.state === 'left') {
         this.logChanges(this.detector.unregister(node.nodeId))
+        this.successors.delete(node.nodeId)
         continue
       }
       this.logChanges(this.detector.register(node))
@@ -94,11 +97,32 @@ export class NodeTable {
     }
   }
 
+  /** Where to send a node's messages. Null if that is unknown, or if another member has taken over the address. */
+  addressOf(node: string): string | null {
+    const address = this.lastAddressOf(node)
+    const successor = this.successors.get(node)
+    return successor !== undefined && this.lastAddressOf(successor) === address ? null : address
+  }
+
+  /** The member that has this address, or null if there is none or it is not known which of several. */
+  nodeAt(address: string): string | null {
+    const nodes = this.known.filter(node => this.addressOf(node) === address)
+    return nodes.length === 1 ? nodes[0]! : null
+  }
+
+  /** Notes that a member has responded at its own address, which others may have had before it. */
+  noteResponse(node: string, address: string): void {
+    if (this.lastAddressOf(node) !== address) return
+    this.successors.delete(node)
+    for (const other of this.others)
+      if (other !== node && this.lastAddressOf(other) === address) this.successors.set(other, node)
+  }
+
   /**
-   * A node's peer address. Gossip takes precedence over the metadata, because recording a new address needs a quorum,
+   * The peer address that a node has advertised last. Gossip takes precedence over the metadata, because recording a new address needs a quorum,
    * and forming a quorum needs the new addresses.
    */
-  addressOf(node: string): string | null {
+  lastAddressOf(node: string): string | null {
     return this.detector.view.member(node)?.peerAddress ?? this.addresses.get(node)?.peer ?? null
   }
 

@@ -16,7 +16,13 @@ interface Peer {
   calledTick: number | null
   /** Whether it has refused a connection since then. */
   hasRefused: boolean
+  /** The heartbeats that it has not responded to since its last response, although it was heard from before each failed. */
+  misses: number
+  isHeardSinceMiss: boolean
 }
+
+/** A peer that keeps sending is one-way once it has left this many heartbeats without a response. */
+const oneWayMisses = 5
 
 export class Reachability {
   private readonly options: ReachabilityOptions
@@ -31,6 +37,32 @@ export class Reachability {
     peer.heardTick = this.options.ticks()
     peer.calledTick = null
     peer.hasRefused = false
+    peer.isHeardSinceMiss = true
+  }
+
+  /** The peer itself has responded to a heartbeat, or has restarted, so that earlier failures say nothing about it. */
+  responded(node: string): void {
+    this.peerOf(node).misses = 0
+  }
+
+  missed(node: string): void {
+    const peer = this.peerOf(node)
+    if (peer.isHeardSinceMiss) peer.misses++
+    peer.isHeardSinceMiss = false
+  }
+
+  /** Another node has responded at the peer's address. */
+  misdirected(node: string): void {
+    this.peerOf(node).misses = oneWayMisses
+  }
+
+  /** Whether this node's messages do not reach the peer, even if the peer's arrive here and gossip keeps it alive. */
+  isOneWay(node: string): boolean {
+    return (this.peers.get(node)?.misses ?? 0) >= oneWayMisses
+  }
+
+  hasMissed(node: string): boolean {
+    return (this.peers.get(node)?.misses ?? 0) > 0
   }
 
   called(node: string): void {
@@ -65,6 +97,12 @@ export class Reachability {
     return ticks >= peer.calledTick + electionTicks && ticks >= peer.heardTick + 2 * electionTicks
   }
 
+  /** Whether it has been silent for half an election timeout since it was called. */
+  isLate(node: string): boolean {
+    const calledTick = this.peers.get(node)?.calledTick ?? null
+    return calledTick !== null && this.options.ticks() >= calledTick + this.options.electionTicks / 2
+  }
+
   /** Whether it has been called or has refused a connection since it was last heard from. */
   isInDoubt(node: string): boolean {
     const peer = this.peers.get(node)
@@ -80,7 +118,13 @@ export class Reachability {
   private peerOf(node: string): Peer {
     let peer = this.peers.get(node)
     if (peer === undefined) {
-      peer = { heardTick: this.options.ticks(), calledTick: null, hasRefused: false }
+      peer = {
+        heardTick: this.options.ticks(),
+        calledTick: null,
+        hasRefused: false,
+        misses: 0,
+        isHeardSinceMiss: false,
+      }
       this.peers.set(node, peer)
     }
     return peer

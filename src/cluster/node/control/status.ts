@@ -92,7 +92,7 @@ export class ClusterView {
   /** Other nodes that may lead `shard`, most likely first. */
   candidates(shard: number): string[] {
     const self = this.detector.view.self.nodeId
-    const leader = this.leaderOf(shard)?.nodeId
+    const leader = this.leaderOf(shard)?.nodeId ?? this.claimantOf(shard)
     const record = this.controller.metadata?.shards.get(shard)
     const nodes = leader === undefined || leader === self ? [] : [leader]
     const unreachable: string[] = []
@@ -105,19 +105,36 @@ export class ClusterView {
     return nodes
   }
 
+  /** The node that gossip names as the leader, if it responds. It may be unable to connect to the local replica. */
+  private claimantOf(shard: number): string | undefined {
+    const nodeId = this.detector.view.leaderHint(shard)?.nodeId
+    return nodeId === undefined || this.reachability.isInDoubt(nodeId) ? undefined : nodeId
+  }
+
   /**
    * Whether this node can reach a majority of a group's voters. A voter without a leader has already waited for an election
-   * timeout, so a short silence of the others is conclusive. Otherwise the gossip timeout applies.
+   * timeout, so a short silence of the others is conclusive. So it is for any other node that seems to be cut off.
+   * Otherwise the gossip timeout applies.
    */
   hasQuorum(group: number): boolean {
     const replica = this.host.group(group)
     const isVoter = replica?.halted === null && isVoterOf(replica)
     if (isVoter && replica.leaderNode !== null) return true
     const voters = this.votersOf(group)
+    const isConclusive = isVoter || this.isCutOffFrom(group)
     const responsive = voters.filter(
-      node => this.detector.isResponsive(node) && !(isVoter && this.reachability.isTimedOut(node)),
+      node => this.detector.isResponsive(node) && !(isConclusive && this.reachability.isTimedOut(node)),
     )
     return voters.length === 0 || responsive.length > voters.length / 2
+  }
+
+  /** Whether the group's leader and half of all members are silent. A silent leader alone may only be busy. */
+  private isCutOffFrom(group: number): boolean {
+    const { view } = this.detector
+    const leader = this.leaderOf(group)
+    if (leader !== null && !this.reachability.isTimedOut(leader.nodeId)) return false
+    const silent = [...view.otherMembers()].filter(({ nodeId }) => this.reachability.isTimedOut(nodeId))
+    return 2 * silent.length >= view.size
   }
 
   /** Whether this node can reach a quorum of any shard, including the meta shard. */
@@ -234,7 +251,8 @@ export class ClusterView {
       const member = this.detector.view.member(nodeId)
       // Gossip reports a new address sooner than the cluster metadata, which needs a quorum.
       const { peerAddress, clientAddress, zone } = member ?? node
-      const responsive = member?.state ?? 'joining'
+      const gossiped = member?.state ?? 'joining'
+      const responsive = gossiped === 'alive' && this.reachability.isOneWay(nodeId) ? 'suspect' : gossiped
       const seen = storeId === storeExpected ? 'dead' : responsive
       const replicas = [...(metadata?.shards ?? [])].filter(
         ([group, record]) => group !== metaGroup && membersOf(record).some(member => member.node === nodeId),

@@ -12,6 +12,7 @@ import type { DiskState, MemberRecord } from '../../../core/gossip/member.ts'
 import { durationText } from '../../../core/metadata/event-log/changes.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
+import type { WrongNode } from '../ports.ts'
 import type { EventLog } from './event-log.ts'
 
 interface ObserverOptions {
@@ -30,6 +31,8 @@ const recentHeartbeats = 4
 /** Heartbeats of a stopped node that gossip may still deliver through other nodes. */
 const lateHeartbeatsMax = 3
 const shardsNamedMax = 8
+/** A wrong node at an address is reported again only after it has not been reached there for this long. */
+const wrongNodeQuietMs = 60_000
 
 export class Observer {
   private readonly options: ObserverOptions
@@ -38,6 +41,8 @@ export class Observer {
     string,
     { readonly record: MemberRecord; readonly sinceMs: number; readonly cause: string }
   >()
+  /** By the message of its event, when a wrong node was last reached. */
+  private readonly wrongNodes = new Map<string, number>()
   private disk: DiskState = 'ok'
   private rules: string
   private quorumLostMs: number | null = null
@@ -92,6 +97,18 @@ export class Observer {
     if (record === undefined || record.heartbeat === 0) return
     const cause = 'it refuses connections: its process was killed or crashed'
     this.noteDown(record, record.isStopping === true ? shutDown : cause, 0)
+  }
+
+  reachedWrongNode({ node, address, reached }: WrongNode): void {
+    const { nodeId, clock } = this.options.node
+    const message = `${nodeId} called ${node} at ${address}, but reached ${reached}`
+    for (const [each, atMs] of this.wrongNodes)
+      if (clock.now() - atMs >= wrongNodeQuietMs) this.wrongNodes.delete(each)
+    const isReported = this.wrongNodes.has(message)
+    this.wrongNodes.set(message, clock.now())
+    if (isReported) return
+    const cause = `the address has passed to another node, or DNS still has an old address of ${node}`
+    this.note({ kind: 'wrong_node', message, cause }, [node])
   }
 
   /** Why the node is down, or undefined if it is not known to be. */

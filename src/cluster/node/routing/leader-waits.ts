@@ -5,6 +5,7 @@ export class LeaderWaits {
   private readonly clock: Clock
   private readonly waiting = new Map<number, Set<() => void>>()
   private readonly changes = new Map<number, number>()
+  private readonly unknownSinceMs = new Map<number, number>()
 
   constructor(clock: Clock) {
     this.clock = clock
@@ -15,7 +16,14 @@ export class LeaderWaits {
     return this.changes.get(shard) ?? 0
   }
 
+  /** Notes that the shard has no known leader. Returns when that was first noted since the last change. */
+  noteUnknown(shard: number): number {
+    if (!this.unknownSinceMs.has(shard)) this.unknownSinceMs.set(shard, this.clock.now())
+    return this.unknownSinceMs.get(shard)!
+  }
+
   changed(shard: number): void {
+    this.unknownSinceMs.delete(shard)
     this.changes.set(shard, this.changesOf(shard) + 1)
     const waiting = this.waiting.get(shard)
     this.waiting.delete(shard)

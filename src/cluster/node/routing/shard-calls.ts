@@ -54,6 +54,8 @@ export interface ShardCallsOptions extends ShardContext, ReadSessionsOptions {
   readonly isGone: (node: string) => boolean
   /** Whether the node has refused a connection since it was last heard from. */
   readonly hasRefused: (node: string) => boolean
+  /** Called repeatedly while a node is slow to respond, to find out whether it can still be reached. */
+  readonly probe?: (node: string) => void
   readonly leaderWaits: LeaderWaits
   /** Overrides `replyLimits.bytesMax`. */
   readonly replyBytesMax?: number | undefined
@@ -118,7 +120,10 @@ export class ShardCalls {
     })
     this.forwarded = new ForwardedCalls({
       isLate: located => this.isLate(located),
-      onSlow: (shard, node) => this.busy.query(shard, node),
+      onSlow: (shard, node) => {
+        this.busy.query(shard, node)
+        options.probe?.(node)
+      },
       hasResponded: (shard, sinceMs) => this.busy.hasResponded(shard, sinceMs),
       onBacklog: shard => this.busy.note(shard),
       clock,
@@ -526,7 +531,7 @@ export class ShardCalls {
     const term = this.options.leaderTerm(shard)
     // Without a replica, this node takes a crashed leader for the current one until its successor has announced itself.
     const known = term > 0 && likeliest !== null && !this.options.hasRefused(likeliest) ? likeliest : null
-    const node = this.expectsNews(located, search) ? known : search.next(candidates, term)
+    const node = this.expectsNews(located, search, known) ? known : search.next(candidates, term)
     if (!call.forward || node === null) {
       const address = likeliest === null ? null : this.options.clientAddressOf(likeliest)
       throw new RoundhouseError('NOT_LEADER', { shard, leader: likeliest, address })
@@ -536,13 +541,19 @@ export class ShardCalls {
   }
 
   /** Whether this node will soon be told of the next leader. A replica that has just been opened may not be. */
-  private expectsNews({ shard, timeoutMs }: LocatedCall, search: LeaderSearch): boolean {
-    const { host, clock, leaderTerm } = this.options
+  private expectsNews(
+    { shard, timeoutMs }: LocatedCall,
+    search: LeaderSearch,
+    known: string | null,
+  ): boolean {
+    const { host, clock, leaderTerm, leaderWaits } = this.options
     if (this.level < featureLevels.leaderNews) return false
     if (!(host.group(shard)?.hasKnownLeader ?? leaderTerm(shard) > 0)) return false
     const nowMs = clock.now()
     search.sinceMs ??= nowMs
-    return nowMs < search.sinceMs + Math.min(newsMs, timeoutMs / 2)
+    // Overdue news may never come, as when the leader cannot connect to this node.
+    const sinceMs = known === null ? Math.min(search.sinceMs, leaderWaits.noteUnknown(shard)) : search.sinceMs
+    return nowMs < sinceMs + Math.min(newsMs, timeoutMs / 2)
   }
 
   private forward(

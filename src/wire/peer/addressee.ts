@@ -1,0 +1,53 @@
+/**
+ * An address can lead to the wrong node: a restart can give a node another node's IP address, and DNS can be late. A request to a
+ * member therefore names its addressee, and any other node rejects the request before it reads a message. Earlier releases
+ * ignore the header, so the caller also checks who has responded to its heartbeats (transport.ts).
+ *
+ *   request    roundhouse-addressee: CLUSTER_ID/NODE_ID
+ *   rejection  grpc-status: UNAVAILABLE, roundhouse-reached: NODE_ID, or "?" outside the caller's cluster
+ */
+import type { PeerCertificate } from 'node:tls'
+import { nodeOfUri } from '../../base/net/tls/node-uri.ts'
+import type { Identity } from '../../cluster/node/ports.ts'
+
+export const addresseeHeader = 'roundhouse-addressee'
+export const reachedHeader = 'roundhouse-reached'
+/** These requests find out who is at an address, so they have no addressee. Neither has a heartbeat. */
+export const unaddressedMethods: readonly string[] = ['cluster', 'join', 'process']
+/** A caller that does not know the cluster's ID is not told the node's. No node can have this ID. */
+const stranger = '?'
+
+type NodeName = Pick<Identity, 'clusterId' | 'nodeId'>
+
+/** The member that a connection is meant for. */
+export interface Addressee {
+  /** The value of `addresseeHeader`. */
+  readonly header: string
+  /** Called with the value of `reachedHeader`. It closes the connections that may have the same fault. */
+  readonly onWrongNode: (reached: string) => void
+}
+
+export function addresseeText({ clusterId, nodeId }: NodeName): string {
+  return `${clusterId}/${nodeId}`
+}
+
+/** Returns null if `node` is the addressee, and otherwise the value of `reachedHeader`. */
+export function reachedInstead(addressee: string, node: NodeName): string | null {
+  const slash = addressee.indexOf('/')
+  const clusterId = addressee.slice(0, slash)
+  // Either side may not have joined yet. The methods that need a member check that themselves.
+  if (clusterId !== '' && node.clusterId !== '' && clusterId !== node.clusterId) return stranger
+  if (addressee.slice(slash + 1) === node.nodeId) return null
+  return clusterId === node.clusterId && clusterId !== '' ? node.nodeId : stranger
+}
+
+export function describeReached(reached: string): string {
+  return reached === stranger ? 'a node outside this cluster' : reached
+}
+
+/** If a dial has failed because a trusted certificate is for another host, returns the node that the certificate identifies. */
+export function nodeOfWrongHost(error: NodeJS.ErrnoException & { cert?: PeerCertificate }): string | null {
+  if (error.code !== 'ERR_TLS_CERT_ALTNAME_INVALID') return null
+  const names = error.cert?.subjectaltname?.split(', ') ?? []
+  return names.map(name => nodeOfUri(name.replace(/^URI:/, ''))).find(node => node !== null) ?? null
+}

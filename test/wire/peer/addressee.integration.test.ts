@@ -1,0 +1,135 @@
+import assert from 'node:assert/strict'
+import { afterEach, describe, it } from 'node:test'
+import { systemClock } from '../../../src/base/lib/clock.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import { lookupInProcess, names } from '../../../src/base/net/names.ts'
+import type { Identity, WrongNode } from '../../../src/cluster/node/ports.ts'
+import { View } from '../../../src/core/gossip/view.ts'
+import { GrpcPeers } from '../../../src/wire/peer/transport.ts'
+import { CertificateDirectory } from '../../base/net/tls/certificates.ts'
+import { callerCredentials, startTlsServer } from '../../base/net/tls/tls-server.ts'
+import { type Harness, startServer, until } from '../grpc/harness.ts'
+import { call, heartbeat, me } from './peers-contract.ts'
+
+const transfer = { shard: 3, snapshot: 's1', part: 'rows', position: 0, length: 10 }
+const gossip = { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }
+const opened: { close(): Promise<void> }[] = []
+
+/** A node of an earlier release does not check the addressee. */
+async function startNode(identity: Identity, checks = true): Promise<Harness> {
+  const node = await startServer(5_000, {}, checks ? { identity: () => identity } : {})
+  const { nodeId, storeId, clusterId } = identity
+  const { self } = new View({
+    nodeId,
+    storeId,
+    peerAddress: `${nodeId}:1`,
+    clientAddress: '',
+    zone: '',
+    incarnation: 1,
+  })
+  node.service.heartbeat = () => ({ ...gossip, clusterId, view: [self] })
+  opened.push(node)
+  return node
+}
+
+/** The name of n1 leads to `other` until `fixDns` is called. */
+async function misdirect(other: Identity, checks = true) {
+  const [right, wrong] = [await startNode({ ...me, nodeId: 'n1' }), await startNode(other, checks)]
+  await wrong.server.listen('127.0.0.2', right.port)
+  let ip = '127.0.0.2'
+  names.lookup = async () => [{ address: ip, family: 4 }]
+  const address = `n1.test:${right.port}`
+  const peers = new GrpcPeers({
+    identity: () => me,
+    addressOf: node => (node === 'n1' ? address : null),
+    nodeAt: () => 'n1',
+    clock: systemClock,
+    random: new Prng(7),
+  })
+  opened.unshift(peers)
+  const reports: WrongNode[] = []
+  peers.onWrongNode(each => reports.push(each))
+  const reachesRight = () =>
+    until('a frame arrives', () => {
+      peers.send('n1', 'control', [heartbeat(1)])
+      return right.peerService.received.length > 0
+    })
+  return { right, wrong, address, peers, reports, reachesRight, fixDns: () => (ip = '127.0.0.1') }
+}
+
+describe('a connection that reaches the wrong node', () => {
+  afterEach(async () => {
+    names.lookup = lookupInProcess
+    for (const each of opened.splice(0)) await each.close()
+  })
+
+  for (const [other, reached] of [
+    [{ ...me, nodeId: 'n3' }, 'n3'],
+    [{ ...me, nodeId: 'n1', clusterId: 'c2' }, 'a node outside this cluster'],
+  ] as const)
+    it(`carries nothing to ${reached}, and its successor reaches the right node`, async () => {
+      const { right, wrong, address, peers, reports, reachesRight, fixDns } = await misdirect(other)
+      let served = 0
+      wrong.peerService.onRequest = async () => `${++served}`
+      wrong.service.onReadChunk = async () => Buffer.of(++served)
+      right.peerService.onRequest = async () => 'right'
+      right.service.onReadChunk = async () => Buffer.of(7)
+      peers.send('n1', 'control', [heartbeat(1)])
+      await until('the link is reported', () => reports.length > 0)
+      await assert.rejects(peers.request(address, 'sync', '{}', 5_000), { code: 'UNREACHABLE' })
+      await assert.rejects(peers.execute(address, call()), { code: 'UNREACHABLE' })
+      await assert.rejects(peers.fetchChunk(address, transfer, 5_000), { code: 'UNREACHABLE' })
+      assert.deepEqual([served, wrong.service.calls, wrong.peerService.admitted], [0, [], []])
+      for (const each of reports) assert.deepEqual(each, { node: 'n1', address, reached })
+
+      fixDns()
+      await reachesRight()
+      assert.equal(await peers.request(address, 'sync', '{}', 5_000), 'right')
+      assert.deepEqual([...(await peers.fetchChunk(address, transfer, 5_000))], [7])
+      await peers.execute(address, call())
+      assert.equal(right.service.calls.length, 1)
+    })
+
+  it('is closed after a heartbeat if that node has an earlier release', async () => {
+    const { wrong, address, peers, reports, reachesRight, fixDns } = await misdirect(
+      { ...me, nodeId: 'n3' },
+      false,
+    )
+    peers.send('n1', 'control', [heartbeat(1)])
+    await until('the wrong node accepts it', () => wrong.peerService.received.length > 0)
+    fixDns()
+    await peers.heartbeat(address, gossip, 5_000)
+    assert.deepEqual(reports, [{ node: 'n1', address, reached: 'n3' }])
+    await reachesRight()
+  })
+
+  it('is reported if the certificate of that node fails the TLS handshake', async () => {
+    const certificates = new CertificateDirectory('n2', 'n3')
+    const wrong = await startTlsServer('n3', certificates.of('n3'))
+    names.lookup = async () => [{ address: '127.0.0.1', family: 4 }]
+    const address = `n1:${wrong.port}`
+    const credentials = callerCredentials(certificates.of('n2'))
+    const peers = new GrpcPeers({
+      identity: () => me,
+      addressOf: node => (node === 'n1' ? address : null),
+      clock: systemClock,
+      random: new Prng(7),
+      credentials,
+    })
+    opened.push(peers, wrong)
+    const reports: WrongNode[] = []
+    peers.onWrongNode(each => reports.push(each))
+    peers.send('n1', 'control', [heartbeat(1)])
+    await until('it is reported', () => reports.length > 0)
+    assert.deepEqual([reports[0], wrong.peerService.admitted], [{ node: 'n1', address, reached: 'n3' }, []])
+    // A channel verifies the same name.
+    assert.equal(await peers.request(`n3:${wrong.port}`, 'cluster', '{}', 5_000), '{}')
+    await assert.rejects(peers.request(address, 'cluster', '{}', 5_000), { code: 'UNREACHABLE' })
+  })
+
+  it('still serves the requests that find out who is there', async () => {
+    const { wrong, address, peers } = await misdirect({ ...me, nodeId: 'n3' })
+    wrong.peerService.onRequest = async () => 'n3'
+    assert.equal(await peers.request(address, 'cluster', '{}', 5_000), 'n3')
+  })
+})
