@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { Malformed } from '../../src/base/lib/byte-reader.ts'
-import { compress, decompress, isPortable } from '../../src/base/lib/compression/codecs.ts'
+import { compress, decompress, inspect } from '../../src/base/lib/compression/codecs.ts'
 import { unpack } from '../../src/base/lib/packed.ts'
 import { runToEnd } from '../../src/base/lib/pausable.ts'
 import { Slices } from '../../src/base/lib/slices.ts'
@@ -108,10 +108,9 @@ const compression: Family = {
         const [codec, mutator] = mutators[random.below(mutators.length)]!
         const input = Buffer.from(mutator.next(random))
         return attempt(() => {
-          const output = decompress(codec, input, outputBytesMax)
-          if (output === null) return
-          assert.ok(output.length <= outputBytesMax)
-          isPortable(codec, input, output.length)
+          const stored = decompress(codec, input, outputBytesMax)
+          assert.ok((stored?.length ?? 0) <= outputBytesMax)
+          assert.deepEqual(runToEnd(inspect(codec, input, outputBytesMax))?.output ?? null, stored)
         }, Malformed)
       },
     }

@@ -4,19 +4,16 @@ import { gzipSync } from 'node:zlib'
 import snappy from 'snappyjs'
 import xxhash from 'xxhash-wasm'
 import { Malformed } from '../../../src/base/lib/byte-reader.ts'
-import {
-  compress,
-  decompress,
-  decompressWithPauses,
-  isPortable,
-} from '../../../src/base/lib/compression/codecs.ts'
+import { compress, decompress, inspect } from '../../../src/base/lib/compression/codecs.ts'
 import { DecompressedCache } from '../../../src/base/lib/compression/decompressed-cache.ts'
 import { decoderLimits } from '../../../src/base/lib/compression/limits.ts'
 import { xxh32 } from '../../../src/base/lib/compression/xxh32.ts'
+import { runToEnd } from '../../../src/base/lib/pausable.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { setLimits } from '../../support/limits/shrink.ts'
 import { compressedTexts, plainText } from './compressed-texts.ts'
 
+const hex = (text: string) => Buffer.from(text.replaceAll(' ', ''), 'hex')
 const linkedLz4 = compressedTexts.find(([, codec]) => codec === 'lz4')![2]
 /** One uncompressed block, `ab`, in a frame of independent blocks. */
 const plainLz4 = Buffer.from('04224d1860408202000080616200000000', 'hex')
@@ -39,7 +36,7 @@ describe('decompression', () => {
   it('pauses in LZ4 and Snappy, within a block and between empty ones', t => {
     t.after(setLimits(new Map([['base/lib/compression/limits:decoderLimits.incrementBytes', 64]])))
     const header = compress('snappy', Buffer.alloc(0))
-    const repeated = (hex: string) => Buffer.from(hex.repeat(200), 'hex')
+    const repeated = (text: string) => hex(text.repeat(200))
     const cases = [
       ...compressedTexts.flatMap(([, codec, bytes]) =>
         codec === 'lz4' || codec === 'snappy' ? [[codec, bytes, plainText] as const] : [],
@@ -48,10 +45,10 @@ describe('decompression', () => {
       ['snappy', Buffer.concat([header, repeated('0000000100')]), Buffer.alloc(0)],
     ] as const
     for (const [codec, bytes, expected] of cases) {
-      const work = decompressWithPauses(codec, bytes, 1 << 20)
+      const work = inspect(codec, bytes, 1 << 20)
       let [next, pauses] = [work.next(), 0]
       for (; next.done !== true; pauses++) next = work.next()
-      assert.ok(expected.equals(next.value!))
+      assert.ok(expected.equals(next.value!.output))
       // No element is divided, and one can be longer than an increment.
       assert.ok(pauses >= bytes.length / (4 * decoderLimits.incrementBytes), `${codec}: ${pauses} pauses`)
     }
@@ -81,17 +78,48 @@ describe('decompression', () => {
 
   it('tells the forms that some Kafka clients cannot read', () => {
     const gzip = gzipSync('ab')
+    const framed = compress('snappy', Buffer.from('ab'))
+    const zstd = hex('28b52ffd 00 58 110000 6162')
     const twice = (bytes: Buffer) => Buffer.concat([bytes, bytes])
     const cases = [
       ['gzip', gzip, true],
       ['gzip', twice(gzip), false],
+      ['gzip', Buffer.concat([gzipSync(''), gzip]), false],
+      ['gzip', Buffer.concat([gzip, Buffer.of(0), gzip.subarray(-8)]), false],
+      ['snappy', framed, true],
+      ['snappy', Buffer.from(framed).fill(0, 8, 16), false],
+      ['zstd', zstd, true],
+      ['zstd', twice(zstd), false],
+      // Its window is 16 MiB.
+      ['zstd', hex('28b52ffd 00 70 110000 6162'), false],
+      // Two blocks of 1 KiB, in a window of 1 KiB.
+      ['zstd', hex('28b52ffd 00 00 022000 61 032000 61'), false],
+      // The last match starts 9 bytes before the end.
+      ['lz4', hex('04224d18604082 0a000000 10610100 506161616161 00000000'), false],
+      ['lz4', hex('04224d18604082 00000080 02000080 6162 00000000'), false],
       ['lz4', plainLz4, true],
       ['lz4', twice(plainLz4), false],
       ['lz4', linkedLz4, false],
     ] as const
     for (const [codec, bytes, expected] of cases)
-      assert.equal(isPortable(codec, bytes, decompress(codec, bytes, 1 << 20)!.length), expected)
+      assert.equal(
+        runToEnd(inspect(codec, bytes, 1 << 20))!.isPortable,
+        expected,
+        Buffer.from(bytes).toString('hex'),
+      )
   })
+
+  for (const [name, codec, bytes, length] of [
+    ['an LZ4 block that ends with a match', 'lz4', '04224d18604082 05000000 1061010000 00000000', 5],
+    ['the reserved flag of LZ4', 'lz4', '04224d186240f0 02000080 6162 00000000', 2],
+    ['a Snappy copy from 2 GiB away', 'snappy', '0300610700000080', 3],
+    ['a zstd block that exceeds its window', 'zstd', '28b52ffd 00 00 034000 61', 2_048],
+    ['a zstd window of 256 MiB', 'zstd', '28b52ffd 00 90 110000 6162', 2],
+  ] as const)
+    it(`rejects ${name} from a producer, and reads it if an earlier release has stored it`, () => {
+      assert.throws(() => runToEnd(inspect(codec, hex(bytes), 1 << 20)), Malformed)
+      assert.equal(decompress(codec, hex(bytes), 1 << 20)!.length, length)
+    })
 })
 
 describe('XXH32', () => {

@@ -1,9 +1,11 @@
 /** The codecs of record batches. No decoder produces more than its limit, whatever size its input declares. */
-import { gunzipSync, gzipSync } from 'node:zlib'
+import { gzipSync } from 'node:zlib'
 import { Malformed } from '../byte-reader.ts'
 import type { Bytes } from '../bytes.ts'
 import { type Pausable, runToEnd } from '../pausable.ts'
-import { decodeLz4, isPortableLz4 } from './lz4.ts'
+import type { Findings } from './findings.ts'
+import { decodeGzip } from './gzip.ts'
+import { decodeLz4 } from './lz4.ts'
 import { decodeSnappy, encodeSnappy } from './snappy.ts'
 import { decodeZstd } from './zstd.ts'
 
@@ -21,23 +23,38 @@ const encoders = { gzip: (input: Buffer) => gzipSync(input, { level: 1 }), snapp
 /** The codecs that every supported version of Node.js can also compress with. */
 export type WritableCodec = keyof typeof encoders
 
-/** Returns null if the output would exceed `bytesMax`. Throws Malformed. */
+/** Reads what any release has stored. Returns null if the output would exceed `bytesMax`. Throws Malformed. */
 export function decompress(codec: Codec, input: Bytes, bytesMax: number): Bytes | null {
-  return runToEnd(decompressWithPauses(codec, input, bytesMax))
+  return runToEnd(decode(codec, input, bytesMax, null))
 }
 
-/** Like `decompress`. The libraries of gzip and zstd cannot pause, but they are the fastest. */
-export function* decompressWithPauses(codec: Codec, input: Bytes, bytesMax: number): Pausable<Bytes | null> {
-  if (codec === 'snappy') return yield* decodeSnappy(bufferOf(input), bytesMax)
-  if (codec === 'lz4') return yield* decodeLz4(input, bytesMax)
-  return codec === 'gzip' ? decodeGzip(bufferOf(input), bytesMax) : decodeZstd(input, bytesMax)
+export interface Inspected {
+  readonly output: Bytes
+  /** Whether every Kafka client gets this output from the input. If not, consumers must not be sent the input. */
+  readonly isPortable: boolean
 }
 
-/** Whether every Kafka client can decode `input`, which `decompress` has turned into `outputBytes` bytes. */
-export function isPortable(codec: Codec, input: Buffer, outputBytes: number): boolean {
-  // Some clients stop after the first member of a gzip stream. Each member ends with its size.
-  if (codec === 'gzip') return input.readUInt32LE(input.length - 4) === outputBytes
-  return codec !== 'lz4' || isPortableLz4(input)
+/** Like `decompress`, for what a producer sends. It also rejects what breaks the format in a way that `decompress` passes over. */
+export function* inspect(codec: Codec, input: Bytes, bytesMax: number): Pausable<Inspected | null> {
+  const findings: Findings = { violation: null, isPortable: true }
+  const output = yield* decode(codec, input, bytesMax, findings)
+  if (findings.violation !== null) throw new Malformed(findings.violation)
+  return output && { output, isPortable: findings.isPortable }
+}
+
+/** The libraries of gzip and zstd do not pause, but they are the fastest. */
+function* decode(
+  codec: Codec,
+  input: Bytes,
+  bytesMax: number,
+  findings: Findings | null,
+): Pausable<Bytes | null> {
+  if (codec === 'gzip') return decodeGzip(bufferOf(input), bytesMax, findings)
+  if (codec === 'zstd') return decodeZstd(bufferOf(input), bytesMax, findings)
+  const noted = findings ?? { violation: null, isPortable: true }
+  return yield* codec === 'lz4'
+    ? decodeLz4(input, bytesMax, noted)
+    : decodeSnappy(bufferOf(input), bytesMax, noted)
 }
 
 /** The output may differ between versions of Node.js, so this must never run while an entry is applied. */
@@ -46,13 +63,3 @@ export function compress(codec: WritableCodec, input: Bytes): Bytes {
 }
 
 const bufferOf = ({ buffer, byteOffset, length }: Bytes) => Buffer.from(buffer, byteOffset, length)
-
-function decodeGzip(input: Buffer, bytesMax: number): Bytes | null {
-  try {
-    return gunzipSync(input, { maxOutputLength: bytesMax })
-  } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException
-    if (code === 'ERR_BUFFER_TOO_LARGE') return null
-    throw new Malformed(message)
-  }
-}

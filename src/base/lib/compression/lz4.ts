@@ -1,6 +1,6 @@
 /**
  * Decodes the LZ4 frame format. The libraries either cannot limit their output or cannot read blocks that refer to
- * earlier ones. It is strict, because consumers' decoders get the frames that it accepts.
+ * earlier ones.
  *
  * ```
  *  frame     magic:4  flags:1  block size:1  [content size:8]  checksum:1  blocks  0:4  [checksum:4]
@@ -11,6 +11,7 @@
 import { ByteReader, Malformed } from '../byte-reader.ts'
 import { type Bytes, copyBytes, plainBytes } from '../bytes.ts'
 import type { Pausable } from '../pausable.ts'
+import type { Findings } from './findings.ts'
 import { decoderLimits } from './limits.ts'
 import { xxh32 } from './xxh32.ts'
 
@@ -21,51 +22,45 @@ const frameFlags = {
   blockChecksums: 16,
   contentSize: 8,
   contentChecksum: 4,
+  reserved: 2,
   dictionary: 1,
 } as const
 const version1 = 0x40
 const matchBytesMin = 4
+/** A block with a match ends with at least this many literals, and its last match starts this far before its end. */
+const lastLiteralsMin = 5
+const lastMatchBytesMin = 12
 /** Up to this length a loop is faster than a call. */
 const matchLoopBytesMax = 32
 
 /** Returns null if the output would exceed `bytesMax`. Throws Malformed. */
-export function decodeLz4(input: Bytes, bytesMax: number): Pausable<Bytes | null> {
-  return new Lz4Decoder(input, bytesMax).decode()
-}
-
-/** Whether valid input is one frame of independent blocks, which is all that Kafka's Java client reads. */
-export function isPortableLz4(input: Buffer): boolean {
-  // Valid input can also be empty, or start with a skippable frame.
-  if (input.length < 4 || input.readUInt32LE(0) !== magic) return false
-  const flags = input[4]!
-  const sumBytes = (flag: number) => ((flags & flag) === 0 ? 0 : 4)
-  let at = (flags & frameFlags.contentSize) === 0 ? 7 : 15
-  while (at + 4 <= input.length && input.readUInt32LE(at) !== 0)
-    at += 4 + (input.readUInt32LE(at) % 2 ** 31) + sumBytes(frameFlags.blockChecksums)
-  return (
-    (flags & frameFlags.independentBlocks) !== 0 &&
-    at + 4 + sumBytes(frameFlags.contentChecksum) === input.length
-  )
+export function decodeLz4(input: Bytes, bytesMax: number, findings: Findings): Pausable<Bytes | null> {
+  return new Lz4Decoder(input, bytesMax, findings).decode()
 }
 
 class Lz4Decoder {
   private readonly input: Bytes
   private readonly reader: ByteReader
   private readonly bytesMax: number
+  private readonly findings: Findings
   private out = new Uint8Array(0)
   private length = 0
   /** The first byte of the output that a match may refer to. */
   private window = 0
+  /** Where the latest match of the current block starts in the output, or -1. */
+  private lastMatch = -1
   /** The sum of the input and output at the last pause. */
   private pausedAt = 0
 
-  constructor(input: Bytes, bytesMax: number) {
+  constructor(input: Bytes, bytesMax: number, findings: Findings) {
     this.input = plainBytes(input)
     this.reader = new ByteReader(input)
     this.bytesMax = bytesMax
+    this.findings = findings
   }
 
   *decode(): Pausable<Bytes | null> {
+    if (this.reader.isAtEnd) this.findings.violation = 'it is empty'
     while (!this.reader.isAtEnd) {
       if (this.endsIncrement()) yield
       if (!(yield* this.frame())) return null
@@ -82,12 +77,16 @@ class Lz4Decoder {
 
   /** This and the following methods return false at the limit. */
   private *frame(): Pausable<boolean> {
-    const { reader } = this
+    const { reader, findings } = this
+    const isFirst = reader.at === 0
     if (this.uint32() !== magic) throw new Malformed('it does not start with an LZ4 frame')
     const header = reader.at
     const flags = reader.byte()
     if ((flags & (frameFlags.version | frameFlags.dictionary)) !== version1)
       throw new Malformed(`frame flags ${flags}`)
+    if ((flags & frameFlags.reserved) !== 0) findings.violation = `frame flags ${flags}`
+    // Kafka's Java client reads only one frame of independent blocks.
+    if (!isFirst || (flags & frameFlags.independentBlocks) === 0) findings.isPortable = false
     const sizeCode = reader.byte()
     if ((sizeCode & 0xcf) !== 0x40) throw new Malformed(`block size code ${sizeCode}`)
     const blockBytesMax = 2 ** (8 + (sizeCode >> 3))
@@ -98,15 +97,19 @@ class Lz4Decoder {
     for (let size = this.uint32(); size !== 0; size = this.uint32()) {
       const [from, before] = [reader.at, this.length]
       this.window = (flags & frameFlags.independentBlocks) === 0 ? start : before
+      this.lastMatch = -1
       let result = size >= 2 ** 31 ? this.literals(size - 2 ** 31) : this.block(from + size)
       for (; result === 'paused'; result = this.block(from + size)) yield
       if (!result) return false
+      // Some decoders take an empty block for the end of the frame.
+      if (this.length === before) findings.isPortable = false
       if (this.endsIncrement()) yield
       if (Math.max(reader.at - from, this.length - before) > blockBytesMax)
         throw new Malformed(`a block exceeds ${blockBytesMax} bytes`)
       if ((flags & frameFlags.blockChecksums) !== 0) this.verify(this.input.subarray(from, reader.at))
     }
     if ((flags & frameFlags.contentChecksum) !== 0) this.verify(this.out.subarray(start, this.length))
+    if (declared === 0 && (flags & frameFlags.contentSize) !== 0) findings.isPortable = false
     if (declared !== 0 && declared !== this.length - start)
       throw new Malformed('a frame does not have its declared size')
     return true
@@ -121,13 +124,28 @@ class Lz4Decoder {
     const { reader } = this
     for (;;) {
       const token = reader.byte()
-      if (!this.literals(this.lengthOf(token >> 4))) return false
-      if (reader.at === end) return true
+      const literals = this.lengthOf(token >> 4)
+      if (!this.literals(literals)) return false
+      if (reader.at === end) {
+        this.checkEnd(token, literals)
+        return true
+      }
       if (reader.at > end) throw new Malformed('a sequence is longer than its block')
       const distance = reader.byte() | (reader.byte() << 8)
+      this.lastMatch = this.length
       if (!this.match(distance, this.lengthOf(token & 15) + matchBytesMin)) return false
       if (this.endsIncrement()) return 'paused'
     }
+  }
+
+  /** Decoders copy several bytes at once, and rely on the format's rules for the end of a block. */
+  private checkEnd(token: number, literals: number): void {
+    const { findings, lastMatch } = this
+    if (lastMatch >= 0 && literals < lastLiteralsMin)
+      findings.violation = `a block ends with ${literals} literals: expected at least ${lastLiteralsMin}`
+    // The reference library passes over these two unless the block is full, and so some compressors ignore them.
+    if ((lastMatch >= 0 && this.length - lastMatch < lastMatchBytesMin) || (token & 15) !== 0)
+      findings.isPortable = false
   }
 
   private literals(count: number): boolean {

@@ -11,11 +11,12 @@ import snappy from 'snappyjs'
 import { ByteReader, Malformed } from '../byte-reader.ts'
 import { type Bytes, copyBytes } from '../bytes.ts'
 import type { Pausable } from '../pausable.ts'
+import type { Findings } from './findings.ts'
 import { decoderLimits } from './limits.ts'
 
 /** Java's framing: this magic, two versions of four bytes, then blocks that each start with their size. */
 const snappyMagic = Buffer.from('\x82SNAPPY\0', 'latin1')
-const snappyHeaderBytes = 16
+const snappyHeader = Buffer.concat([snappyMagic, Uint8Array.of(0, 0, 0, 1, 0, 0, 0, 1)])
 const blockBytes = 32 * 1024
 const sizeBytes = 5
 /** Starting a block costs about as much as decoding this many bytes. */
@@ -23,7 +24,7 @@ const blockCostBytes = 64
 
 /** Every Kafka client reads this framing. */
 export function encodeSnappy(input: Buffer): Bytes {
-  const parts: Bytes[] = [snappyMagic, Uint8Array.of(0, 0, 0, 1, 0, 0, 0, 1)]
+  const parts: Bytes[] = [snappyHeader]
   for (let at = 0; at < input.length; at += blockBytes) {
     const block = snappy.compress(input.subarray(at, at + blockBytes))
     const size = Buffer.allocUnsafe(4)
@@ -34,16 +35,17 @@ export function encodeSnappy(input: Buffer): Bytes {
 }
 
 /** Returns null if the output would exceed `bytesMax`. Throws Malformed. */
-export function* decodeSnappy(input: Buffer, bytesMax: number): Pausable<Bytes | null> {
+export function* decodeSnappy(input: Buffer, bytesMax: number, findings: Findings): Pausable<Bytes | null> {
   const blocks: Bytes[] = []
   let bytes = 0
   let left: number = decoderLimits.incrementBytes
-  for (const encoded of blocksOf(input)) {
+  for (const encoded of blocksOf(input, findings)) {
     const reader = new ByteReader(encoded)
     const declared = reader.varint()
     if (declared > bytesMax - bytes) return null
     if (reader.at > sizeBytes) throw new Malformed('the size of a block is too long')
-    const block = new BlockDecoder(reader, declared)
+    if (declared === 0) findings.isPortable = false
+    const block = new BlockDecoder(reader, declared, findings)
     left -= blockCostBytes
     for (left = block.decode(left); left <= 0; left = block.decode(decoderLimits.incrementBytes)) yield
     if (block.length !== declared) throw wrongSize()
@@ -53,9 +55,12 @@ export function* decodeSnappy(input: Buffer, bytesMax: number): Pausable<Bytes |
   return blocks.length === 1 ? blocks[0]! : Buffer.concat(blocks, bytes)
 }
 
-function* blocksOf(input: Buffer): Generator<Bytes> {
+function* blocksOf(input: Buffer, findings: Findings): Generator<Bytes> {
   if (!input.subarray(0, snappyMagic.length).equals(snappyMagic)) return yield input
-  for (const reader = new ByteReader(input, snappyHeaderBytes); !reader.isAtEnd; ) {
+  if (input.length < snappyHeader.length) findings.violation = 'its header is incomplete'
+  // Some clients recognize the framing only with these versions.
+  if (!input.subarray(0, snappyHeader.length).equals(snappyHeader)) findings.isPortable = false
+  for (const reader = new ByteReader(input, snappyHeader.length); !reader.isAtEnd; ) {
     reader.skip(4)
     const from = reader.at
     reader.skip(input.readUInt32BE(from - 4))
@@ -69,8 +74,10 @@ class BlockDecoder {
   readonly out: Buffer
   length = 0
   private readonly reader: ByteReader
+  private readonly findings: Findings
 
-  constructor(reader: ByteReader, declared: number) {
+  constructor(reader: ByteReader, declared: number, findings: Findings) {
+    this.findings = findings
     this.reader = reader
     this.out = Buffer.alloc(declared)
   }
@@ -105,6 +112,7 @@ class BlockDecoder {
     if (distance === 0 || distance > length) throw new Malformed(`a copy at distance ${distance}`)
     if (length + count > out.length) throw wrongSize()
     if (distance > 0) for (let at = length; at < length + count; at++) out[at] = out[at - distance]!
+    else this.findings.violation = `a copy at distance ${distance >>> 0}`
     this.length += count
   }
 }

@@ -8,6 +8,7 @@ import { assert } from '../assert.ts'
 import { Malformed } from '../byte-reader.ts'
 import type { Bytes } from '../bytes.ts'
 import { type WasmMemory, wasm } from '../webassembly.ts'
+import type { Findings } from './findings.ts'
 
 interface Library {
   readonly memory: WasmMemory
@@ -15,9 +16,20 @@ interface Library {
   free(pointer: number): void
   /** Returns the size of the output, or a negated error code. */
   ZSTD_decompress(output: number, outputBytes: number, input: number, inputBytes: number): number
+  ZSTD_createDCtx(): number
+  ZSTD_freeDCtx(context: number): number
+  /** Each buffer is a pointer, a size and a position. Returns 0 at the end of a frame, or a negated error code. */
+  ZSTD_decompressStream(context: number, outputBuffer: number, inputBuffer: number): number
 }
 
 const outputTooSmall = -70
+const magic = 0xfd2f_b528
+const singleSegmentFlag = 0x20
+/** The format asks decoders to support windows up to the first size, and the library's streams reject those above the second. */
+const portableWindowBytes = 8 * 1024 * 1024
+const streamWindowBytes = 128 * 1024 * 1024
+/** The size of the two buffers of ZSTD_decompressStream. */
+const buffersBytes = 24
 
 let library: Library | null = null
 
@@ -27,7 +39,7 @@ let library: Library | null = null
  * decoder, so package.json names an exact version.
  */
 function load(): Library {
-  const path = createRequire(import.meta.url).resolve('zstddec')
+  const path = createRequire(import.meta.url).resolve('zstddec/stream')
   const [module] = /AGFzbQ[\w+/=]+/.exec(readFileSync(path, 'latin1')) ?? []
   assert(module !== undefined, `${path} has no zstd decoder: reinstall the dependencies`)
   const imports = { env: { emscripten_notify_memory_growth() {} } }
@@ -35,19 +47,73 @@ function load(): Library {
 }
 
 /** Returns null if the output would exceed `bytesMax`. Throws Malformed. */
-export function decodeZstd(input: Bytes, bytesMax: number): Bytes | null {
+export function decodeZstd(input: Buffer, bytesMax: number, findings: Findings | null): Bytes | null {
   library ??= load()
-  const at = library.malloc(input.length + bytesMax)
-  assert(at !== 0, 'the zstd decoder is out of memory')
+  const buffers = library.malloc(buffersBytes + input.length + bytesMax)
+  assert(buffers !== 0, 'the zstd decoder is out of memory')
+  const inputAt = buffers + buffersBytes
+  const outputAt = inputAt + input.length
   try {
-    new Uint8Array(library.memory.buffer).set(input, at)
-    const length = library.ZSTD_decompress(at + input.length, bytesMax, at, input.length)
+    new Uint8Array(library.memory.buffer).set(input, inputAt)
+    const length =
+      (findings && decodeAsStream(library, input, buffers, bytesMax, findings)) ??
+      library.ZSTD_decompress(outputAt, bytesMax, inputAt, input.length)
     if (length === outputTooSmall) return null
     if (length < 0) throw new Malformed(`a frame is damaged (error ${-length})`)
     const output = Buffer.allocUnsafe(length)
-    output.set(new Uint8Array(library.memory.buffer, at + input.length, length))
+    output.set(new Uint8Array(library.memory.buffer, outputAt, length))
     return output
   } finally {
-    library.free(at)
+    library.free(buffers)
   }
+}
+
+/**
+ * Decodes as most consumers do. A stream enforces the sizes of the window and the blocks, which ZSTD_decompress ignores. Returns the
+ * size of the output, or null unless the input is one frame whose output fits into its window. A longer output could have a match
+ * from beyond the window, which every decoder treats differently.
+ */
+function decodeAsStream(
+  zstd: Library,
+  input: Buffer,
+  buffers: number,
+  bytesMax: number,
+  findings: Findings,
+): number | null {
+  const windowBytes = windowOf(input)
+  findings.isPortable = false
+  if (windowBytes === null) return null
+  // A single segment of that size is merely too large.
+  if (windowBytes > streamWindowBytes && (input[4]! & singleSegmentFlag) === 0)
+    findings.violation = `its window has ${windowBytes} bytes`
+  if (windowBytes > portableWindowBytes) return null
+  // The memory can grow in any call, which detaches its views.
+  const fields = () => new Uint32Array(zstd.memory.buffer, buffers, buffersBytes / 4)
+  const inputAt = buffers + buffersBytes
+  // Given a whole frame at once, the library would take the path of ZSTD_decompress.
+  fields().set([inputAt + input.length, Math.min(windowBytes, bytesMax), 0, inputAt, 1, 0])
+  const context = zstd.ZSTD_createDCtx()
+  assert(context !== 0, 'the zstd decoder is out of memory')
+  const step = () => zstd.ZSTD_decompressStream(context, buffers, buffers + buffersBytes / 2)
+  step()
+  fields()[4] = input.length
+  const result = step()
+  zstd.ZSTD_freeDCtx(context)
+  if (result < 0) findings.violation = `a frame is damaged (error ${-result})`
+  const [, , written, , , read] = fields()
+  findings.isPortable = result === 0 && read === input.length
+  return findings.isPortable ? written! : null
+}
+
+/** Returns the window that the first frame declares, or null if the input does not start with a complete header. */
+function windowOf(input: Buffer): number | null {
+  if (input.length < 6 || input.readUInt32LE(0) !== magic) return null
+  const flags = input[4]!
+  if ((flags & singleSegmentFlag) === 0) return 2 ** (7 + (input[5]! >> 3)) * (8 + (input[5]! & 7))
+  // The window is the size of the content, which follows the ID of a dictionary.
+  const at = 5 + ((1 << (flags & 3)) >> 1)
+  const sizeBytes = 1 << (flags >> 6)
+  if (input.length < at + sizeBytes) return null
+  if (sizeBytes === 8) return Number(input.readBigUInt64LE(at))
+  return input.readUIntLE(at, sizeBytes) + (sizeBytes === 2 ? 256 : 0)
 }

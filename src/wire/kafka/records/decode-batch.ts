@@ -3,12 +3,7 @@ import { isUtf8 } from 'node:buffer'
 import { crc32c } from '@node-rs/crc32'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
 import { type Bytes, unzeroedBytes } from '../../../base/lib/bytes.ts'
-import {
-  type Codec,
-  codecOf,
-  decompressWithPauses,
-  isPortable,
-} from '../../../base/lib/compression/codecs.ts'
+import { type Codec, codecOf, type Inspected, inspect } from '../../../base/lib/compression/codecs.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { varintBytes, writeVarint } from '../../../base/lib/varint.ts'
 import { kafkaLimits } from '../../../cluster/node/streams/batch.ts'
@@ -95,13 +90,14 @@ export function* decodeBatch(batch: Buffer, options: DecodeOptions = {}): Pausab
   const sequence = sequenceOf(batch)
   const codec = codecIn(batch)
   const compressed = batch.subarray(batchAt.records)
-  const input = codec === null ? compressed : yield* decompressed(codec, compressed)
+  const inspected = codec && (yield* decompressed(codec, compressed))
+  const input = inspected?.output ?? compressed
   if (count * batchRecordBytesMin > input.length) throw invalid(`the batch is too short for ${count} records`)
   const hasTimes = (attributes & batchAttributes.appendTime) === 0
   const baseMs = hasTimes ? Number(batch.readBigInt64BE(batchAt.baseTimestamp)) : null
   const contents = { input, count, baseMs, rules }
   const isSmaller = codec !== null && compressed.length < input.length
-  if (keepsCompression && isSmaller && isPortable(codec, compressed, input.length)) {
+  if (keepsCompression && isSmaller && inspected!.isPortable) {
     const { hasKeys, isRegular, times } = yield* walkAll(contents, null)
     if (isRegular) return { records: packCompressed({ count, codec, times, compressed }), hasKeys, sequence }
   }
@@ -148,11 +144,11 @@ function codecIn(batch: Buffer): Codec | null {
   )
 }
 
-function* decompressed(codec: Codec, input: Buffer): Pausable<Bytes> {
+function* decompressed(codec: Codec, input: Buffer): Pausable<Inspected> {
   const { batchBytesMax } = kafkaLimits
   try {
-    const output = yield* decompressWithPauses(codec, input, batchBytesMax)
-    if (output !== null) return output
+    const inspected = yield* inspect(codec, input, batchBytesMax)
+    if (inspected !== null) return inspected
   } catch (error) {
     throw error instanceof Malformed ? invalid(`the batch is not valid ${codec}: ${error.message}`) : error
   }
