@@ -1,6 +1,7 @@
 /** The coordinator of Kafka's transactions, at the moments that random faults rarely hit. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { RoundhouseError } from '../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
 import { sleep } from '../../src/base/lib/clock.ts'
 import { deferred } from '../../src/base/lib/deferred.ts'
@@ -109,6 +110,18 @@ describe('a Kafka transaction', () => {
     await run(fill(producer, 1))
     released.resolve()
     await assert.rejects(run(slow), { code: 'TRANSACTION_STATE' })
+    assert.equal(await outcome(), 'open')
+  })
+
+  it('is not ended by the second attempt of a request whose client has left', async t => {
+    const { node, producer, run, outcome } = await opened(2)
+    const lose = () =>
+      Promise.reject(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the read has timed out' }))
+    t.mock.method(node.producers.calls, 'execute', lose, { times: 1 })
+    const ending = node.producers.end(producer, 'commit', () =>
+      Promise.reject(new Error('the client has left')),
+    )
+    await assert.rejects(run(ending), { code: 'OUTCOME_UNKNOWN' })
     assert.equal(await outcome(), 'open')
   })
 

@@ -56,9 +56,9 @@ export function guardedProducers(
       return asUser(producer, own => producers.add(own, participants))
     },
     admit: producer => asUser(producer, own => producers.admit(own)),
-    async stageOffsets(producer, group, request) {
+    async stageOffsets(producer, group, request, confirm) {
       for (const { stream } of request.offsets) authorize('consume', streamObject(stream))
-      return asUser(producer, own => producers.stageOffsets(own, group, request))
+      return asUser(producer, own => producers.stageOffsets(own, group, request, confirm))
     },
     end: (producer, outcome, confirm) => asUser(producer, own => producers.end(own, outcome, confirm)),
     async abort(id, only) {

@@ -10,6 +10,7 @@ import type { PacedRead } from '../shared/read-budget.ts'
 import type { BrokerView } from './brokers.ts'
 import type { ApiSchema, RequestOf, ResponseOf } from './codec/message.ts'
 import type { Failure, Resource } from './errors.ts'
+import type { ResponseMemory } from './response-memory.ts'
 
 /** The connection of a request. It is the same object for all of them, so a WeakMap can attach state to it. */
 export interface ClientConnection {
@@ -21,6 +22,15 @@ export interface ClientConnection {
   readonly closedSignal: AbortSignal
   /** Aborts when the client has ended its input or the node is stopping. A request that waits must then respond. */
   readonly interruptSignal: AbortSignal
+  /** Aborts when the client has left while this node was paused. */
+  readonly abandonedSignal: AbortSignal
+  /** Resolves once a close that has reached this node shows in `interruptSignal`. */
+  readAhead(): Promise<void>
+  /**
+   * Rejects with KafkaError if the client has left while this node was paused. It may have repeated its request elsewhere and moved
+   * on, so a request calls this between its last wait and its write. Any other close stops no write.
+   */
+  rejectIfAbandoned(): Promise<void>
   /** Returns the trace for one call to the node. */
   newTrace(): Trace
   /** Counts memory toward the connection's limit. A negative amount releases it. */
@@ -51,6 +61,7 @@ export interface RequestContext {
   readonly service: Service
   readonly options: ProtocolOptions
   readonly connection: ClientConnection
+  readonly memory: Pick<ResponseMemory, 'expect' | 'hold'>
   /** The brokers, with the addresses that this client can reach. */
   brokers(): BrokerView
   /** Maps any error to Kafka's fields, and logs an unexpected one. The default resource is that of the API. */

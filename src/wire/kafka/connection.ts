@@ -1,6 +1,7 @@
 /** One connection of a Kafka client. The pipeline keeps its responses in the order of its requests. */
 
 import { setMaxListeners } from 'node:events'
+import { setImmediate } from 'node:timers/promises'
 import { hasCode } from '../../base/errors.ts'
 import { Malformed } from '../../base/lib/byte-reader.ts'
 import { fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
@@ -29,7 +30,9 @@ import {
 import { KafkaReader } from './codec/reader.ts'
 import { incrementBytes } from './codec/schema.ts'
 import { errorCodes, expectedFailure, type Failure, KafkaError, type Resource } from './errors.ts'
+import { expand } from './memory-lines.ts'
 import { produce } from './records/produce.ts'
+import { ResponseMemory } from './response-memory.ts'
 import { Login } from './sasl.ts'
 
 export const requestBytesMax = 100 * 1024 * 1024
@@ -37,6 +40,8 @@ export const requestBytesMax = 100 * 1024 * 1024
 const controlRequestBytesMax = 16 * 1024 * 1024
 /** The memory that a queued request holds besides its bytes. */
 const requestOverheadBytes = 256
+/** About how many times its size a request takes once it is decoded. */
+const decodedFactor = 16
 const noResponse = Buffer.alloc(0)
 /** The response to a raw SASL token: a frame of no bytes. */
 const emptyFrame = Buffer.alloc(4)
@@ -50,12 +55,13 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   readonly order = new CallOrder()
   readonly closedSignal: AbortSignal
   readonly interruptSignal: AbortSignal
+  readonly abandonedSignal: AbortSignal
   readonly sasl: Login
   private readonly connection: Connection
   private readonly options: ProtocolOptions
   private readonly onClosed = new AbortController()
   private readonly onInterrupt = new AbortController()
-  private isAbandoned = false
+  private readonly onAbandoned = new AbortController()
   /** The client ID of the latest request. `name` is the same with one character per byte. */
   private client: { readonly id: string | null; readonly name: string } = { id: null, name: '' }
   /** Null after an invalid size, when the start of the next frame is unknown. */
@@ -68,8 +74,9 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     this.sasl = new Login(connection.credentials)
     this.closedSignal = this.onClosed.signal
     this.interruptSignal = this.onInterrupt.signal
+    this.abandonedSignal = this.onAbandoned.signal
     // Every partition of every request in flight may listen.
-    setMaxListeners(0, this.closedSignal, this.interruptSignal)
+    setMaxListeners(0, this.closedSignal, this.interruptSignal, this.abandonedSignal)
     this.pipeline = new Pipeline(connection, this, options.clock)
   }
 
@@ -100,11 +107,16 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   }
 
   start(request: Request, respond: (response: ResponseParts) => void): void {
-    this.serve(request).then(respond, error => {
+    const memory = new ResponseMemory(this.connection, this.options.clock)
+    const finish = (response: ResponseParts) => {
+      memory.release()
+      respond(response)
+    }
+    this.serve(request, memory).then(finish, error => {
       // The protocol has no error response that is independent of the API, so Kafka also closes the connection.
       if (error instanceof Malformed) this.close(`invalid Kafka request: ${error.message}`)
       else this.close(this.failureOf(error, 'cluster').errorMessage)
-      respond(noResponse)
+      finish(noResponse)
     })
   }
 
@@ -129,19 +141,40 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     this.connection.reportDenied(api, reason)
   }
 
+  async readAhead(): Promise<void> {
+    const { pipeline } = this
+    const { pauses } = this.connection
+    // Further requests would otherwise stay in the socket, in front of the close.
+    const { isExclusive } = pipeline
+    if (isExclusive) pipeline.setBlocked(true)
+    // A close that has arrived with the request is reported by the next poll, which lies between these two.
+    await setImmediate()
+    await setImmediate()
+    while (pauses?.isWaking === true) await new Promise<void>(resume => pauses.hold(resume))
+    if (isExclusive) pipeline.setBlocked(false)
+  }
+
+  async rejectIfAbandoned(): Promise<void> {
+    if (this.connection.pauses?.isWaking === true) await this.readAhead()
+    if (this.abandonedSignal.aborted)
+      throw new KafkaError('REQUEST_TIMED_OUT', 'the client has left while this node was paused')
+  }
+
   interrupt(): void {
+    // The pipeline reports this only if requests wait in it, and a running one may not have acted yet either.
+    if (!this.interruptSignal.aborted && this.connection.pauses?.isWaking === true) this.abandoned()
     this.onInterrupt.abort()
   }
 
   abandoned(): void {
-    this.isAbandoned = true
+    this.onAbandoned.abort()
   }
 
   closed(): void {
     this.onClosed.abort()
   }
 
-  private async serve(frame: Request): Promise<ResponseParts> {
+  private async serve(frame: Request, memory: ResponseMemory): Promise<ResponseParts> {
     if (frame instanceof Malformed) throw frame
     if (this.sasl.state === 'raw-token') {
       await this.sasl.authenticate(frame)
@@ -152,7 +185,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     const api = apis.get(header.key)
     if (api === undefined) throw new Malformed(`API key ${header.key} is not supported`)
     const { schema } = api
-    const context = this.contextOf(api, header)
+    const context = this.contextOf(api, header, memory)
     const [min, max] = schema.versions
     if (header.version < min || header.version > max) {
       const errorMessage = `${schema.name} version ${header.version} is not supported: expected ${min} to ${max}`
@@ -170,20 +203,22 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     // Requests that overlap must start in order, so only one that runs alone can pause here.
     const request =
       frame.length > incrementBytes && api.concurrency === undefined
-        ? await turnBudgetOf(this.options.clock).run(
-            'a Kafka request',
-            readLargeRequest(reader, schema, header.version),
-          )
+        ? await expand(this.options.clock, {
+            name: 'a Kafka request',
+            bytes: decodedFactor * frame.length,
+            start: () => readLargeRequest(reader, schema, header.version),
+          })
         : readRequest(reader, schema, header.version)
     // A producer that wants no response may close the connection without giving anything up.
-    if (this.isAbandoned && !(api === produce && (request as { acks: number }).acks === 0)) return noResponse
+    if (this.abandonedSignal.aborted && !(api === produce && (request as { acks: number }).acks === 0))
+      return noResponse
     if (api.mayWait === true) this.pipeline.noteWaiting()
     const { clock, measured } = this.options
     const startedMs = clock.now()
     let response: unknown
     try {
       if (api.isPublic !== true) this.connection.admit(context.principal, 'client', `call ${schema.name}`)
-      response = await api.handle(request, context)
+      response = await memory.build(() => api.handle(request, context), this.closedSignal)
     } catch (error) {
       if (hasCode(error, 'UNAUTHENTICATED', 'GROUP_FULL', 'GROUPS_FULL', 'TRANSACTIONS_FULL'))
         this.report(schema.name, error.message)
@@ -199,7 +234,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     return turnBudgetOf(this.options.clock).run('a Kafka response', encodeResponse(schema, header, response))
   }
 
-  private contextOf(api: Api, { version, clientId }: RequestHeader): RequestContext {
+  private contextOf(api: Api, { version, clientId }: RequestHeader, memory: ResponseMemory): RequestContext {
     const { options, sasl } = this
     if (clientId !== this.client.id) this.client = { id: clientId, name: toLatin1(fromUtf8(clientId ?? '')) }
     return {
@@ -214,6 +249,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
       },
       options,
       connection: this,
+      memory,
       brokers: () => this.brokers(),
       failureOf: (error, resource = api.resource) => this.failureOf(error, resource),
     }

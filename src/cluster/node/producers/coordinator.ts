@@ -114,11 +114,17 @@ export class ProducerCoordinator implements ProducerService {
     }
   }
 
-  async stageOffsets(producer: Producer, group: string, request: CommitRequest): Promise<Outcome> {
+  async stageOffsets(
+    producer: Producer,
+    group: string,
+    request: CommitRequest,
+    confirm?: () => Promise<void>,
+  ): Promise<Outcome> {
     const { transaction, revision } = await this.openOf(producer)
     if (!transaction.groups.includes(group))
       throw invalidState(producer, 'the group was not added to the transaction')
     await this.abortIfRestoredOver(producer, transaction, request.offsets)
+    await confirm?.()
     return this.calls.run(stageOffsets, fromUtf8(group), {
       ...request,
       id: producer.id,
@@ -223,8 +229,9 @@ export class ProducerCoordinator implements ProducerService {
           throw invalidState(producer, 'no transaction is open')
         if (state === (isCommit ? 'CompleteCommit' : 'CompleteAbort')) return transaction
         if (state !== 'Ongoing') throw invalidState(producer, `its state is ${state}`)
-        if (attempt === 0) await confirm?.(transaction.number)
         if (isCommit) await this.abortIfRestoredOver(producer, transaction)
+        // Any attempt can be the first whose read has succeeded, and what it has read may be the producer's next transaction.
+        await confirm?.(transaction.number)
         if (await tryEnd(this.calls, key, row, isCommit)) return transaction
       } catch (error) {
         // One more attempt hides an election. Its errors must not suggest that the first had no effect.

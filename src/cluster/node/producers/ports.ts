@@ -16,7 +16,7 @@ export interface InitOptions extends Pick<Producer, 'id' | 'user'> {
   readonly timeoutMs: number
   /** Set by a producer that continues with a new epoch. It is rejected if another has fenced it. */
   readonly previous?: ProducerEpoch | undefined
-  /** Runs after the ID is read and before it changes, and can reject the call. */
+  /** Runs in every attempt, after the ID is read and before it changes, and can reject the call. */
   readonly confirm?: () => Promise<void>
 }
 
@@ -47,7 +47,13 @@ export interface ProducerService {
   add(producer: Producer, participants: Participants): Promise<number | null>
   /** Reads the open transaction, for the batches of one request. */
   admit(producer: Producer): Promise<Admission>
-  stageOffsets(producer: Producer, group: string, request: CommitRequest): Promise<Outcome>
+  /** `confirm` is as for `init`. */
+  stageOffsets(
+    producer: Producer,
+    group: string,
+    request: CommitRequest,
+    confirm?: () => Promise<void>,
+  ): Promise<Outcome>
   /** Resolves once every partition and group shows the outcome. `confirm` is as for `init`, and gets the transaction's number. */
   end(
     producer: Producer,

@@ -12,6 +12,7 @@ import {
   struct,
   structs,
 } from '../codec/schema.ts'
+import { itemBytes } from '../memory-lines.ts'
 import { mapTopics } from '../topics/lookup.ts'
 
 export const describeLogDirsSchema = defineSchema({
@@ -53,7 +54,8 @@ export const describeLogDirs = defineApi(describeLogDirsSchema, {
     await streams.catchUp()
     const wanted = new Map(topics?.map(({ name, partitions }) => [name, new Set(partitions)]))
     const known = streams.list().filter(({ name }) => topics === null || wanted.has(name))
-    const described = await mapTopics(known, context, async ({ name }) => ({
+    context.memory.expect(itemBytes * known.reduce((sum, { partitions }) => sum + 1 + partitions, 0))
+    const described = await mapTopics(known, async ({ name }) => ({
       name,
       partitions: (await replicasOf(name, context)).filter(
         ({ partition }) => wanted.get(name)?.has(partition) ?? true,

@@ -5,6 +5,7 @@ import { fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { plainCall } from '../../../cluster/node/ports.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
+import { itemBytes } from '../memory-lines.ts'
 import { GroupCalls } from './group-calls.ts'
 import { respondToEach } from './response-budget.ts'
 import { deleteGroupsSchema, listGroupsSchema } from './schemas.ts'
@@ -19,6 +20,7 @@ export const listGroups = defineApi(listGroupsSchema, {
       const [groupState = '', groupType = 'classic'] = text.slice(0, space).split('/')
       return { groupId, groupState, groupType, protocolType: text.slice(space + 1) }
     })
+    context.memory.expect(groups.reduce((sum, { groupId }) => sum + itemBytes + groupId.length, 0))
     return {
       groups: groups.filter(({ groupState, groupType }) => hasState(groupState) && hasType(groupType)),
     }
@@ -62,6 +64,7 @@ export const deleteGroups = defineApi(deleteGroupsSchema, {
   async handle({ groupsNames }, context) {
     const results = await respondToEach([...new Set(groupsNames)], context, {
       async respond(groupId): Promise<{ groupId: string; errorCode: number }> {
+        await context.connection.rejectIfAbandoned()
         const reply = await new GroupCalls(context, groupId).writeOnce('GROUP.DELETE')
         const isDeleted = reply.kind === 'success' && reply.success
         return { groupId, errorCode: isDeleted ? errorCodes.NONE : errorCodes.GROUP_ID_NOT_FOUND }

@@ -88,6 +88,7 @@ export class GroupCalls {
     let isOutdated = false
     try {
       for (let attempt = 0; attempt < joinAttemptsMax; attempt++) {
+        await this.context.connection.rejectIfAbandoned()
         const result = await this.write<Result | NeedsRights>(command, { ...request, allowed })
         if (!('streams' in result)) return result
         allowed = [...allowed, ...result.streams]

@@ -18,6 +18,7 @@ export const offsetDelete = defineApi(offsetDeleteSchema, {
         found.push({ partitionIndex, ...(await finders[i]!(partitionIndex)) })
       const valid = found.filter(each => 'id' in each)
       const partitions = [...new Set(valid.map(({ partitionIndex }) => partitionIndex))]
+      await context.connection.rejectIfAbandoned()
       const errorCode = valid.length === 0 ? errorCodes.NONE : await remove(calls, valid[0]!.id, partitions)
       topics.push({ name, partitions: found.map(each => ({ errorCode, ...each })) })
     }

@@ -12,7 +12,7 @@ import type { txnOffsetCommitSchema } from '../producers/schemas.ts'
 import { topicIdOf } from '../topics/lookup.ts'
 import { accepted, GroupCalls, identityOf, memberClass } from './group-calls.ts'
 import { type FindPartition, type Found, resolveTopics } from './offset-topics.ts'
-import { respondToEach } from './response-budget.ts'
+import { ResponseBudget, respondToEach } from './response-budget.ts'
 import { offsetCommitSchema, offsetFetchSchema } from './schemas.ts'
 import { replacedBy } from './subscriptions.ts'
 
@@ -70,6 +70,7 @@ async function commitAll(
     for (const each of partitions) if (each.offset !== undefined) each.errorCode = errorCode
   }
   const all = topics.flatMap(({ partitions }) => partitions)
+  await context.connection.rejectIfAbandoned()
   const committed = commit(all)
   // A caller that is denied a topic sends the other topics again below, and later commits must wait for that.
   const mayConsume = ({ offset }: Committed) =>
@@ -134,16 +135,16 @@ const groupErrorVersion = 2
 export const offsetFetch = defineApi(offsetFetchSchema, {
   resource: 'group',
   async handle(request, context) {
-    if (context.version < batchVersion)
-      return { topics: await fetchTopics(request, request.requireStable, context), groups: [] }
+    if (context.version < batchVersion) {
+      const topics = await fetchTopics(request, request.requireStable, context)
+      context.memory.expect(spend(new ResponseBudget(), topics).bytes)
+      return { topics, groups: [] }
+    }
     const distinct = [...new Map(request.groups.map(each => [each.groupId, each])).values()]
     const groups = await respondToEach<FetchRequest, Fetched>(distinct, context, {
       async respond(group, budget) {
         const topics = await fetchTopics(group, request.requireStable, context)
-        for (const { name, partitions } of topics) {
-          budget.spend(name)
-          for (const { metadata } of partitions) budget.spend(metadata)
-        }
+        spend(budget, topics)
         return { groupId: group.groupId, topics }
       },
       fail: ({ groupId }, error) => ({ groupId, topics: [], errorCode: context.failureOf(error).errorCode }),
@@ -156,6 +157,14 @@ export const offsetFetch = defineApi(offsetFetchSchema, {
     groups: groups.map(({ groupId }) => ({ groupId, topics: [], errorCode })),
   }),
 })
+
+function spend(budget: ResponseBudget, topics: Fetched['topics']): ResponseBudget {
+  for (const { name, partitions } of topics) {
+    budget.spend(name)
+    for (const { metadata } of partitions) budget.spend(metadata)
+  }
+  return budget
+}
 
 type RequestedTopic = NonNullable<FetchRequest['topics']>[number]
 

@@ -1,19 +1,18 @@
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
+import { itemBytes } from '../memory-lines.ts'
 
 export const groupResponseLimits = {
   /** No further group is read once a response has this size. */
   bytesMax: 16 * 1024 * 1024,
-  /** Counted for each member or offset, besides its text and bytes. */
-  itemBytes: 128,
   /** The groups that are read at a time. */
   atOnceMax: 64,
 }
 
 /** Limits a response about many groups, each of which can have megabytes. */
 export class ResponseBudget {
-  private bytes = 0
+  bytes = 0
 
   /** Throws an error after which clients ask for the group again. */
   check(): void {
@@ -30,7 +29,7 @@ export class ResponseBudget {
   }
 
   spend(...parts: readonly ({ readonly length: number } | null | undefined)[]): void {
-    this.bytes += groupResponseLimits.itemBytes
+    this.bytes += itemBytes
     for (const part of parts) this.bytes += part?.length ?? 0
   }
 }
@@ -44,7 +43,7 @@ interface Responder<Item, Response> {
 /** Responds to the groups or transactional IDs of a request in rounds. These start small, because the sizes are not known yet. */
 export async function respondToEach<Item, Response>(
   items: readonly Item[],
-  { options }: RequestContext,
+  { options, memory }: RequestContext,
   { respond, fail }: Responder<Item, Response>,
 ): Promise<Response[]> {
   const budget = new ResponseBudget()
@@ -62,6 +61,8 @@ export async function respondToEach<Item, Response>(
     const from = responses.length
     if (from > 0 && turns.isSpent) await turns.pause('a Kafka request about many groups')
     responses.push(...(await Promise.all(items.slice(from, from + budget.nextCount(from)).map(respondTo))))
+    // Only reads spend anything, so no write is repeated.
+    memory.expect(budget.bytes)
   }
   return responses
 }

@@ -4,6 +4,7 @@ import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf, ResponseOf } from '../codec/message.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
 import { respondToEach } from '../groups/response-budget.ts'
+import { itemBytes } from '../memory-lines.ts'
 import { locate, mapPartitions, respondToPartitions } from '../records/partitions.ts'
 import { confirmClient } from './late-requests.ts'
 import { checkTransactionalId } from './producer.ts'
@@ -33,6 +34,7 @@ export const listTransactions = defineApi(listTransactionsSchema, {
       durationFilterMs >= 0 ||
       (states.size > 0 && stateFilters.every(state => unfinishedStates.includes(state)))
     const listings = await context.service.producers.list({ shards: brokers.ownShards(), isUnfinishedOnly })
+    context.memory.expect(listings.reduce((sum, { id }) => sum + itemBytes + id.length, 0))
     return {
       unknownStateFilters: [...states].filter(state => !knownStates.includes(state)),
       states: listings
@@ -101,6 +103,7 @@ export const describeProducers = defineApi(describeProducersSchema, {
         return { partition, ...context.failureOf(error) }
       }
     }
+    context.memory.expect(describedProducersMax * itemBytes)
     return { topics: await respondToPartitions(topics, respond, describedAtOnceMax) }
   },
   reject: ({ topics }, failure) => ({

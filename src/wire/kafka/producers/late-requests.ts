@@ -2,7 +2,6 @@
  * Keeps a delayed request from ending a later transaction or fencing a later producer. EndTxn does not name its transaction
  * (KAFKA-17754), and a client whose request has stalled repeats it on a new connection and moves on.
  */
-import { setImmediate } from 'node:timers/promises'
 import type { ClientConnection } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 
@@ -20,12 +19,10 @@ export function noteTransaction(connection: ClientConnection, id: string, number
   if (numbers.size > rememberedIdsMax) numbers.delete(numbers.keys().next().value!)
 }
 
-/** Call it after reading the ID and before changing it. Rejects with KafkaError if the client has gone. */
-export async function confirmClient({ interruptSignal }: ClientConnection): Promise<void> {
-  // A close that has arrived with the request is reported by the next poll, which lies between these two.
-  await setImmediate()
-  await setImmediate()
-  if (interruptSignal.aborted) throw new KafkaError('NOT_COORDINATOR', 'the connection is closing')
+/** Call it in every attempt, after reading the ID and before acting on it. Rejects with KafkaError if the client has gone. */
+export async function confirmClient(connection: ClientConnection): Promise<void> {
+  await connection.readAhead()
+  if (connection.interruptSignal.aborted) throw new KafkaError('NOT_COORDINATOR', 'the connection is closing')
 }
 
 /**

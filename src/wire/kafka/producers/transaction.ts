@@ -8,7 +8,7 @@ import { accepted, groupOf, identityOf } from '../groups/group-calls.ts'
 import { resolveTopics } from '../groups/offset-topics.ts'
 import { type Committed, checkOffsets, commitErrorOf } from '../groups/offsets.ts'
 import { mapPartitions } from '../records/partitions.ts'
-import { confirmEnd, noteTransaction } from './late-requests.ts'
+import { confirmClient, confirmEnd, noteTransaction } from './late-requests.ts'
 import { codeOf, producerOf } from './producer.ts'
 import {
   addOffsetsToTxnSchema,
@@ -32,6 +32,7 @@ export const addPartitionsToTxn = defineApi(addPartitionsToTxnSchema, {
         if ('errorCode' in found) failures.set(`${partition}/${topic.name}`, found.errorCode)
         else partitions.push(found)
       }
+    await context.connection.rejectIfAbandoned()
     try {
       if (failures.size === 0)
         noteTransaction(
@@ -69,6 +70,7 @@ export const addOffsetsToTxn = defineApi(addOffsetsToTxnSchema, {
   async handle(request, context) {
     groupOf(request.groupId)
     const producer = producerOf(request, context)
+    await context.connection.rejectIfAbandoned()
     const number = await context.service.producers.add(producer, { groups: [request.groupId] })
     noteTransaction(context.connection, producer.id, number)
     return {}
@@ -89,9 +91,12 @@ export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
       topics.push({ name, partitions: await checkOffsets(partitions, finders[i]!) })
     const valid = topics.flatMap(({ partitions }) => partitions).filter(({ offset }) => offset !== undefined)
     const offsets = valid.map(({ offset }) => offset!)
+    const confirm = () => confirmClient(context.connection)
     try {
       if (offsets.length > 0)
-        accepted(await service.producers.stageOffsets(producer, request.groupId, { ...member, offsets }))
+        accepted(
+          await service.producers.stageOffsets(producer, request.groupId, { ...member, offsets }, confirm),
+        )
     } catch (error) {
       const mayConsume = topics.every(({ name }) => principal.allows('consume', objectOf('stream', name)))
       // It is then the transactional ID that the caller may not use.

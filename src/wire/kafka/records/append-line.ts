@@ -1,19 +1,25 @@
 /** The batches that one connection produces. They start in the order of their requests, and then run concurrently. */
 import type { Clock } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Admission } from '../../../cluster/node/producers/ports.ts'
+import { kafkaLimits } from '../../../cluster/node/streams/batch.ts'
 import type { EncodedBatch, StreamService } from '../../../cluster/node/streams/ports.ts'
 import { usesAppendTime } from '../../../core/metadata/topic-configs.ts'
 import type { ClientConnection } from '../api.ts'
-import { KafkaError } from '../errors.ts'
-import { decodeBatch } from './decode-batch.ts'
+import { incrementBytes } from '../codec/schema.ts'
+import { expand } from '../memory-lines.ts'
+import { compressionOf, type DecodeOptions, decodeBatch } from './decode-batch.ts'
 import type { ResolvedTopic } from './partitions.ts'
 import { ProducerStarts } from './producer-starts.ts'
 import { applyTopicRules, type RuledTopic } from './topic-rules.ts'
 import { UndecidedBatches } from './undecided-batches.ts'
 
-type Connection = Pick<ClientConnection, 'order' | 'charge' | 'isOverBudget' | 'newTrace'>
+type Connection = Pick<
+  ClientConnection,
+  'order' | 'charge' | 'isOverBudget' | 'newTrace' | 'rejectIfAbandoned'
+>
 type Target = Pick<EncodedBatch, 'partition' | 'timeoutMs' | 'signal'>
 type Appended = Awaited<ReturnType<StreamService['produceEncoded']>>
 
@@ -57,21 +63,12 @@ export class AppendLine {
         if (streams.known(stream) === undefined) await streams.find(stream, 0).catch(() => {})
         const topic: RuledTopic = streams.known(stream) ?? { name: stream }
         const rules = applyTopicRules(batch, topic, this.clock.wall())
-        const keepsCompression = streams.keepsCompression(stream)
-        const decoded = await this.turns.run(workName, decodeBatch(batch, { rules, keepsCompression }))
-        // The streams would compress it without a pause, to keep its place among the later batches.
-        const compressing = streams.compressing(stream, decoded.records)
-        const final = compressing && { records: await this.turns.run(workName, compressing), isFinal: true }
-        // The client sends the batch again on another connection.
-        if (target.signal?.aborted === true)
-          throw new KafkaError('REQUEST_TIMED_OUT', 'the connection is closed')
+        const options = { rules, keepsCompression: streams.keepsCompression(stream) }
+        const converted = await this.whenItFits(batch, () => convert(streams, stream, batch, options))
+        if (target.signal !== undefined) await this.connection.rejectIfAbandoned()
         const trace = this.connection.newTrace()
         const { order } = this.connection
-        this.run(
-          streams,
-          { stream, streamId: id, order, trace, ...target, ...decoded, ...final },
-          admission,
-        ).then(
+        this.run(streams, { stream, streamId: id, order, trace, ...target, ...converted }, admission).then(
           appended =>
             resolve(usesAppendTime(topic) ? appended : { offset: appended.offset, start: appended.start }),
           reject,
@@ -93,6 +90,13 @@ export class AppendLine {
     }
     // One socket read can hold hundreds of batches that each take milliseconds to decompress.
     if (this.turns.isSpent) await this.turns.pause(workName)
+  }
+
+  private whenItFits<Result>(batch: Buffer, start: () => Pausable<Result>): Result | Promise<Result> {
+    // The request budget already counts an uncompressed batch.
+    if (compressionOf(batch) === 0) return this.turns.run(workName, start())
+    const isShort = batch.length <= incrementBytes
+    return expand(this.clock, { name: workName, bytes: kafkaLimits.batchBytesMax, isShort, start })
   }
 
   private async run(
@@ -119,6 +123,13 @@ export class AppendLine {
     this.bytes += bytes
     this.connection.charge(bytes)
   }
+}
+
+function* convert(streams: StreamService, stream: string, batch: Buffer, options: DecodeOptions) {
+  const decoded = yield* decodeBatch(batch, options)
+  // The streams would compress it without a pause, to keep its place among the later batches.
+  const compressing = streams.compressing(stream, decoded.records)
+  return compressing === null ? decoded : { ...decoded, records: yield* compressing, isFinal: true }
 }
 
 /** Appends to the very stream that was added to the transaction, because the end would not reach another of the same name. */

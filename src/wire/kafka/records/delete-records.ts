@@ -55,7 +55,7 @@ async function checkPolicy(topic: string, context: RequestContext): Promise<void
 }
 
 async function truncate(
-  { service: { streams } }: RequestContext,
+  { service: { streams }, connection }: RequestContext,
   name: string,
   partition: number,
   offset: number,
@@ -64,5 +64,6 @@ async function truncate(
     throw new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${offset} is not in any partition`)
   const before =
     offset === highWatermark ? (await streams.rangeOf(await streams.find(name, partition))).end : offset
+  await connection.rejectIfAbandoned()
   return streams.truncate(name, partition, before)
 }

@@ -121,9 +121,10 @@ export class Fetcher {
 
   private readPaced(ready: readonly FetchCursor[]): Promise<void> {
     const { pacedRead, closedSignal } = this.context.connection
-    return pacedRead(Math.max(0, this.bytesMax - this.bytes), closedSignal, bytes => {
+    return pacedRead(Math.max(0, this.bytesMax - this.bytes), closedSignal, async bytes => {
       this.bytesMax = Math.min(this.bytesMax, this.bytes + bytes)
-      return this.readAll(ready)
+      await this.readAll(ready)
+      this.context.memory.hold(this.bytes)
     })
   }
 

@@ -77,8 +77,8 @@ export const produce = defineApi(produceSchema, {
     const line = lines.get(connection) ?? new AppendLine(connection, options.clock)
     lines.set(connection, line)
     const timeoutMs = Math.min(Math.max(request.timeoutMs, timeoutMsMin), options.messageTimeoutMs)
-    // A client that wants no response may close the connection as soon as it has sent its records.
-    const limits = request.acks === 0 ? { timeoutMs } : { timeoutMs, signal: connection.closedSignal }
+    // A client that wants no response may close the connection without giving anything up.
+    const limits = request.acks === 0 ? { timeoutMs } : { timeoutMs, signal: connection.abandonedSignal }
     let failure = null as Failure | null
     let recordErrorsLeft = recordErrorsMax
     let lookups = Promise.resolve(0)

@@ -22,7 +22,7 @@ export function changeTopics<Topic, Result>(
 ): Promise<{ readonly topic: Topic; readonly outcome: Result | Failure }[]> {
   const byKey = new Map<string, { readonly topic: Topic; readonly isRepeated: boolean }>()
   for (const topic of topics) byKey.set(keyOf(topic), { topic, isRepeated: byKey.has(keyOf(topic)) })
-  return mapTopics([...byKey.values()], context, async ({ topic, isRepeated }) => {
+  return mapTopics([...byKey.values()], async ({ topic, isRepeated }) => {
     try {
       if (isRepeated) throw new KafkaError('INVALID_REQUEST', 'the request repeats this topic')
       return { topic, outcome: await change(topic) }

@@ -14,6 +14,7 @@ import {
   structs,
 } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
+import { itemBytes } from '../memory-lines.ts'
 import { administrationFailure } from './administration.ts'
 import { brokerConfigs } from './broker-configs.ts'
 import { type Config, configSources, configsOf } from './configs.ts'
@@ -57,12 +58,16 @@ export const describeConfigsSchema = defineSchema({
   }),
 })
 
+/** About how many configs a topic has. */
+const configsPerTopic = 40
+
 export const describeConfigs = defineApi(describeConfigsSchema, {
   resource: 'topic',
   async handle({ resources, includeSynonyms, includeDocumentation }, context) {
     await context.service.streams.catchUp()
     const brokers = context.brokers()
-    const results = await mapTopics(resources, context, async ({ configurationKeys: keys, ...resource }) => {
+    context.memory.expect(resources.length * configsPerTopic * itemBytes)
+    const results = await mapTopics(resources, async ({ configurationKeys: keys, ...resource }) => {
       try {
         const configs = await configsOfResource(
           resource.resourceType,

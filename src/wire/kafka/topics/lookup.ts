@@ -37,11 +37,16 @@ export async function findTopic(name: string, { service }: RequestContext): Prom
   return streams.known(name) ?? null
 }
 
-/** Returns the topic's latest record, for a request that must not act on a stale one. Throws KafkaError, DENIED. */
-export async function currentTopic(name: string, { service }: RequestContext): Promise<StreamRecord> {
+/** Returns the topic's latest record, for a request that is about to change the topic. Throws KafkaError, DENIED. */
+export async function currentTopic(
+  name: string,
+  { service, connection }: RequestContext,
+): Promise<StreamRecord> {
   if (name === '') throw unknownTopic(name)
   try {
-    return await service.streams.current(name)
+    const stream = await service.streams.current(name)
+    await connection.rejectIfAbandoned()
+    return stream
   } catch (error) {
     throw hasCode(error, 'NO_SUCH_STREAM', 'INVALID_ARGUMENT') ? unknownTopic(name) : error
   }
@@ -86,7 +91,11 @@ export function unknownTopicId(topicId: Buffer): KafkaError {
 }
 
 /** Uses the partitioner of Kafka's Java client, so that our own producers send a key to the same partition. */
-export function createTopic(options: StreamOptions, { service }: RequestContext): Promise<StreamRecord> {
+export async function createTopic(
+  options: StreamOptions,
+  { service, connection }: RequestContext,
+): Promise<StreamRecord> {
+  await connection.rejectIfAbandoned()
   return service.streams.create({ ...options, partitioner: 'murmur2' })
 }
 
@@ -104,17 +113,16 @@ export function requireAdministration(name: string, context: RequestContext): vo
     throw new KafkaError('TOPIC_AUTHORIZATION_FAILED', `the rules do not allow admin on stream:${name}`)
 }
 
-/** Runs `serve`, which must not throw, for the topics of a request, a few at a time. Stops if the client leaves. */
+/** Runs `serve` for the topics of a request, a few at a time. An error of one fails the whole request. */
 export async function mapTopics<Topic, Result>(
   topics: readonly Topic[],
-  { connection }: RequestContext,
   serve: (topic: Topic) => Promise<Result>,
 ): Promise<Result[]> {
   const { topicsMax, concurrentMax } = topicLimits
   if (topics.length > topicsMax)
     throw new KafkaError('INVALID_REQUEST', `the request has more than ${topicsMax} topics`)
   const results: Result[] = []
-  for (let from = 0; from < topics.length && !connection.closedSignal.aborted; from += concurrentMax)
+  for (let from = 0; from < topics.length; from += concurrentMax)
     results.push(...(await Promise.all(topics.slice(from, from + concurrentMax).map(serve))))
   return results
 }

@@ -20,6 +20,7 @@ import {
   uuid,
 } from '../codec/schema.ts'
 import { errorCodes } from '../errors.ts'
+import { itemBytes, memoryLineLimits } from '../memory-lines.ts'
 import {
   checkTopicName,
   createTopic,
@@ -71,6 +72,10 @@ export const metadataSchema = defineSchema({
 })
 
 type Topic = ResponseOf<typeof metadataSchema>['topics'][number]
+type Placement = Pick<
+  NonNullable<Topic['partitions']>[number],
+  'leaderId' | 'replicaNodes' | 'isrNodes' | 'offlineReplicas'
+>
 type Wanted = NonNullable<RequestOf<typeof metadataSchema>['topics']>[number]
 
 /** The first version whose response can have a topic without a name. */
@@ -96,23 +101,27 @@ export const metadata = defineApi(metadataSchema, {
     if (isAll || wanted.length > 0) await service.streams.catchUp()
     const found = isAll
       ? service.streams.list()
-      : await mapTopics(wanted, context, async topic =>
+      : await mapTopics(wanted, async topic =>
           isById(topic)
             ? (knownTopicWithId(topic.topicId, context) ??
               failed(topic, errorCodes.UNKNOWN_TOPIC_ID, context))
             : (service.streams.known(topic.name!) ??
               lookUp(topic.name!, request.allowAutoTopicCreation, context)),
         )
+    const bytes =
+      itemBytes * found.reduce((sum, each) => sum + 2 + ('nonce' in each ? each.partitions : 0), 0)
+    context.memory.expect(bytes)
     const brokers = context.brokers()
     if (brokers.status.shardCount === 0) {
       // An empty response would claim that the cluster has no topics. The client tries its next bootstrap address.
       context.connection.close('this node has not joined a cluster yet')
       return null
     }
+    const placements = new Map<number, Placement>()
     const describe = (stream: StreamRecord): Topic => ({
       name: stream.name,
       topicId: topicIdOf(stream),
-      partitions: partitionsOf(stream, brokers),
+      partitions: partitionsOf(stream, brokers, placements),
       topicAuthorizedOperations: request.includeTopicAuthorizedOperations
         ? topicOperations(stream.name, context)
         : undefined,
@@ -120,7 +129,8 @@ export const metadata = defineApi(metadataSchema, {
     const turns = turnBudgetOf(context.options.clock)
     const topics: Topic[] = []
     for (const each of found) {
-      if (topics.length > 0 && turns.isSpent) await turns.pause('Kafka metadata')
+      // A small response has no reservation, so it must not pause.
+      if (bytes > memoryLineLimits.smallBytesMax && turns.isSpent) await turns.pause('Kafka metadata')
       topics.push('nonce' in each ? describe(each) : each)
     }
     return {
@@ -181,16 +191,26 @@ async function lookUp(
   }
 }
 
-function partitionsOf(stream: StreamRecord, brokers: BrokerView): Topic['partitions'] {
+/** The partitions of a shard share its entry in `placements`. */
+function partitionsOf(
+  stream: StreamRecord,
+  brokers: BrokerView,
+  placements: Map<number, Placement>,
+): Topic['partitions'] {
   return Array.from({ length: stream.partitions }, (_, partitionIndex) => {
     const shard = brokers.shardOf(partitionKey(stream, partitionIndex))
-    const { all, live, inSync } = brokers.replicasOf(shard)
-    return {
-      partitionIndex,
-      leaderId: brokers.leaderOf(shard).nodeId,
-      replicaNodes: all,
-      isrNodes: inSync,
-      offlineReplicas: all.filter(id => !live.includes(id)),
-    }
+    if (!placements.has(shard)) placements.set(shard, placementOf(shard, brokers))
+    const { leaderId, replicaNodes, isrNodes, offlineReplicas } = placements.get(shard)!
+    return { partitionIndex, leaderId, replicaNodes, isrNodes, offlineReplicas }
   })
+}
+
+function placementOf(shard: number, brokers: BrokerView): Placement {
+  const { all, live, inSync } = brokers.replicasOf(shard)
+  return {
+    leaderId: brokers.leaderOf(shard).nodeId,
+    replicaNodes: all,
+    isrNodes: inSync,
+    offlineReplicas: all.filter(id => !live.includes(id)),
+  }
 }

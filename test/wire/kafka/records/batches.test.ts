@@ -258,6 +258,7 @@ describe('the batches of a connection', () => {
         order: new CallOrder(),
         newTrace: () => new Trace(),
         charge,
+        rejectIfAbandoned: async () => {},
         get isOverBudget() {
           return held.bytes > 2_500_000
         },

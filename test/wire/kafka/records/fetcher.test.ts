@@ -43,6 +43,7 @@ async function fetchThrough(replicaEnd: number, isolationLevel: number, maxBytes
     version: 12,
     service: { streams: { find: async () => ({}), read } },
     options: { clock: { now: () => 0 }, messageTimeoutMs: 1_000 },
+    memory: { hold() {} },
     connection: {
       newTrace() {},
       pacedRead: (bytes: number, _: unknown, work: (bytes: number) => Promise<void>) => work(bytes),
