@@ -1,7 +1,14 @@
 /** Maps the entries of a settings file to settings, and reports errors and warnings. */
 import { basename } from 'node:path'
 import { nearest } from '../../base/lib/nearest.ts'
-import { type FileValue, locationOf, printable, type SettingsFile } from './file.ts'
+import {
+  type FileValue,
+  hasNoBreakSpace,
+  locationOf,
+  noBreakSpace,
+  printable,
+  type SettingsFile,
+} from './file.ts'
 import type { Form } from './forms.ts'
 import {
   entries,
@@ -104,7 +111,12 @@ function parse(name: SettingName, value: FileValue): unknown {
 
 function invalidValueText(name: SettingName, key: string, value: FileValue): string {
   const { form } = table[name] as Setting<unknown>
-  return `${key}: ${describe(value, form)} is not ${form.accepted}`
+  return `${key}: ${describe(value, form)} is not ${form.accepted}${hidesSpace(value) ? `: it ${hasNoBreakSpace}` : ''}`
+}
+
+function hidesSpace(value: FileValue): boolean {
+  const texts = value.kind === 'list' ? value.items : value.kind === 'text' ? [value.text] : []
+  return texts.some(text => text.includes(noBreakSpace))
 }
 
 /** The string for the form to parse, or undefined if the value has the wrong type. */
@@ -138,18 +150,24 @@ function describe(value: FileValue, form: Form<unknown>): string {
 }
 
 function unknownText(key: string, isEnv: boolean): string {
+  if (key.includes(noBreakSpace)) return `unknown setting ${printable(key, 64)}: it ${hasNoBreakSpace}`
   const known = [...(isEnv ? byVariable : byKey).keys()]
   const word = isEnv ? key.toUpperCase() : key.toLowerCase().replaceAll('-', '_')
   const suggestion = nearest(word, known)
   return `unknown setting ${printable(key, 64)}${suggestion === null ? '' : `: did you mean ${suggestion}?`}`
 }
 
-/** Warns about a file without settings, which may have been emptied by accident or saved too early. */
-export function emptyNote(file: SettingsFile | null): string[] {
+/** Warns about a file without settings, which may have been emptied by accident, and about valid values that are probably mistyped. */
+export function configNotes(file: SettingsFile | null): string[] {
   if (file === null || isShared(file) || file.problems.length > 0) return []
-  return file.entries.some(({ value }) => value.kind !== 'nothing')
-    ? []
-    : [`${file.path}: the file contains no settings`]
+  if (file.entries.every(({ value }) => value.kind === 'nothing'))
+    return [`${file.path}: the file contains no settings`]
+  return file.entries
+    .filter(({ key, value }) => {
+      const name = nameOf(file, key)
+      return name !== undefined && hidesSpace(value) && parse(name, value) !== undefined
+    })
+    .map(({ key, line }) => `${locationOf(file.path, line)}: the value of ${key} ${hasNoBreakSpace}`)
 }
 
 /**

@@ -42,6 +42,10 @@ export interface SettingsFile {
   readonly unreadLines: ReadonlyMap<string, string>
 }
 
+/** It is often pasted from a web page, looks like a space and causes misleading errors. */
+export const noBreakSpace = '\u00a0'
+export const hasNoBreakSpace = 'contains a no-break space (U+00A0)'
+
 const fileBytesMax = 32 * 1024
 /** Limit on `[` and `{` characters per file. Lists of IPv6 addresses need some. */
 const bracketsMax = 200
@@ -116,18 +120,11 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
   if (format !== 'env' && isNested(text))
     return broken(path, 'nested too deeply: expected flat key-value pairs')
   const { entries, problems: found } = parsers[format](text)
-  const space = text.indexOf('\u00a0')
-  // A no-break space, often pasted from a web page, looks like a space and causes misleading parser errors.
+  const space = text.split('\n').findIndex(line => line.includes(noBreakSpace) && !/^[ \t]*#/.test(line))
   const problems =
     found.length === 0 || space === -1
       ? found
-      : [
-          ...found,
-          {
-            line: text.slice(0, space).split('\n').length,
-            reason: 'this line contains a no-break space (U+00A0)',
-          },
-        ]
+      : [...found, { line: space + 1, reason: `this line ${hasNoBreakSpace}` }]
   const errorText = ({ line, reason }: FileError) => `${locationOf(path, line)}: ${printable(reason)}`
   const unread = problems.flatMap(each =>
     each.written === undefined ? [] : [[errorText(each), each.written] as const],
@@ -191,7 +188,8 @@ function parseDotenv(text: string): Parsed {
     }
     const [, key, value] = match as unknown as [string, string, string]
     const quote = /^["'`]/.exec(value)?.[0]
-    let assigned = `${key}=${value}`
+    // The result of `parseEnv` has a prototype, so it cannot hold every name.
+    let assigned = `NAME=${value}`
     if (quote !== undefined && !value.slice(1).includes(quote)) {
       // The value continues to the line with the closing quote.
       const end = lines.findIndex((each, index) => index > at && each.includes(quote))
@@ -202,7 +200,7 @@ function parseDotenv(text: string): Parsed {
       assigned = [assigned, ...lines.slice(at + 1, end + 1)].join('\n')
       at = end
     }
-    const parsed = parseEnv(assigned)[key] ?? ''
+    const parsed = parseEnv(assigned).NAME ?? ''
     // As in a shell, the last assignment wins.
     entries.set(key, { key, line, value: textValue(parsed) })
   }

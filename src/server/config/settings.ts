@@ -15,7 +15,7 @@ import { featureLevels } from '../../base/feature-levels.ts'
 import { halfOf } from '../../base/net/tls/certificates.ts'
 import { loadNodeCertificates, type NodeCertificateFiles } from '../../base/net/tls/node-certificates.ts'
 import { readSettingsFile, type SettingsFile } from './file.ts'
-import { emptyNote, type Found, notesOn, valuesIn } from './file-values.ts'
+import { configNotes, type Found, notesOn, valuesIn } from './file-values.ts'
 import { isUnspecified, joinAddress, splitAddress, splitBindAddress } from './forms.ts'
 import {
   entries,
@@ -175,7 +175,7 @@ export function checkFile(file: SettingsFile): {
   const found = valuesIn(file, problems)
   const settings = settle(found, problems)
   problems.push(...timingErrors(settings), ...awaitErrors(settings), ...halfTls(settings), ...notesOn(file))
-  return { problems, notes: emptyNote(file), count: found.size, settings }
+  return { problems, notes: configNotes(file), count: found.size, settings }
 }
 
 function awaitErrors({ awaitRestore, featureLevelMax }: Settings): string[] {

@@ -9,7 +9,7 @@ import { stringify as stringifyYaml } from 'yaml'
 import { isError } from '../../../src/base/errors.ts'
 import { formatDuration, formatSize } from '../../../src/base/lib/units.ts'
 import { parseSettingsFile, readSettingsFile, type SettingsFile } from '../../../src/server/config/file.ts'
-import { notesOn } from '../../../src/server/config/file-values.ts'
+import { configNotes, notesOn, valuesIn } from '../../../src/server/config/file-values.ts'
 import { joinAddress, splitAddress } from '../../../src/server/config/forms.ts'
 import {
   checkFile,
@@ -481,5 +481,24 @@ describe('addresses', () => {
     for (const wrong of ['', ':80', 'a:', 'a:0', 'a:70000', 'a b:1', 'http://a:1', '::1', '[a]:1', 'a:1:2']) {
       assert.equal(splitAddress(wrong), undefined, wrong)
     }
+  })
+})
+
+describe('a no-break space in a settings file', () => {
+  const fileOf = (text: string) => parseSettingsFile('a.yaml', Buffer.from(text.replaceAll('~', '\u00a0')))
+
+  it('is named in the error for its line', () => {
+    for (const line of ['port:~8081', 'port~: 8081', '~port: 8081', 'port: ~8081', 'port: 8081~# main']) {
+      const file = fileOf(`# a~comment\n${line}\n`)
+      const wrong: string[] = []
+      valuesIn(file, wrong)
+      assert.match(wrong.join('\n'), /^a\.yaml:2: .*contains a no-break space \(U\+00A0\)$/m, line)
+    }
+  })
+
+  it('causes a warning if the value is valid', () => {
+    assert.deepEqual(configNotes(fileOf('zone: west~\n')), [
+      'a.yaml:1: the value of zone contains a no-break space (U+00A0)',
+    ])
   })
 })

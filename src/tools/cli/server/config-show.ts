@@ -1,5 +1,5 @@
 import { openFilesMax } from '../../../base/lib/open-files.ts'
-import { emptyNote, notesOn } from '../../../server/config/file-values.ts'
+import { configNotes, notesOn } from '../../../server/config/file-values.ts'
 import { readFiles, type SettingRow, settingRows } from '../../../server/config/settings.ts'
 import { type Origin, originText } from '../../../server/config/table.ts'
 import { connectionsWithin } from '../../../wire/shared/options.ts'
@@ -46,7 +46,7 @@ export const configShowSubcommand: Subcommand = {
     const problems = isOutputKnown ? input.problems : ['--output: expected text or json', ...input.problems]
     const files = readFiles(flags, shell.env, shell.directory)
     const rows = settingRows(flags, shell.env, problems, files)
-    for (const note of [...notesOn(files.dotenv), ...emptyNote(files.config)])
+    for (const note of [...notesOn(files.dotenv), ...configNotes(files.config)])
       shell.stderr.write(`warning: ${note}\n`)
     if (output === 'json') {
       printJson(shell.stdout, Object.fromEntries(rows.map(row => [row.key, jsonOf(row)])))

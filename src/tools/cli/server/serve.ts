@@ -5,7 +5,7 @@
 
 import { RoundhouseError } from '../../../base/errors.ts'
 import { createLogger, type Logger, type LoggerOptions, type RootLogger } from '../../../base/lib/logger.ts'
-import { emptyNote, notesOn } from '../../../server/config/file-values.ts'
+import { configNotes, notesOn } from '../../../server/config/file-values.ts'
 import { isUnspecified, joinAddress } from '../../../server/config/forms.ts'
 import { readFiles, readSettings, settingFlags, tlsFilesOf } from '../../../server/config/settings.ts'
 import type { Settings } from '../../../server/config/table.ts'
@@ -54,7 +54,7 @@ export function serveSubcommand(
         logger.error('fatal error, exiting', { error, node: settings.nodeId })
         logger.flushNow()
       })
-      for (const note of [...notesOn(files.dotenv), ...emptyNote(files.config)]) logger.warn(note)
+      for (const note of [...notesOn(files.dotenv), ...configNotes(files.config)]) logger.warn(note)
       try {
         return await serve(settings, logger.child({ node: settings.nodeId }), startNode, shell.signal)
       } finally {
