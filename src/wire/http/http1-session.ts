@@ -6,7 +6,7 @@
  * Only reads that keep their positions in another way, and requests that merely wait, let the next one start sooner.
  *
  * A request that has arrived runs even if its client has gone by then (base/net/departure.ts). Only this node drops requests: when it
- * closes the connection, or has been paused (cluster/node/pauses.ts).
+ * closes the connection, has been paused (cluster/node/pauses.ts), or cannot serve the writes of such a client.
  */
 import { STATUS_CODES } from 'node:http'
 import { Fifo } from '../../base/lib/fifo.ts'
@@ -99,6 +99,14 @@ export class Http1Session implements Session {
     if (request === this.exclusive) this.exclusive = null
     else this.reads.delete(request)
     this.startQueued()
+  }
+
+  /**
+   * A write has found no leader, or has an unknown outcome. If its client has gone, the requests behind it are dropped: each could wait
+   * for a whole timeout too, and the last would take effect long afterward.
+   */
+  noteOutage(): void {
+    if (this.endedLifetime === 'client') this.forceClose()
   }
 
   /** Whether the connection stays open after the response that is being sent. It cannot if the request is incomplete. */

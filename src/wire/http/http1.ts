@@ -234,6 +234,7 @@ class Http1Exchange extends ServedRequest implements IncomingRequest, PipelinedR
       if (bytes > 0 && bytes <= shortBodyBytes) response.end(toLatin1(body!), 'latin1')
       else response.end(body)
     }
+    if (this.lifetime === 'work' && (status === 503 || status === 504)) session.noteOutage()
     session.release(this)
   }
 

@@ -169,9 +169,16 @@ for (const endpoint of endpoints)
         assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
       })
 
-    if (endpoint.port === undefined && endpoint.alpn !== 'h2')
-      it('serves a large request while another client has stopped in the middle of one, and then that one', async t => {
-        const node = await startNode(t, endpoint, { requestBytesMax: 256 * 1024 })
+    // What has arrived of the first request either leaves space for the second, which then needs no timer, or it does not.
+    const stops = [
+      [640 * 1024, 100_000, { clock: new ManualClock() }],
+      [256 * 1024, 700_000, {}],
+    ] as const
+    for (const [requestBytesMax, bytes, options] of endpoint.port === undefined && endpoint.alpn !== 'h2'
+      ? stops
+      : [])
+      it(`serves a request of ${bytes} bytes while another client has stopped in the middle of one, and then that one`, async t => {
+        const node = await startNode(t, endpoint, { requestBytesMax }, options)
         const slow = await node.connect()
         const rest: Buffer[] = []
         const { socket } = slow
@@ -186,7 +193,7 @@ for (const endpoint of endpoints)
         const request = Buffer.concat(rest)
         socket.write(request.subarray(0, 200_000))
         await until('its start has arrived', async () => (await node.counters()).calls_bytes! > 200_000)
-        assert.equal(await (await node.connect()).write(700_000), 'ok')
+        assert.equal(await (await node.connect()).write(bytes), 'ok')
         socket.write(request.subarray(200_000))
         assert.equal(await outcome, 'ok')
       })

@@ -5,6 +5,7 @@ import { connect } from 'node:net'
 import { Duplex } from 'node:stream'
 import { it, type TestContext } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { RoundhouseError } from '../../../src/base/errors.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { until } from '../grpc/harness.ts'
 import { runOn, startHttp } from './harness.ts'
@@ -122,6 +123,20 @@ for (const [count, bytes] of [
     socket.write(puts(count, bytes), () => socket.destroy())
     await until('all are applied', () => applied === count)
   })
+
+it('drops the writes of a client that has gone once they fail for lack of a leader', async t => {
+  const { server, socket } = await setUp(t)
+  const closed = once(socket, 'close')
+  server.service.onExecute = async () => {
+    await closed
+    await nextTurn()
+    throw new RoundhouseError('NO_LEADER', { shard: 0 })
+  }
+  socket.write(puts(300, 1), () => socket.destroy())
+  await until('one has started', () => server.service.calls.length > 0)
+  await server.close()
+  assert.ok(server.service.calls.length < 300)
+})
 
 const endings = {
   nothing: ['', []],
