@@ -4,42 +4,11 @@ import { groupBy } from '../../src/base/lib/lists.ts'
 import { isServed } from '../../src/core/commands/redis/call.ts'
 import { userCommands } from '../../src/core/commands/user-commands.ts'
 import { familyOf } from '../../src/tools/cli/core/command-help.ts'
+import { catalogOf } from '../../src/wire/resp/introspection/catalog.ts'
+import { ownUsages } from '../../src/wire/resp/introspection/usages.ts'
 import type { OwnCommand } from '../../src/wire/resp/own-command.ts'
 import { ownCommands } from '../../src/wire/resp/own-commands.ts'
-
-const keys = 'key [key …]'
-const channels = 'channel [channel …]'
-
-/** The arguments of the protocol's own commands, except for those with subcommands or without arguments. */
-const usages: Readonly<Record<string, string>> = {
-  hello: '[2 | 3 [AUTH user password] [SETNAME name]]',
-  auth: '[user] password',
-  quit: '',
-  info: '[section …]',
-  bgsave: '',
-  wait: 'followers milliseconds',
-  waitaof: 'local followers milliseconds',
-  move: 'key database',
-  select: 'database',
-  swapdb: 'database database',
-  watch: keys,
-  blpop: `${keys} seconds`,
-  brpop: `${keys} seconds`,
-  blmove: 'source destination LEFT | RIGHT LEFT | RIGHT seconds',
-  brpoplpush: 'source destination seconds',
-  blmpop: `seconds numkeys ${keys} LEFT | RIGHT [COUNT count]`,
-  bzpopmin: `${keys} seconds`,
-  bzpopmax: `${keys} seconds`,
-  bzmpop: `seconds numkeys ${keys} MIN | MAX [COUNT count]`,
-  subscribe: channels,
-  psubscribe: 'pattern [pattern …]',
-  ssubscribe: channels,
-  unsubscribe: '[channel …]',
-  punsubscribe: '[pattern …]',
-  sunsubscribe: '[channel …]',
-  publish: 'channel message',
-  spublish: 'channel message',
-}
+import { redisCommands } from '../wire/resp/redis-commands.ts'
 
 /** The groups that have their own section only for the protocol's commands. */
 const ownFamilies: Readonly<Record<string, string>> = {
@@ -51,8 +20,9 @@ const ownFamilies: Readonly<Record<string, string>> = {
 
 function usageOf({ info: { name, arity }, subcommands }: OwnCommand): string {
   if (subcommands !== undefined) return `${subcommands.join(' | ')} …`
-  const usage = arity === 1 ? '' : usages[name]
-  if (usage === undefined) throw new Error(`add the arguments of ${name} to test/docs/commands.ts`)
+  const usage = arity === 1 ? '' : ownUsages[name]
+  if (usage === undefined)
+    throw new Error(`add the arguments of ${name} to src/wire/resp/introspection/usages.ts`)
   return usage
 }
 
@@ -89,7 +59,7 @@ function entries(): Entry[] {
   const ofProtocol = ownCommands.map((command): Entry => {
     const { name, group, summary } = command.info
     return {
-      family: ownFamilies[group] ?? familyOf({ name, redis: { group } }),
+      family: ownFamilies[name === 'function' ? 'server' : group] ?? familyOf({ name, redis: { group } }),
       form: `${name.toUpperCase()} ${usageOf(command)}`.trim(),
       summary: ownLikeRedis.has(group) ? null : summary,
       protocols: 'redis',
@@ -115,4 +85,16 @@ export function commandsTable(): string {
       }),
     ])
     .join('\n\n')
+}
+
+/** The commands and subcommands of Redis that the Redis protocol does not serve. */
+export function missingTable(): string {
+  const served = catalogOf(ownCommands)
+  const missing = [...redisCommands.keys()]
+    .filter(name => !served.has(name))
+    .map(name => name.toUpperCase().split('|'))
+  const rows = [...groupBy(missing, ([name, subcommand]) => (subcommand === undefined ? 'Commands' : name!))]
+    .sort(([a], [b]) => Number(b === 'Commands') - Number(a === 'Commands'))
+    .map(([group, names]) => `| ${group} | ${names.map(words => words.at(-1)).join(', ')} |`)
+  return ['| Kind | Missing |', '|---|---|', ...rows].join('\n')
 }

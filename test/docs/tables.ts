@@ -12,7 +12,7 @@ import type { Form } from '../../src/server/config/forms.ts'
 import { entries, fallbackText, flagsOf, variablesOf } from '../../src/server/config/table.ts'
 import { familyOf } from '../../src/tools/cli/core/command-help.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'
-import { commandsTable } from './commands.ts'
+import { commandsTable, missingTable } from './commands.ts'
 import { errorsTable } from './error-codes.ts'
 
 const clusterNote = 'Reported only by the leader of the meta shard.'
@@ -20,6 +20,7 @@ const clusterNote = 'Reported only by the leader of the meta shard.'
 export const tables = [
   { name: 'settings', page: 'docs/reference/configuration.md', create: settingsTable },
   { name: 'commands', page: 'docs/reference/commands.md', create: commandsTable },
+  { name: 'missing', page: 'docs/guides/redis.md', create: missingTable },
   { name: 'methods', page: 'docs/guides/typescript.md', create: methodsTable },
   { name: 'metrics', page: 'docs/reference/metrics.md', create: metricsTable },
   { name: 'errors', page: 'docs/reference/errors.md', create: errorsTable },

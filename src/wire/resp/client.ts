@@ -376,16 +376,17 @@ export class RespClient implements PipelineProtocol<Request> {
 
   /** Adds a finished command to the statistics and, if it was slow, to the slow log. */
   private record(
-    { name, known, args }: RedisRequest,
+    request: RedisRequest,
     result: RespReply | Error,
     startedMs: number | null,
     trace: Trace,
   ): void {
+    const { name, known, args } = request
     const { dispatcher } = this
     const { stats, slowLog } = dispatcher
     // An unknown name is never stored: it may be a password that was typed in the wrong place.
     if (known === null) return
-    const stat = stats.statOf(name)
+    const stat = stats.statOf(dispatcher.fullNameOf(request)!)
     this.showCommand()
     if (result instanceof Error) {
       if (failedBeforeExecution(result)) {

@@ -62,7 +62,7 @@ export class CommandStat {
 }
 
 export class CommandStats {
-  /** By name in upper case. Only known commands are added, which limits its size. */
+  /** By name in upper case, such as `GET` or `CLIENT|LIST`. Only known commands are added, which limits its size. */
   readonly commands = new Map<string, CommandStat>()
   readonly errors = new Map<string, number>()
   errorCount = 0

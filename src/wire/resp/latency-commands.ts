@@ -1,6 +1,7 @@
 /** LATENCY. */
 
 import { toLatin1 } from '../../base/lib/bytes.ts'
+import { groupBy } from '../../base/lib/lists.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'
 import { array, integer, text } from './values.ts'
@@ -31,8 +32,14 @@ export const latency: Run<RedisValue> = ({ dispatcher: { slowLog, stats }, princ
       slowLog.slowestMs = 0
       return integer(1)
     case 'HISTOGRAM': {
-      const wanted = new Set(names.map(name => name.toUpperCase()))
-      const found = [...stats.commands].filter(([name]) => wanted.size === 0 || wanted.has(name))
+      const timed = [...stats.commands].filter(([, { timedCalls }]) => timedCalls > 0)
+      // The name of a command includes its subcommands.
+      const byName = groupBy(timed, ([name]) => name.split('|')[0]!)
+      for (const entry of timed) if (entry[0].includes('|')) byName.set(entry[0], [entry])
+      const wanted = [...new Set(names.map(name => name.toUpperCase()))].flatMap(
+        name => byName.get(name) ?? [],
+      )
+      const found = names.length === 0 ? timed : [...new Set(wanted)]
       return map(
         found.flatMap(([name, stat]) => [
           text(name.toLowerCase()),

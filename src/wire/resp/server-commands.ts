@@ -1,102 +1,14 @@
 /** Server introspection commands for clients and tools. */
 
 import { toLatin1 } from '../../base/lib/bytes.ts'
-import { categoriesOf, type RedisCommandInfo, redisInfo } from '../../core/commands/redis/facts.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
-import { Glob } from '../../core/commands/shared/glob.ts'
-import { keysOf } from '../../core/commands/shared/scatter.ts'
-import { commands } from '../../core/commands/table.ts'
 import { config } from './config-command.ts'
 import { infoText } from './info.ts'
+import { command } from './introspection/command.ts'
 import { latency } from './latency-commands.ts'
-import {
-  container,
-  describe,
-  type OwnCommand,
-  ownKeysOf,
-  plain,
-  type Run,
-  unknownSubcommand,
-} from './own-command.ts'
+import { container, describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
 import { slowlog } from './slow-commands.ts'
-import { array, bulk, integer, ok, RespError, text } from './values.ts'
-
-const command: Run<RedisValue> = ({ dispatcher }, [first, ...args]) => {
-  const all = (): RedisCommandInfo[] => [
-    ...[...commands.values()].flatMap(each => redisInfo(each) ?? []),
-    ...[...dispatcher.own.values()].map(({ info }) => info),
-  ]
-  const find = (name: Buffer) => {
-    const lower = toLatin1(name).toLowerCase()
-    return all().find(each => each.name === lower)
-  }
-  switch (first === undefined ? '' : toLatin1(first).toUpperCase()) {
-    case '':
-      return array(all().map(entryOf))
-    case 'COUNT':
-      return integer(all().length)
-    case 'INFO': {
-      const found = args.length === 0 ? all() : args.map(find)
-      return array(found.map(info => (info === undefined ? { kind: 'null-array' } : entryOf(info))))
-    }
-    case 'LIST':
-      return array(
-        all()
-          .filter(listed(args.map(toLatin1)))
-          .map(({ name }) => text(name)),
-      )
-    case 'DOCS': {
-      const found = args.length === 0 ? all() : args.flatMap(name => find(name) ?? [])
-      return { kind: 'map', items: found.flatMap(info => [text(info.name), docsOf(info)]) }
-    }
-    case 'GETKEYS': {
-      const [name = Buffer.alloc(0), ...rest] = args
-      const upper = toLatin1(name).toUpperCase()
-      const own = dispatcher.own.get(upper)
-      const found = commands.get(upper)
-      if (own === undefined && found?.redis === undefined)
-        throw new RespError('ERR Invalid command specified')
-      const keys = own === undefined ? keysOf(found!, rest) : ownKeysOf(own.info, rest)
-      if (keys.length === 0) throw new RespError('ERR The command has no key arguments')
-      return array(keys.map(bulk))
-    }
-  }
-  return unknownSubcommand('COMMAND', first)
-}
-
-/** `[FILTERBY MODULE name | ACLCAT category | PATTERN pattern]`. Throws RespError. */
-function listed(words: readonly string[]): (info: RedisCommandInfo) => boolean {
-  if (words.length === 0) return () => true
-  const [by, kind, value, ...more] = words
-  if (by!.toUpperCase() === 'FILTERBY' && value !== undefined && more.length === 0)
-    switch (kind!.toUpperCase()) {
-      case 'MODULE':
-        return () => false
-      case 'ACLCAT':
-        return info => categoriesOf(info).includes(`@${value.toLowerCase()}`)
-      case 'PATTERN': {
-        const glob = new Glob(value.toLowerCase())
-        return ({ name }) => glob.matches(name)
-      }
-    }
-  throw new RespError('ERR syntax error')
-}
-
-function entryOf(info: RedisCommandInfo): RedisValue {
-  const words = (all: readonly string[]): RedisValue => ({
-    kind: 'set',
-    items: all.map(each => ({ kind: 'status', text: each })),
-  })
-  const { name, arity, flags, firstKey, lastKey, keyStep } = info
-  const numbers = [firstKey, lastKey, keyStep].map(integer)
-  const lists = [words(categoriesOf(info)), array([]), array([]), array([])]
-  return array([text(name), integer(arity), words(flags), ...numbers, ...lists])
-}
-
-function docsOf({ summary, since, group }: RedisCommandInfo): RedisValue {
-  const facts = { summary, ...(since === '' ? {} : { since }), group }
-  return { kind: 'map', items: Object.entries(facts).flatMap(each => each.map(text)) }
-}
+import { array, integer, ok, text } from './values.ts'
 
 const acl: Run<RedisValue> = ({ principal, connection, user }, [first]) => {
   const userNames = connection.credentials.userNames?.() ?? null
@@ -135,7 +47,7 @@ const of = (line: string, summary: string) => describe(line, 'server', summary)
 export const serverCommands: readonly OwnCommand[] = [
   container(
     of('command -1 0 0 0 loading stale', 'Describes the commands'),
-    'COUNT DOCS GETKEYS INFO LIST',
+    'COUNT DOCS GETKEYS GETKEYSANDFLAGS INFO LIST',
     command,
   ),
   container(of('config -2 0 0 0', 'Returns the settings that clients check'), 'GET RESETSTAT SET', config),
@@ -148,7 +60,7 @@ export const serverCommands: readonly OwnCommand[] = [
   }),
   container(of('acl -2 0 0 0', 'Returns the current user and lists users'), 'LIST USERS WHOAMI', acl),
   container(
-    of('function -2 0 0 0 noscript', 'Lists or flushes functions; always empty'),
+    describe('function -2 0 0 0', 'scripting', 'Lists or flushes functions; always empty'),
     'FLUSH LIST',
     functions,
   ),
