@@ -71,7 +71,7 @@ export function wrongFlushOf(replica: Replica): string | null {
   if (mirror?.hasUnfinishedFlush !== true) return null
   const machine = insideOf(replica)
   for (let database = 0; database <= databaseMax; database++)
-    if (replica.changes.start < mirror.flushOf(database))
+    if (replica.changes.startOf({ database }) < mirror.flushOf(database))
       return `watches are not told of the flush at ${mirror.flushOf(database)}`
   if (machine.participant.removals.lastChange(noRows, 'any') < mirror.flushOf(0))
     return `a read across shards would not notice the flush at ${mirror.flushOf(0)}`

@@ -53,7 +53,10 @@ export class Watchers {
     const untilMs = world.nowMs + 500 + this.random.below(8_000)
     const isOver = () => !this.isRunning || machine.node !== node || world.nowMs > untilMs
     const from = this.positions.size === 0 ? null : new Map(this.positions)
-    const opened = await this.unless(isOver, node.watches.open({ key: null, prefix: emptyBytes, from }))
+    const opened = await this.unless(
+      isOver,
+      node.watches.open({ key: null, prefix: emptyBytes, from, isBlocked: () => false }),
+    )
     if (opened instanceof Error) {
       if (/of another cluster/.test(opened.message)) this.violated(`${machine.nodeId}: ${opened.message}`)
       return

@@ -21,6 +21,7 @@ import { Channels } from './pubsub/channels.ts'
 import { KeyNotifications } from './pubsub/key-notifications.ts'
 import { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { WaitingPops } from './pubsub/waiting-pops.ts'
+import { LeaderContact } from './routing/leader-contact.ts'
 import { Router } from './routing/router.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
 import { ScriptKill } from './scripts/kill.ts'
@@ -39,6 +40,7 @@ import { Watches } from './watch/watches.ts'
 /** Creates and connects the components that serve clients: routing, and one or two for each feature. */
 export abstract class FeatureParts extends ClusterParts {
   readonly router: Router
+  readonly leaderContact: LeaderContact
   readonly evictor: Evictor
   readonly databases: Databases
   readonly streams: Streams
@@ -115,8 +117,11 @@ export abstract class FeatureParts extends ClusterParts {
     })
     this.copies = new ShardCopies(context, this.router.transactions.coordinator.admission)
     this.images = new ImageInstalls(context)
+    const contact = new LeaderContact({ ...context, electionMs: options.raft.electionTicks * options.tickMs })
+    this.leaderContact = contact
     this.streams = new Streams({
       ...context,
+      contact,
       router: this.router,
       slowLog,
       onEvent: event => this.eventLog.note(event),
@@ -130,11 +135,9 @@ export abstract class FeatureParts extends ClusterParts {
       isDecided: session => this.metaRequests.isDecided(session),
       streamInAllShards: (name, maySpread) => this.streams.changes.inAllShards(name, maySpread),
     })
-    this.watches = new Watches({ ...context, router: this.router, ringsBytesMax: memory?.changesBytes })
-    this.movements = new Watches(
-      { ...context, router: this.router, ringsBytesMax: memory?.changesBytes },
-      geoChanges,
-    )
+    const watching = { ...context, contact, router: this.router, ringsBytesMax: memory?.changesBytes }
+    this.watches = new Watches(watching)
+    this.movements = new Watches(watching, geoChanges)
     this.geoWatches = new GeoWatches({ ...context, watches: this.movements, router: this.router })
     const others = () => nodes.liveAddresses
     this.termination = new Termination({ clock, peers, others })

@@ -149,9 +149,9 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     if (redirectClients !== undefined) await redirectClients()
     const untilMs = clock.now() + leftMs
     // Readers that were sent away earlier would find that this node still leads their shards.
+    this.leaderContact.stop()
+    await Promise.all([this.watches.stop(), this.movements.stop()])
     this.streams.tails.stop()
-    this.watches.stop()
-    this.movements.stop()
     this.promptExpiry.stop()
     const drained = lastCalls()
     // Stop this only after the protocols have ended their own waits in the way that their clients expect.

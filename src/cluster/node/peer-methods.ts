@@ -105,6 +105,10 @@ export interface WaitResponse {
   readonly end: number
 }
 
+export interface ShardList {
+  readonly shards: readonly number[]
+}
+
 export interface ShardProgress {
   readonly shard: number
   /** Every acknowledged write has at most this Raft index. */
@@ -193,6 +197,7 @@ const readChanges = method<ChangesRequest, ChangesJson>({
   },
   bytesMax: isCount,
   waitMs: isCount,
+  isMirror: optional(value => typeof value === 'boolean'),
 })
 
 const peerMethods = {
@@ -294,6 +299,10 @@ const peerMethods = {
   }),
   'WATCH.READ': readChanges,
   'WATCH.THINGS': readChanges,
+  /** Returns those of the shards whose replica on the callee keeps up with a leader (routing/leader-contact.ts). */
+  'current-shards': method<ShardList, ShardList>({
+    shards: value => Array.isArray(value) && value.every(isCount),
+  }),
 
   // Pub/sub
   /** The caller has subscribers to key notifications, so expired keys must be swept promptly. */

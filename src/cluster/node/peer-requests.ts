@@ -81,8 +81,9 @@ export class PeerRequests {
       'fetch-image': request => parts.images.fetch(request),
 
       'STREAM.WAIT': request => parts.streams.tails.handle(request),
-      'WATCH.READ': request => parts.watches.serveRead(request),
-      'WATCH.THINGS': request => parts.movements.serveRead(request),
+      'WATCH.READ': (request, from) => parts.watches.serveRead(request, from.nodeId),
+      'WATCH.THINGS': (request, from) => parts.movements.serveRead(request, from.nodeId),
+      'current-shards': ({ shards }) => ({ shards: parts.leaderContact.currentAmong(shards) }),
 
       'CHANNEL.ANNOUNCE': (request, from) => ({ isKnown: parts.subscribers.receive(from.nodeId, request) }),
       'KEYS.HEARD': () => parts.promptExpiry.noteRemoteListeners(),

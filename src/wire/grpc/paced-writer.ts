@@ -8,6 +8,8 @@ export class PacedWriter {
   private readonly call: Call<unknown>
   private readonly readsAhead: boolean
   private unsentBytes = 0
+  /** Whether its task is waiting for the client. */
+  isWaiting = false
   private wake: () => void = () => {}
 
   /** With `readsAhead`, a message takes no memory until it is written, so the call slows down when memory is short. */
@@ -45,9 +47,11 @@ export class PacedWriter {
   }
 
   private async below(bytes: number): Promise<void> {
+    this.isWaiting = true
     while (this.unsentBytes >= bytes && !this.call.isCanceled)
       await new Promise<void>(resolve => {
         this.wake = resolve
       })
+    this.isWaiting = false
   }
 }

@@ -3,10 +3,11 @@
  * stops reading costs a message or two.
  *
  * A client that has fallen too far behind gets a last message with a cursor, and then a COMPACTED status. grpc-js drops
- * unread messages when a status arrives. Such a client uses the cursor in the status or starts a new watch.
+ * unread messages when a status arrives. Such a client uses the cursor in the status or starts a new watch. Before a
+ * retryable status, the last message has the cursor to resume from.
  */
 import { setMaxListeners } from 'node:events'
-import { invalid, isError, RoundhouseError } from '../../base/errors.ts'
+import { invalid, isError, isTransient, RoundhouseError } from '../../base/errors.ts'
 import {
   type WatchChange,
   WatchChange_Kind,
@@ -94,8 +95,8 @@ export class WatchHandlers {
       const { message, error } = stream.request
       if (message === null) throw error
       const progressMs = progressOf(message)
-      watch = await open(stream.principal.service, message, abort.signal)
       const writer = new PacedWriter(stream, true)
+      watch = await open(stream.principal.service, message, abort.signal, () => writer.isWaiting)
       if (abort.signal.aborted) return
       const budget = turnBudgetOf(this.options.clock)
       await new Watching(watch, writer, budget, abort.signal, message.values, progressMs).run()
@@ -150,8 +151,10 @@ class Watching {
         await this.write({ $case: 'progress', value: this.unsentPositions(watch.cursor) })
       }
     } catch (error) {
-      if (isError(error, 'COMPACTED') && !signal.aborted) {
-        await this.write({ $case: 'compacted', value: this.unsentPositions(watch.cursor, true) })
+      const isCompacted = isError(error, 'COMPACTED')
+      if ((isCompacted || isTransient(error)) && !signal.aborted) {
+        const value = this.unsentPositions(watch.cursor, isCompacted)
+        await this.write({ $case: isCompacted ? 'compacted' : 'progress', value })
         // The status that follows must not overtake the message.
         await this.writer.flushed()
       }
@@ -224,18 +227,24 @@ function progressOf({ progressMs }: WatchRequest): number {
 
 const everywhere = ['BOX', '-90', '-180', '90', '180'].map(word => Buffer.from(word))
 
-function open(service: Service, message: WatchRequest, signal: AbortSignal): Promise<OpenWatch> {
+function open(
+  service: Service,
+  message: WatchRequest,
+  signal: AbortSignal,
+  isBlocked: () => boolean,
+): Promise<OpenWatch> {
   const { target, area } = message
   const requested = optionsOf(message)
   const isPrompt = progressOf(message) < watchStreamLimits.promptBelowMs
   if (target?.$case !== 'things')
-    return service.watches.open({ ...requested, database: message.database, isPrompt, signal })
+    return service.watches.open({ ...requested, database: message.database, isPrompt, isBlocked, signal })
   if (typeof requested.from === 'number') throw invalid('geo watch', 'a cursor')
   return service.geoWatches.open({
     namespace: target.value,
     area: area.length === 0 ? everywhere : area,
     from: requested.from,
     isPrompt,
+    isBlocked,
     signal,
   })
 }

@@ -2,6 +2,7 @@
  * Server-sent events (`text/event-stream`). The event ID is the stream's cursor, and a reconnecting client sends the
  * last one in `Last-Event-ID` to resume. Nothing is lost, but events after that ID may be delivered twice.
  */
+import { hasCode } from '../../base/errors.ts'
 import { toUtf8 } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { factsOf } from '../../base/net/grpc/status.ts'
@@ -55,8 +56,8 @@ export function resumedFrom(request: HttpRequest): string | null {
 }
 
 /**
- * `run` sends events until it returns or `events.signal` aborts. If it throws, the error is sent as a final `failed`
- * event.
+ * `run` sends events until it returns or `events.signal` aborts. If it throws, the error is sent as a final event with the cursor:
+ * `unavailable` if the client should resume, and otherwise `failed`.
  */
 export function eventStream(
   clock: Clock,
@@ -73,7 +74,8 @@ export function eventStream(
         await run(events)
       } catch (error) {
         const { code, text: message } = factsOf(error)
-        await events.send([{ name: 'failed', data: { code: code || 'INTERNAL', message } }])
+        const name = hasCode(error, 'NO_LEADER', 'SHUTTING_DOWN') ? 'unavailable' : 'failed'
+        await events.send([{ name, data: { code: code || 'INTERNAL', message } }])
         throw error
       } finally {
         events.close()
@@ -112,6 +114,11 @@ export class EventWriter {
   /** Aborts when the client disconnects, the node stops or a part of the stream fails. */
   get signal(): AbortSignal {
     return this.over.signal
+  }
+
+  /** Whether a write is waiting for the client. */
+  get isWaiting(): boolean {
+    return this.writes > 0
   }
 
   /** The cursor must already point past these events. Resolves when more can be written. */

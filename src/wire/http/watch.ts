@@ -33,13 +33,17 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
     produces: ['text/event-stream'],
     need: 'client',
     async serve(request) {
-      const watch = await request.principal.service.watches.open(optionsOf(request))
+      let writer: EventWriter | null = null
+      // A response that has not started may wait behind others that the client does not read.
+      const isBlocked = () => writer?.isWaiting ?? true
+      const watch = await request.principal.service.watches.open({ ...optionsOf(request), isBlocked })
       // The event stream never runs for a client that has gone, or for HEAD, whose response has no body.
       if (request.signal.aborted || request.method === 'HEAD') watch.close()
       request.signal.addEventListener('abort', () => watch.close(), { once: true })
       /** The cursor before changes that are only partly sent. That of the watch has passed them all. */
       let partial: ReadonlyMap<number, number> | null = null
       const run = async (events: EventWriter) => {
+        writer = events
         try {
           while (!events.signal.aborted) {
             const update = await watch.next(

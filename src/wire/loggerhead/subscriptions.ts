@@ -55,7 +55,9 @@ export class Subscriptions {
         what: 'subscriptions per connection',
         max: subscriptionsMax,
       })
+    const pushing = { isBlocked: false }
     const watch = await this.geoWatches.open({
+      isBlocked: () => pushing.isBlocked,
       namespace,
       area: box.map(fromLatin1),
       from: null,
@@ -67,7 +69,7 @@ export class Subscriptions {
       return
     }
     this.watches.set(name, watch)
-    void this.follow(query, name, watch)
+    void this.follow(query, name, watch, pushing)
   }
 
   close(): void {
@@ -83,9 +85,14 @@ export class Subscriptions {
     { id, namespace }: Query & { readonly kind: 'subscription' },
     name: string,
     watch: OpenWatch,
+    pushing: { isBlocked: boolean },
   ): Promise<void> {
     const isOpen = () => this.watches.get(name) === watch
-    const push = async (lines: Buffer) => (isOpen() ? this.listener.push(lines) : undefined)
+    const push = async (lines: Buffer) => {
+      pushing.isBlocked = true
+      if (isOpen()) await this.listener.push(lines)
+      pushing.isBlocked = false
+    }
     try {
       while (isOpen()) {
         const update = await watch.next(changesBytesMax, pollMs)

@@ -1,5 +1,5 @@
 /** Reading a partition from a position and waiting at its end, for every protocol that streams records. */
-import { isError, isTransient } from '../../base/errors.ts'
+import { hasCode, isError, isTransient } from '../../base/errors.ts'
 import { turnOfReceiver } from '../../base/lib/fan-out.ts'
 import type { TurnBudget } from '../../base/lib/turn-budget.ts'
 import type { Trace } from '../../cluster/node/slow-log/trace.ts'
@@ -59,8 +59,10 @@ export type Followed =
 
 /** One wait at the end of a partition; without an idle limit, another follows. */
 const waitMsMax = 60_000
-/** Following fails when the partition has had no leader for this long. */
+/** Following fails when reads have failed for this long. */
 const failingMsMax = 30_000
+/** The same if the partition has no leader. It is longer than an election, but the client should soon try another node. */
+const leaderlessMsMax = 5_000
 
 /** Reads only when the caller asks for more, so a client that stops reading costs the memory of one read and no CPU time. */
 export async function* follow(
@@ -94,7 +96,8 @@ export async function* follow(
       }
       // A shard without a leader elects one soon, so the client need not reconnect.
       failingMs += timeoutMs
-      if (!hasStarted || !isTransient(error) || failingMs >= failingMsMax) throw error
+      const msMax = hasCode(error, 'NO_LEADER') ? leaderlessMsMax : failingMsMax
+      if (!hasStarted || !isTransient(error) || failingMs >= msMax) throw error
       continue
     }
     isLinearizable = found.stored.length === 0 && from < promisedEnd && !isLinearizable

@@ -122,7 +122,7 @@ describe('a flush', () => {
     const machine = new StateMachine(new MemoryRows(), commands, ring)
     for (const [i, entry] of shard.entries.entries()) machine.apply(i + 1, entry)
     const { changes } = ring.read(2, machine.revision, { kind: 'prefix', prefix: '' }, 1e6)
-    assert.equal(ring.start, 2)
+    assert.deepEqual([ring.startOf({}), ring.startOf({ database: 1 })], [2, 0])
     assert.deepEqual(
       changes.map(({ kind, key }) => `${kind} ${key}`),
       ['set {a}filler0', 'delete {a}filler0'],

@@ -45,7 +45,8 @@ export class GeoWatches implements GeoWatchService {
     this.options = options
   }
 
-  async open({ namespace, area, from, onObjects, isPrompt, signal }: AreaWatchOptions): Promise<OpenWatch> {
+  async open(options: AreaWatchOptions): Promise<OpenWatch> {
+    const { namespace, area, from, onObjects, isPrompt, isBlocked, signal } = options
     checkNamespace(namespace)
     const query = readAreaQuery(area)
     const { watches, clock } = this.options
@@ -56,6 +57,7 @@ export class GeoWatches implements GeoWatchService {
       prefix: fromLatin1(movementsOf(toLatin1(namespace))),
       isSpread: true,
       isPrompt,
+      isBlocked,
       from: positions ?? from,
       ...(signal === undefined ? {} : { signal }),
     })

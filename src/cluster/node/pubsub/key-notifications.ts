@@ -13,8 +13,8 @@ import { isKeyspaceChannel } from './subscribers.ts'
 
 /**
  * Redis's keyspace notifications: `__keyspace@N__:KEY` reports the events of a key in database N, and `__keyevent@N__:EVENT` the
- * keys of an event. While a client of this node subscribes to such a channel, the node runs one shared watch on all keys. Like any
- * message, a notification is delivered at most once: changes that the watch falls too far behind on are lost.
+ * keys of an event. While a client of this node subscribes to such a channel, the node runs one shared watch on all keys. The shards
+ * wait for that watch (watch/retention.ts). Like any message, a notification is delivered at most once.
  *
  * A setting that enables them, as in Redis, would apply to only one node and be lost on restart.
  */

@@ -28,7 +28,7 @@ const waitersMax = 50_000
 /** An empty queue keeps its watch this long, because a client that took an element often returns for the next. */
 const idleMsMax = 5_000
 const watchBytesMax = 64 * 1024
-/** The polling interval while no watch is available or the shard has no leader. */
+/** The polling interval while no watch is available or a count fails. */
 const retryMs = 200
 /** How long an element is set aside for a client that pops it in a separate request. */
 const claimMs = 200
@@ -185,7 +185,9 @@ class KeyQueue {
           for (const cancel of this.claims.splice(0, found.changes.length)) cancel()
           await this.serve()
         }
-      } catch {
+      } catch (error) {
+        watch?.close()
+        this.endIfLeaderless(error)
         await sleep(clock, retryMs)
         await this.serve()
       } finally {
@@ -194,6 +196,11 @@ class KeyQueue {
     }
     // No await lies between the last check and this call, so no waiter can join a queue that has ended.
     this.onEnd()
+  }
+
+  /** Elements may be arriving through other nodes, so the waiters must try one of those. */
+  private endIfLeaderless(error: unknown): void {
+    if (hasCode(error, 'NO_LEADER')) for (const waiter of [...this.waiters]) waiter.end(error as Error)
   }
 
   private isNeeded(): boolean {
@@ -259,8 +266,9 @@ class KeyQueue {
     } catch (error) {
       if (hasCode(error, 'WRONG_TYPE') || hasCode(error, 'NO_STREAM_KEY_GROUP'))
         return type === 'stream' ? readersToWake(key, null, waiters, 0) : []
+      this.endIfLeaderless(error)
       if (this.isRetrying) return []
-      // The shard has no leader, or the node is stopping.
+      // The shard is unavailable, or the node is stopping.
       this.isRetrying = true
       clock.after(retryMs, () => {
         this.isRetrying = false

@@ -1,9 +1,11 @@
 import { callPeer, type PeerMethod, type PeerRequest, type PeerResponse } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 import type { NodeContext } from './context.ts'
+import type { Contact } from './leader-contact.ts'
 
 export interface LongPollsOptions extends Pick<NodeContext, 'candidates' | 'addressOf' | 'isSilent'> {
   readonly peers: Pick<Peers, 'request'>
+  readonly contact: Contact
 }
 
 interface Open {
@@ -16,7 +18,7 @@ interface Open {
 
 /**
  * Long polls to other nodes, which return on an event or after a long timeout. A poll is aborted early if its node goes
- * silent or the shard's leader changes, so that a partitioned node does not stall it until the timeout.
+ * silent, its replica stalls or the shard's leader changes, so that a partitioned node does not stall it until the timeout.
  */
 export class LongPolls {
   private readonly options: LongPollsOptions
@@ -34,9 +36,9 @@ export class LongPolls {
     request: PeerRequest<Name>,
     timeoutMs: number,
   ): Promise<PeerResponse<Name> | null> {
-    const { candidates, addressOf, isSilent, peers } = this.options
+    const { candidates, addressOf, peers } = this.options
     const all = candidates(shard)
-    const responsive = all.filter(node => !isSilent(node))
+    const responsive = all.filter(node => !this.isUseless(shard, node))
     const nodes = responsive.length > 0 ? responsive : all
     const node = nodes[attempt % Math.max(1, nodes.length)]
     const address = node === undefined ? null : addressOf(node)
@@ -54,8 +56,12 @@ export class LongPolls {
 
   /** Aborts polls that can no longer succeed. Must be called periodically while any is open. */
   review(): void {
-    const { candidates, isSilent } = this.options
+    const { candidates } = this.options
     for (const { shard, node, likeliest, abandon } of this.open)
-      if (isSilent(node) || candidates(shard)[0] !== likeliest) abandon()
+      if (this.isUseless(shard, node) || candidates(shard)[0] !== likeliest) abandon()
+  }
+
+  private isUseless(shard: number, node: string): boolean {
+    return this.options.isSilent(node) || this.options.contact.isAvoided(shard, node)
   }
 }

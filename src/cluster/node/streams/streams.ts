@@ -36,6 +36,7 @@ import type { NewEvent } from '../event-log/ports.ts'
 import { type Call, type CallResult, changedCall, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { Contact } from '../routing/leader-contact.ts'
 import type { Router } from '../routing/router.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -87,6 +88,7 @@ import { StreamTails } from './tails.ts'
  * on the shard that received the first attempt.
  */
 export interface StreamsOptions extends NodeContext {
+  readonly contact: Contact
   readonly router: Pick<Router, 'execute'>
   readonly slowLog: Pick<SlowLog, 'onStream'>
   readonly onEvent: (event: NewEvent) => void
@@ -608,7 +610,8 @@ export class Streams implements StreamService {
     const args = [...argsOf(location), text(from), text(bytesMax)]
     const name = keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ'
     const command = options.isUncommitted === true && this.hasTransactions ? `${name}.UNCOMMITTED` : name
-    const read = isLinearizable ? 'linearizable' : 'stale'
+    // A stalled replica would never return the records for which another node has woken the reader.
+    const read = isLinearizable || this.options.contact.isBypassed(location.shard) ? 'linearizable' : 'stale'
     const { reply, lagMs } = await this.options.router.execute(
       changedCall(
         plainCall(command, args, timeoutMs, null, trace),

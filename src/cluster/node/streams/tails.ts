@@ -44,7 +44,7 @@ interface Waiter {
 export interface TailListener {
   /** The partition has changed, and has reached at least this range. */
   reached(range: PartitionRange): void
-  /** The stream is deleted, or the node is stopping. */
+  /** The stream is deleted, its shard has no leader, or the node is stopping. */
   failed(error: RoundhouseError): void
 }
 
@@ -117,7 +117,7 @@ export class StreamTails {
 
   /**
    * Resolves with true when the visible end may be past `offset`, and with false after `timeoutMs` or an abort. Rejects
-   * with OVERLOADED, or with SHUTTING_DOWN, because false would make the reader retry in a tight loop.
+   * with OVERLOADED, NO_LEADER or SHUTTING_DOWN, because false would make the reader retry in a tight loop.
    */
   wait(location: TailLocation, offset: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
     return this.until(location, ({ visibleEnd }) => visibleEnd > offset, offset, timeoutMs, signal)
@@ -132,7 +132,7 @@ export class StreamTails {
   ): Promise<boolean> {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (signal?.aborted === true) return false
-    const replica = this.options.host.readable(location.shard)
+    const replica = this.local(location.shard)
     const found = this.tails.get(location.shard)?.get(nameOf(location))
     if (isDue((replica === null ? found?.known : rangeAt(replica, location)) ?? noRange)) return true
     if (replica === null && offset < (found?.assumedEnd ?? 0)) return true
@@ -183,7 +183,7 @@ export class StreamTails {
     tail.listeners.add(listener)
     this.listeners++
     this.scheduleCheck()
-    if (this.options.host.readable(location.shard) === null) void this.poll(tail)
+    if (this.local(location.shard) === null) void this.poll(tail)
     return () => {
       if (tail.listeners.delete(listener)) this.listeners--
       this.removeIfUnused(tail)
@@ -193,12 +193,12 @@ export class StreamTails {
   /** Serves another node's long poll. Returns the ends of the local replica, at the latest after the requested timeout. */
   async handle(request: WaitRequest): Promise<WaitResponse> {
     const { shard, offset, stable: seenStable } = request
-    if (this.options.host.readable(shard) === null)
+    if (this.local(shard) === null)
       throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
     const isDue = ({ visibleEnd, stable, end }: PartitionRange) =>
       end > offset || (seenStable === undefined ? end === offset && visibleEnd < end : stable > seenStable)
     await this.until(request, isDue, offset, Math.min(request.timeoutMs, tailLimits.longPollMs))
-    const replica = this.options.host.readable(shard)
+    const replica = this.local(shard)
     const { visibleEnd, stable, end } = (replica && rangeAt(replica, request)) ?? noRange
     return visibleEnd === end ? { end } : { visibleEnd, stable, end }
   }
@@ -229,10 +229,11 @@ export class StreamTails {
     this.isStopped = true
     this.cancelCheck?.()
     const error = new RoundhouseError('SHUTTING_DOWN', {})
-    for (const tail of this.all()) {
-      for (const waiter of [...tail.waiters]) waiter.fail(error)
-      for (const listener of [...tail.listeners]) listener.failed(error)
-    }
+    for (const tail of this.all()) fail(tail, error)
+  }
+
+  private local(shard: number): Replica | null {
+    return this.options.contact.isBypassed(shard) ? null : this.options.host.readable(shard)
   }
 
   private all(): Tail[] {
@@ -268,8 +269,11 @@ export class StreamTails {
       isPolling: false,
     }
     const tails = this.tails.get(shard)
-    if (tails === undefined) this.tails.set(shard, new Map([[nameOf(tail), tail]]))
-    else tails.set(nameOf(tail), tail)
+    if (tails === undefined) {
+      this.tails.set(shard, new Map([[nameOf(tail), tail]]))
+      // The observation starts now. The periodic check acts on its result.
+      this.options.contact.check(shard)
+    } else tails.set(nameOf(tail), tail)
     return tail
   }
 
@@ -286,7 +290,9 @@ export class StreamTails {
       this.cancelCheck = null
       this.longPolls.review()
       for (const [shard, tails] of [...this.tails]) {
-        const replica = this.options.host.readable(shard)
+        const error = this.options.contact.check(shard)
+        if (error !== null) for (const tail of [...tails.values()]) fail(tail, error)
+        const replica = this.local(shard)
         if (replica !== null) this.progressed(replica)
         else for (const tail of tails.values()) void this.poll(tail)
       }
@@ -299,7 +305,7 @@ export class StreamTails {
     if (tail.isPolling) return
     tail.isPolling = true
     for (let attempt = 0; isUsed(tail) && !this.isStopped; ) {
-      if (this.options.host.readable(tail.shard) !== null) break
+      if (this.local(tail.shard) !== null) break
       const response = await this.pollOnce(tail, attempt)
       if (response !== null) {
         attempt = 0
@@ -330,6 +336,11 @@ export class StreamTails {
     tail.assumedEnd = 0
     return response !== null && Number.isSafeInteger(response.end) ? response : null
   }
+}
+
+function fail({ waiters, listeners }: Tail, error: RoundhouseError): void {
+  for (const waiter of [...waiters]) waiter.fail(error)
+  for (const listener of [...listeners]) listener.failed(error)
 }
 
 const isUsed = ({ waiters, listeners }: Tail) => waiters.size + listeners.size > 0

@@ -178,6 +178,7 @@ export class Tracking implements TrackingService {
     void this.watch.run({
       isWanted: () => this.isWanted,
       changed: changes => this.budget.run(invalidating, this.report(changes)),
+      missed: () => this.reportLost(),
       opened: watch => {
         // Clients have kept reading while no watch was open.
         if (hasFailed) this.reportLost()
@@ -197,8 +198,8 @@ export class Tracking implements TrackingService {
   }
 
   /**
-   * A node that is cut off from a shard receives no changes, which looks the same as no writes. So this asks the leaders
-   * for their positions, and expects the watch to have reached them one interval later.
+   * A watch ends if its node is cut off, but it may lag for long, and a cache must not. So this asks the leaders for their
+   * positions, and expects the watch to have reached them one interval later.
    */
   private async check(watch: OpenWatch): Promise<void> {
     let expected: ReadonlyMap<number, number> = new Map()

@@ -17,6 +17,8 @@ export interface AllKeysOwner {
   isWanted(): boolean
   /** The next changes are read when the result has settled, so they wait in the shards' rings. */
   changed(changes: readonly Change[]): void | Promise<void>
+  /** An entry has changed keys that it does not name, as a flush does. */
+  missed?(): void
   opened?(watch: OpenWatch): void
   /** The watch failed or could not be opened. Changes are lost until the next `opened`. */
   failed(code: ErrorCode): void
@@ -36,7 +38,14 @@ export class AllKeysWatch {
   constructor(watches: WatchService, clock: Clock, options: Pick<WatchOptions, 'isLenient'> = {}) {
     this.watches = watches
     this.clock = clock
-    this.options = { key: null, prefix: emptyBytes, database: 'all', from: null, ...options }
+    this.options = {
+      key: null,
+      prefix: emptyBytes,
+      database: 'all',
+      from: null,
+      isBlocked: () => false,
+      ...options,
+    }
   }
 
   /** Asks the shards' leaders for their positions. Throws as opening a watch does. */
@@ -58,6 +67,7 @@ export class AllKeysWatch {
   async run(owner: AllKeysOwner): Promise<void> {
     const { readBytes, idleCheckMs, retryMs } = allKeysLimits
     while (owner.isWanted()) {
+      let mustPause = false
       try {
         const watch = await this.watches.open(this.options)
         this.current = watch
@@ -65,6 +75,8 @@ export class AllKeysWatch {
         while (owner.isWanted()) {
           const found = await watch.next(readBytes, idleCheckMs)
           if (found.kind === 'idle') continue
+          if (found.hasGap) owner.missed?.()
+          if (found.changes.length === 0) continue
           this.undelivered = { shard: found.shard, index: found.changes[0]!.index }
           await owner.changed(found.changes)
           this.undelivered = null
@@ -72,11 +84,12 @@ export class AllKeysWatch {
       } catch (error) {
         if (!hasCode(error)) throw error
         owner.failed(error.code)
-        if (error.code !== 'COMPACTED' && owner.isWanted()) await sleep(this.clock, retryMs)
+        mustPause = error.code !== 'COMPACTED'
       } finally {
         this.current?.close()
         this.current = this.undelivered = null
       }
+      if (mustPause && owner.isWanted()) await sleep(this.clock, retryMs)
     }
     owner.stopped()
   }

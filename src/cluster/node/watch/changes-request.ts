@@ -1,4 +1,5 @@
-import type { Change, Target } from '../../../core/keyspace/watch/changes.ts'
+import { databaseCount } from '../../../base/api/databases.ts'
+import type { Change, ChangeRing, Target } from '../../../core/keyspace/watch/changes.ts'
 
 /**
  * WATCH.READ asks a node that has a replica of a shard for the changes after an entry. With `waitMs`, the node responds when
@@ -11,6 +12,11 @@ export interface ChangesRequest {
   readonly target: Target
   readonly bytesMax: number
   readonly waitMs: number
+  /**
+   * The caller mirrors the ring, and understands `gaps`. The replica keeps the changes after `after` for it (retention.ts). With a
+   * `bytesMax` of 0, the request does only that.
+   */
+  readonly isMirror?: boolean
 }
 
 export interface ChangesResponse {
@@ -21,6 +27,19 @@ export interface ChangesResponse {
   readonly changes: readonly Change[]
   /** `changes` is complete up to this index. */
   readonly upTo: number
+  /** For a mirror that has yet to pass a gap: the index of the latest one in each database. They may lie after `upTo`. */
+  readonly gaps?: readonly number[]
+}
+
+/** `end` is the last applied entry of the ring's replica. */
+export function responseOf(ring: ChangeRing, end: number, request: ChangesRequest): ChangesResponse {
+  const { after, target, bytesMax, isMirror = false } = request
+  if (after < 0) return { start: end, end, changes: [], upTo: end }
+  // Any other caller could not tell that a response has passed a gap.
+  const start = target.database === 'all' && !isMirror ? ring.start : ring.startOf(target)
+  if (after < start || (isMirror && bytesMax === 0)) return { start, end, changes: [], upTo: after }
+  const gaps = isMirror && ring.lastGap > after ? { gaps: ring.gaps } : {}
+  return { start, end, ...ring.read(after, end, target, bytesMax), ...gaps }
 }
 
 /** A `ChangesResponse` as it is sent between nodes. */
@@ -44,9 +63,11 @@ export function writeResponse({ changes, ...rest }: ChangesResponse): ChangesJso
 }
 
 /** Returns null for a malformed response. */
-export function readResponse({ start, end, upTo, changes }: ChangesJson): ChangesResponse | null {
+export function readResponse({ start, end, upTo, changes, gaps }: ChangesJson): ChangesResponse | null {
   if (![start, end, upTo].every(Number.isSafeInteger) || !Array.isArray(changes)) return null
+  if (gaps !== undefined && !(gaps.length <= databaseCount && gaps.every(Number.isSafeInteger))) return null
   return {
+    ...(gaps === undefined ? {} : { gaps }),
     start,
     end,
     upTo,

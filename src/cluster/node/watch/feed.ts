@@ -16,11 +16,19 @@ export interface Subscription {
   /** The index of the last entry that it has read. While it is waiting, this is a lower bound. */
   position: number
   isWaiting: boolean
-  /** Called when the subscription falls behind. */
-  readonly onBehind: (subscription: Subscription) => void
+  readonly watch: Subscriber
 }
 
-/** The changes after `ring.start`, up to the entry at `end`. */
+export interface Subscriber {
+  /** Called when the subscription falls behind. */
+  onBehind(subscription: Subscription): void
+  /** Called while the shard has no leader that this node can reach. */
+  onLeaderless(error: Error): void
+  /** Whether its unread changes should be kept. */
+  keepsUp(): boolean
+}
+
+/** The changes of a ring, up to the entry at `end`. */
 export interface Source {
   readonly ring: ChangeRing
   readonly end: number
@@ -30,7 +38,8 @@ export class WatchFeed {
   readonly shard: number
   /** Every subscription that matches a change up to this index has been woken. */
   seen = -1
-  private readonly all = new Set<Subscription>()
+  readonly all = new Set<Subscription>()
+  readonly behind = new Set<Subscription>()
   private readonly byDatabase = new Map<number | 'all', KeyIndex<Subscription>>()
 
   constructor(shard: number) {
@@ -43,6 +52,7 @@ export class WatchFeed {
 
   add(subscription: Subscription): void {
     this.all.add(subscription)
+    this.behind.add(subscription)
     const { target } = subscription
     const { database = 0 } = target
     if (!this.byDatabase.has(database)) this.byDatabase.set(database, new KeyIndex())
@@ -51,6 +61,7 @@ export class WatchFeed {
 
   remove(subscription: Subscription): void {
     const { target } = subscription
+    this.behind.delete(subscription)
     if (this.all.delete(subscription))
       this.byDatabase.get(target.database ?? 0)!.remove(target.kind, nameOf(target), subscription)
   }
@@ -63,16 +74,19 @@ export class WatchFeed {
   wait(subscription: Subscription, position: number): void {
     subscription.position = position
     subscription.isWaiting = true
+    this.behind.delete(subscription)
   }
 
   /** Wakes the subscriptions that match new changes. `end` must not be less than `seen`. */
   progressed({ ring, end }: Source): void {
     const before = this.seen
-    // Changes that have left the ring may have matched any subscription.
+    // Changes that the ring lacks may have matched any subscription of their database.
     if (ring.start > before)
-      for (const each of this.all)
-        if (each.isWaiting && this.positionOf(each) < ring.start) this.wake(each, this.positionOf(each))
-    if (this.all.size > 0) this.wakeMatches(ring, Math.max(before, ring.start))
+      for (const each of this.all) {
+        const start = each.target.database === 'all' ? ring.start : ring.startOf(each.target)
+        if (each.isWaiting && this.positionOf(each) < start) this.wake(each, this.positionOf(each))
+      }
+    if (this.all.size > 0) this.wakeMatches(ring, before)
     this.seen = end
   }
 
@@ -99,7 +113,8 @@ export class WatchFeed {
   private wake(subscription: Subscription, position: number): void {
     subscription.isWaiting = false
     subscription.position = position
-    subscription.onBehind(subscription)
+    this.behind.add(subscription)
+    subscription.watch.onBehind(subscription)
   }
 }
 
@@ -107,5 +122,10 @@ const nameOf = (target: Target) => (target.kind === 'key' ? target.key : target.
 
 /** The result of a read. `compacted` means that the changes after the position are no longer available. */
 export type FeedRead =
-  | { readonly kind: 'changes'; readonly changes: readonly Change[]; readonly position: number }
+  | {
+      readonly kind: 'changes'
+      readonly changes: readonly Change[]
+      readonly position: number
+      readonly hasGap?: boolean
+    }
   | { readonly kind: 'compacted'; readonly start: number }

@@ -15,10 +15,18 @@ export interface WatchOptions {
   readonly from: ReadonlyMap<number, number> | number | null
   /** Watch all shards even if the prefix contains a hash tag. */
   readonly isSpread?: true
-  /** With a null `from`, a shard that does not respond is watched from a replica's position instead of failing the call. */
+  /**
+   * A shard without a leader does not end the watch. With a null `from`, it is watched from a replica's position instead of
+   * failing the call.
+   */
   readonly isLenient?: true
   /** The cursor also follows entries without changes promptly in shards of which this node has no replica. */
   readonly isPrompt?: boolean | undefined
+  /**
+   * Whether the caller is waiting for its client to read. With this, the node keeps the watch's unread changes for as long as only the
+   * node itself delays them (retention.ts). The caller must then not wait for a shard between two calls of `next`.
+   */
+  readonly isBlocked?: (() => boolean) | undefined
   readonly signal?: AbortSignal
 }
 
@@ -27,7 +35,7 @@ export interface WatchService {
   open(options: WatchOptions): Promise<OpenWatch>
 }
 
-export interface AreaWatchOptions extends Pick<WatchOptions, 'isPrompt'> {
+export interface AreaWatchOptions extends Pick<WatchOptions, 'isPrompt' | 'isBlocked'> {
   readonly namespace: Bytes
   /** The area arguments of GEO.WITHIN: BOX, CIRCLE or POLYGON, followed by its numbers. */
   readonly area: readonly Bytes[]
@@ -51,7 +59,7 @@ export interface OpenWatch {
   readonly cursor: ReadonlyMap<number, number>
   /**
    * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after `waitMs` without any. Calls must
-   * not overlap. Throws SHUTTING_DOWN, and COMPACTED, after which `cursor` is the position to resume from.
+   * not overlap. Throws SHUTTING_DOWN, NO_LEADER and COMPACTED, after which `cursor` is the position to resume from.
    */
   next(bytesMax: number, waitMs: number): Promise<WatchResult>
   close(): void
@@ -64,5 +72,7 @@ export type WatchResult =
       readonly changes: readonly Change[]
       /** The shard's position after these changes. */
       readonly position: number
+      /** Only in a watch of all databases, which continues past a gap in one of them. `changes` may then be empty. */
+      readonly hasGap?: true
     }
   | { readonly kind: 'idle' }

@@ -4,8 +4,15 @@ import type { Clock } from '../../../base/lib/clock.ts'
 import { turnOfReceiver } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Target } from '../../../core/keyspace/watch/changes.ts'
-import type { FeedRead, Subscription } from './feed.ts'
-import type { OpenWatch, WatchResult } from './ports.ts'
+import type { FeedRead, Subscriber, Subscription } from './feed.ts'
+import type { OpenWatch, WatchOptions, WatchResult } from './ports.ts'
+
+export const patienceLimits = {
+  /** A client keeps up if it takes the result of each `next` within this time. */
+  blockedMs: 250,
+  /** The most that one observation counts for, so that a long turn of this node is not held against the client. */
+  sampleMs: 10,
+} as const
 
 /** What a watch needs from its node. */
 export interface WatchOwner {
@@ -20,24 +27,31 @@ export interface WatchOwner {
 }
 
 /** One watch, which has a subscription for each of its shards and tracks those that are behind. */
-export class Watch implements OpenWatch {
+export class Watch implements OpenWatch, Subscriber {
   readonly subscriptions: readonly Subscription[]
   private readonly watches: WatchOwner
   /** Ordered by when they fell behind, so that every shard gets its turn. */
   private readonly behind: Set<Subscription>
+  private readonly options: Pick<WatchOptions, 'isBlocked' | 'isLenient'>
+  /** `reading` lasts only while older changes are fetched from other nodes. */
+  private activity: 'sending' | 'waiting' | 'reading' = 'sending'
+  private blockedMs = 0
+  private sampledMs = Number.NEGATIVE_INFINITY
   private failure: Error | null = null
   private isClosed = false
   private wake: () => void = () => {}
 
-  constructor(watches: WatchOwner, target: Target, positions: ReadonlyMap<number, number>) {
+  constructor(
+    watches: WatchOwner,
+    target: Target,
+    positions: ReadonlyMap<number, number>,
+    options: Watch['options'],
+  ) {
     this.watches = watches
-    const onBehind = (subscription: Subscription) => {
-      this.behind.add(subscription)
-      this.wake()
-    }
+    this.options = options
     this.subscriptions = [...positions]
       .sort(([a], [b]) => a - b)
-      .map(([shard, position]) => ({ shard, target, position, isWaiting: false, onBehind }))
+      .map(([shard, position]) => ({ shard, target, position, isWaiting: false, watch: this }))
     this.behind = new Set(this.subscriptions)
   }
 
@@ -45,27 +59,57 @@ export class Watch implements OpenWatch {
     return new Map(this.subscriptions.map(each => [each.shard, this.watches.positionOf(each)]))
   }
 
+  onBehind(subscription: Subscription): void {
+    this.behind.add(subscription)
+    this.wake()
+  }
+
+  onLeaderless(error: Error): void {
+    if (this.options.isLenient !== true) this.fail(error)
+  }
+
+  /** Each call is an observation. Waiting for another node counts like waiting for the client, because that node may be gone. */
+  keepsUp(): boolean {
+    const { isBlocked } = this.options
+    if (isBlocked === undefined || this.failure !== null) return false
+    const nowMs = this.watches.clock.now()
+    if (this.activity === 'reading' || (this.activity === 'sending' && isBlocked()))
+      this.blockedMs += Math.min(nowMs - this.sampledMs, patienceLimits.sampleMs)
+    this.sampledMs = nowMs
+    return this.blockedMs < patienceLimits.blockedMs
+  }
+
   async next(bytesMax: number, waitMs: number): Promise<WatchResult> {
+    this.activity = 'waiting'
+    this.blockedMs = 0
     const untilMs = this.watches.clock.now() + waitMs
-    for (;;) {
-      if (this.failure !== null) throw this.failure
-      const [subscription] = this.behind
-      if (subscription === undefined) {
-        const leftMs = untilMs - this.watches.clock.now()
-        if (this.isClosed || leftMs <= 0) return { kind: 'idle' }
-        await this.awaken(leftMs)
-        continue
+    try {
+      for (;;) {
+        if (this.failure !== null) throw this.failure
+        const [subscription] = this.behind
+        if (subscription === undefined) {
+          const leftMs = untilMs - this.watches.clock.now()
+          if (this.isClosed || leftMs <= 0) return { kind: 'idle' }
+          await this.awaken(leftMs)
+          continue
+        }
+        await turnOfReceiver(turnBudgetOf(this.watches.clock), 'sending changes to a watch')
+        if (this.failure !== null) throw this.failure
+        if (!this.behind.delete(subscription)) continue
+        this.activity = 'reading'
+        const found = await this.watches.read(subscription, bytesMax)
+        this.activity = 'waiting'
+        if (found === null) continue
+        // A node that is stopping or cut off could not query the other replicas, so it reports that instead.
+        if (found.kind === 'compacted') throw this.failure ?? this.compacted(subscription, found.start)
+        if (!subscription.isWaiting && !this.isClosed) this.behind.add(subscription)
+        const { changes, position, hasGap } = found
+        const result = { kind: 'changes', shard: subscription.shard, changes, position } as const
+        if (hasGap === true) return { ...result, hasGap }
+        if (changes.length > 0) return result
       }
-      await turnOfReceiver(turnBudgetOf(this.watches.clock), 'sending changes to a watch')
-      if (this.failure !== null) throw this.failure
-      this.behind.delete(subscription)
-      const found = await this.watches.read(subscription, bytesMax)
-      if (found === null) continue
-      // A stopping node has not queried the other replicas, so it reports the shutdown instead.
-      if (found.kind === 'compacted') throw this.failure ?? this.compacted(subscription, found.start)
-      if (!subscription.isWaiting) this.behind.add(subscription)
-      const { changes, position } = found
-      if (changes.length > 0) return { kind: 'changes', shard: subscription.shard, changes, position }
+    } finally {
+      this.activity = 'sending'
     }
   }
 
@@ -74,7 +118,7 @@ export class Watch implements OpenWatch {
     for (const subscription of [...this.behind]) {
       this.behind.delete(subscription)
       const found = await this.watches.read(subscription, 1)
-      if (found !== null && (found.kind === 'compacted' || found.changes.length > 0)) return
+      if (found !== null && (found.kind === 'compacted' || found.changes.length > 0 || found.hasGap)) return
     }
     if (this.failure === null && this.behind.size === 0) await this.awaken(waitMs)
   }
@@ -86,6 +130,12 @@ export class Watch implements OpenWatch {
 
   close(): void {
     this.isClosed = true
+    // No change wakes a closed watch, so its cursor must stop following the shards.
+    for (const each of this.subscriptions) {
+      each.position = this.watches.positionOf(each)
+      each.isWaiting = false
+    }
+    this.behind.clear()
     this.watches.closed(this)
     this.wake()
   }
@@ -103,7 +153,7 @@ export class Watch implements OpenWatch {
   /** The client rereads all keys after this error, so the other shards skip to their current positions too. */
   private compacted({ shard, position }: Subscription, start: number): RoundhouseError {
     for (const each of this.subscriptions) {
-      const end = this.watches.endOf(each.shard)
+      const end = Math.max(this.watches.endOf(each.shard), each.shard === shard ? start : -1)
       if (each.shard === shard || !each.isWaiting) each.position = Math.max(each.position, end)
     }
     return new RoundhouseError('COMPACTED', {

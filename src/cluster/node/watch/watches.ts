@@ -1,8 +1,7 @@
 import { shardOfDatabase } from '../../../base/api/databases.ts'
-import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { emptyBytes } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
-import { extended } from '../../../base/lib/extended.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { checkDatabase } from '../../../core/commands/shared/databases.ts'
 import {
@@ -14,21 +13,21 @@ import {
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer } from '../peer-methods.ts'
-import { type Call, plainCall } from '../ports.ts'
+import { plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
-import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
-import { positionRead, positionReadAfter } from '../routing/position-read.ts'
-import type { Router } from '../routing/router.ts'
 import {
   type ChangesJson,
   type ChangesRequest,
   type ChangesResponse,
   readResponse,
+  responseOf,
   writeResponse,
 } from './changes-request.ts'
 import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
+import { Retention, retentionLimits } from './retention.ts'
+import { StartPositions, type StartPositionsOptions } from './start-positions.ts'
 import { positionsFrom, shardsOf, targetOf } from './target.ts'
 import { Watch, type WatchOwner } from './watch.ts'
 import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
@@ -41,13 +40,10 @@ import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
  * the other replicas, whose rings differ in length. If no replica has them, the watch ends with COMPACTED.
  *
  * A watch holds only its subscriptions and the changes in transit to its client. A slow client reads from the ring at its own
- * pace, and gets COMPACTED when the ring has moved past it.
+ * pace, and gets COMPACTED when the ring has moved past it. The ring waits for one that keeps up (retention.ts).
  */
-export interface WatchesOptions
-  extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'>,
-    LongPollsOptions {
-  readonly host: Pick<Host, 'readable' | 'all'>
-  readonly router: Pick<Router, 'execute'>
+export interface WatchesOptions extends StartPositionsOptions, LongPollsOptions {
+  readonly host: Pick<Host, 'readable' | 'all' | 'touch'>
   /** Overrides `watchLimits.nodeBytesMax`. */
   readonly ringsBytesMax?: number | undefined
 }
@@ -57,7 +53,7 @@ export const watchLimits = {
   watchesMax: 10_000,
   /** A watch has one subscription for each shard that may hold its keys. */
   subscriptionsMax: 200_000,
-  /** The total size of all rings on a node, except that each ring gets its minimum. */
+  /** The total size of all rings on a node, except that each ring gets its minimum, and may double to keep unread changes. */
   nodeBytesMax: 64 * 1024 * 1024,
   /** The size of one response from another node. */
   responseBytesMax: 512 * 1024,
@@ -74,12 +70,8 @@ export const watchLimits = {
   retryMs: { min: 20, max: 1_000 },
   /** The polling interval while watches are open, because a replica can be added or removed without applying an entry. */
   pollMs: 1_000,
-  /** The number of shards whose position is queried concurrently. */
-  positionReadsMax: 32,
-  /** How long a lenient watch waits for a shard's position. */
-  lenientMs: 1_000,
-  /** How long a new watch waits for a transaction that has locked one of its keys. */
-  lockWaitMs: 1_000,
+  /** How long a stopping node waits for its watches to send their cursors. */
+  lastCursorMs: 250,
 } as const
 
 const everything: Target = { kind: 'prefix', prefix: '', database: 'all' }
@@ -91,8 +83,11 @@ interface Mirror {
 
 interface Shard {
   readonly feed: WatchFeed
+  readonly retention: Retention
   mirror: Mirror | null
   isFollowing: boolean
+  /** The local replica has stalled, so the changes come from another node. */
+  isBypassed: boolean
   /** Subscriptions that are behind and have no source to read from yet. */
   readonly parked: Set<Subscription>
   /** The latest long read, until the next poll. The watches that a large write has woken share it instead of each holding a copy. */
@@ -103,6 +98,7 @@ export class Watches implements WatchService, WatchOwner {
   private readonly options: WatchesOptions
   private readonly watched: WatchedChanges
   private readonly longPolls: LongPolls
+  private readonly positions: StartPositions
   private readonly shards = new Map<number, Shard>()
   private readonly watches = new Set<Watch>()
   private readonly prompt = new Set<Watch>()
@@ -112,6 +108,7 @@ export class Watches implements WatchService, WatchOwner {
   private readonly historyFetchQueue: (() => void)[] = []
   private cancelCheck: (() => void) | null = null
   private isStopped = false
+  private onEmpty: () => void = () => {}
 
   /** The interval at which the node calls `fit`. */
   static readonly fitMs = 5_000
@@ -120,6 +117,7 @@ export class Watches implements WatchService, WatchOwner {
     this.options = options
     this.watched = watched
     this.longPolls = new LongPolls(options)
+    this.positions = new StartPositions(options)
   }
 
   /** The number of open watches, including those that serve other nodes. */
@@ -150,10 +148,10 @@ export class Watches implements WatchService, WatchOwner {
         await this.options.router.execute({ ...plainCall('DBSIZE', [], this.options.timeoutMsMax), database })
       const positions =
         given === null
-          ? await this.currentPositions(shards, signal, isLenient, isOneShard ? null : target)
-          : await this.checked(given, signal)
+          ? await this.positions.current(shards, signal, isLenient, isOneShard ? null : target)
+          : await this.positions.checked(given, signal)
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-      const watch = this.start(target, positions)
+      const watch = this.start(target, positions, options)
       if (options.isPrompt) this.prompt.add(watch)
       return watch
     } finally {
@@ -174,12 +172,19 @@ export class Watches implements WatchService, WatchOwner {
     this.subscriptions += count
   }
 
-  private start(target: Target, positions: ReadonlyMap<number, number>): Watch {
-    const watch = new Watch(this, target, positions)
+  private start(
+    target: Target,
+    positions: ReadonlyMap<number, number>,
+    options: Pick<WatchOptions, 'isBlocked' | 'isLenient'>,
+  ): Watch {
+    const watch = new Watch(this, target, positions, options)
     this.watches.add(watch)
     this.subscriptions += positions.size
-    for (const subscription of watch.subscriptions) this.shard(subscription.shard).feed.add(subscription)
-    this.scheduleCheck()
+    for (const subscription of watch.subscriptions) {
+      const { feed, retention } = this.shard(subscription.shard)
+      feed.add(subscription)
+      retention.add(subscription)
+    }
     return watch
   }
 
@@ -195,76 +200,17 @@ export class Watches implements WatchService, WatchOwner {
       shard.parked.delete(subscription)
       this.drop(shard)
     }
+    if (this.watches.size === 0) this.onEmpty()
   }
 
   /**
    * Removes a shard without subscriptions. It stays while a long poll is in flight, because a new watch can use the response.
    */
   private drop(shard: Shard): void {
-    if (shard.feed.size === 0 && !shard.isFollowing) this.shards.delete(shard.feed.shard)
-  }
-
-  /**
-   * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
-   * respond gets the position of the local replica, or -1.
-   *
-   * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
-   * only briefly. A transaction that is stuck is reported as a change when it finishes.
-   */
-  private async currentPositions(
-    shards: readonly number[],
-    signal?: AbortSignal,
-    isLenient = false,
-    target: Target | null = null,
-  ): Promise<Map<number, number>> {
-    const timeoutMs = isLenient ? watchLimits.lenientMs : this.options.timeoutMsMax
-    const positions = new Map<number, number>()
-    const left = [...shards]
-    const shardCount = requireJoined(this.options.shardCount())
-    const { clock, router } = this.options
-    const execute = (call: Call) => router.execute(signal === undefined ? call : extended(call, { signal }))
-    const poll = async () => {
-      for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
-        const deadline = clock.now() + timeoutMs
-        const withoutWaiting = () =>
-          execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
-        const waitMs = Math.min(watchLimits.lockWaitMs, timeoutMs / 2)
-        const request =
-          target === null
-            ? withoutWaiting()
-            : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
-        const { revision } = await (isLenient
-          ? request.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
-          : request)
-        positions.set(shard, revision)
-      }
-    }
-    await Promise.all(Array.from({ length: Math.min(left.length, watchLimits.positionReadsMax) }, poll))
-    return positions
-  }
-
-  /**
-   * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
-   * would skip every change before it.
-   */
-  private async checked(positions: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
-    const unknown = [...positions].filter(([shard, position]) => {
-      const replica = this.options.host.readable(shard)
-      return replica === null || replica.revision < position
-    })
-    const now = await this.currentPositions(
-      unknown.map(([shard]) => shard),
-      signal,
-    )
-    for (const [shard, position] of unknown) {
-      const end = now.get(shard)!
-      if (position > end)
-        throw invalid(
-          `cursor: ${position} of shard ${shard}`,
-          `at most ${end}, the shard's current position; this cursor is from another cluster`,
-        )
-    }
-    return positions
+    const { feed, retention, isFollowing } = shard
+    if (feed.size > 0 || isFollowing || retention.hasLeases || this.shards.get(feed.shard) !== shard) return
+    this.shards.delete(feed.shard)
+    this.retain(shard, null)
   }
 
   // --- Delivery -----------------------------------------------------------------------------------------------------
@@ -288,54 +234,88 @@ export class Watches implements WatchService, WatchOwner {
   }
 
   /** Serves a node that has no replica of the shard. */
-  serveRead(request: ChangesRequest): Promise<ChangesJson> {
-    return this.serveChanges(request).then(writeResponse)
+  serveRead(request: ChangesRequest, node: string): Promise<ChangesJson> {
+    return this.serveChanges(request, node).then(writeResponse)
   }
 
-  stop(): void {
+  /** Resolves when the watches have sent their last cursors. With an older one, a client would need history that restarts erase. */
+  async stop(): Promise<void> {
     this.isStopped = true
     this.cancelCheck?.()
     for (const watch of [...this.watches]) watch.fail(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const resolve of this.historyFetchQueue.splice(0)) resolve()
+    for (const shard of this.shards.values()) this.retain(shard, null)
+    if (this.watches.size === 0) return
+    await new Promise<void>(resolve => {
+      this.onEmpty = resolve
+      this.options.clock.after(watchLimits.lastCursorMs, resolve)
+    })
   }
 
   private shard(number: number): Shard {
     const found = this.shards.get(number)
     if (found !== undefined) return found
+    const feed = new WatchFeed(number)
+    const review = () => {
+      if (this.shards.get(number) === created) this.advance(created)
+    }
     const created: Shard = {
-      feed: new WatchFeed(number),
+      feed,
+      retention: new Retention(feed, this.options.clock, review),
       mirror: null,
       isFollowing: false,
+      isBypassed: false,
       parked: new Set(),
       shared: null,
     }
     this.shards.set(number, created)
     const source = this.sourceOf(created)
-    if (source !== null) created.feed.seen = source.end
+    if (source !== null) feed.seen = source.end
+    this.retain(created, source)
+    this.check(created)
+    this.scheduleCheck()
     return created
   }
 
   private advance(shard: Shard): void {
     const source = this.sourceOf(shard)
-    if (source === null) {
-      void this.follow(shard)
-      return
-    }
-    shard.feed.progressed(source)
+    if (source !== null) shard.feed.progressed(source)
+    this.retain(shard, source)
+    if (source === null || source === shard.mirror) void this.follow(shard)
+    if (source === null) return
     for (const each of [...shard.parked]) {
       shard.parked.delete(each)
-      each.onBehind(each)
+      each.watch.onBehind(each)
     }
+  }
+
+  private retain({ feed, retention, mirror }: Shard, source: Source | null): void {
+    const { host } = this.options
+    const replica = host.readable(feed.shard, false)
+    const mayKeep =
+      source !== null && !this.isStopped && (source === mirror || replica?.isTooLateToWait !== true)
+    if (retention.update(mayKeep ? source.ring : null) && replica !== null) host.touch(replica)
+  }
+
+  /** Ends the watches of a shard whose changes can no longer reach this node. */
+  private check(shard: Shard): void {
+    const { contact } = this.options
+    const { feed, retention } = shard
+    const error = contact.check(feed.shard)
+    if (error !== null) for (const { watch } of feed.all) watch.onLeaderless(error)
+    // A mirror starts after the changes that the feed has seen, so the listeners first read those.
+    shard.isBypassed = contact.isBypassed(feed.shard) && (shard.isBypassed || !retention.hasReaders)
   }
 
   /** A source that lags behind what the feed has already seen is unusable until it catches up. */
-  private sourceOf({ feed, mirror }: Shard): Source | null {
-    return this.localOf(feed) ?? (mirror !== null && mirror.end >= feed.seen ? mirror : null)
+  private sourceOf(shard: Shard): Source | null {
+    const { feed, mirror } = shard
+    return this.localOf(shard) ?? (mirror !== null && mirror.end >= feed.seen ? mirror : null)
   }
 
-  private localOf({ shard, seen }: WatchFeed): Source | null {
-    const replica = this.options.host.readable(shard)
-    if (replica === null || replica.revision < seen) return null
+  private localOf({ feed, isBypassed }: Shard): Source | null {
+    const replica = this.options.host.readable(feed.shard)
+    if (replica === null || replica.revision < feed.seen || isBypassed) return null
     return { ring: this.watched.ringOf(replica), end: replica.revision }
   }
 
@@ -346,7 +326,9 @@ export class Watches implements WatchService, WatchOwner {
       this.longPolls.review()
       for (const shard of this.shards.values()) {
         shard.shared = null
+        this.check(shard)
         this.advance(shard)
+        this.drop(shard)
       }
       if (this.shards.size > 0) this.scheduleCheck()
     })
@@ -374,12 +356,18 @@ export class Watches implements WatchService, WatchOwner {
     }
     // The watch was opened while the shard's position was unknown.
     if (subscription.position < 0) subscription.position = source.end
-    const { position } = subscription
-    if (position < source.ring.start) return this.fetchHistory(subscription, source.ring.start, bytesMax)
+    const { position, target } = subscription
+    const start = source.ring.startOf(target)
+    if (position < start) return this.fetchHistory(subscription, start, bytesMax)
     const { changes, upTo } = readShared(shard, source, subscription, bytesMax)
     if (upTo >= source.end) shard.feed.wait(subscription, upTo)
     else subscription.position = upTo
-    return { kind: 'changes', changes, position: upTo }
+    return {
+      kind: 'changes',
+      changes,
+      position: upTo,
+      hasGap: target.database === 'all' && source.ring.lastGap > position,
+    }
   }
 
   // --- Other nodes --------------------------------------------------------------------------------------------------
@@ -422,29 +410,39 @@ export class Watches implements WatchService, WatchOwner {
 
   /** Mirrors another node's ring while the shard has subscriptions and no local replica. */
   private async follow(shard: Shard): Promise<void> {
-    if (shard.isFollowing) return
+    if (shard.isFollowing || shard.feed.size === 0 || this.isStopped) return
     shard.isFollowing = true
     const { feed } = shard
     const isWanted = () => !this.isStopped && feed.size > 0
-    const hasLocal = () => this.localOf(feed) !== null
-    for (let attempt = 0, gaps = 0; isWanted() && !hasLocal(); ) {
+    const hasLocal = () => this.localOf(shard) !== null
+    const { clock } = this.options
+    for (let attempt = 0, gaps = 0, renewalMs = 0; isWanted() && !hasLocal(); ) {
       const after = shard.mirror?.end ?? feed.seen
       const { responseBytesMax, longPollMs, promptPollMs, pollSlackMs, retryMs } = watchLimits
+      if (shard.mirror?.ring.isFull === true) {
+        if (clock.now() >= renewalMs) {
+          renewalMs = clock.now() + retentionLimits.renewMs
+          this.sendLease(feed.shard, after)
+        }
+        await sleep(clock, retentionLimits.reviewMs)
+        continue
+      }
       const request: ChangesRequest = {
         shard: feed.shard,
         after,
         target: everything,
         bytesMax: responseBytesMax,
         waitMs: this.prompt.size > 0 ? promptPollMs : longPollMs,
+        isMirror: true,
       }
       const timeoutMs = longPollMs + pollSlackMs
       const response = readOrNull(
         await this.longPolls.poll(feed.shard, attempt, this.watched.method, request, timeoutMs),
       )
-      if (!isWanted()) break
+      if (!isWanted() || hasLocal()) break
       if (response === null) {
         const pauseMs = Math.min(retryMs.max, retryMs.min * 2 ** attempt++)
-        await sleep(this.options.clock, pauseMs)
+        await sleep(clock, pauseMs)
       } else if (
         response.start > after &&
         after >= 0 &&
@@ -458,9 +456,16 @@ export class Watches implements WatchService, WatchOwner {
       }
     }
     shard.isFollowing = false
+    if (shard.mirror !== null) this.sendLease(feed.shard, -1)
     if (hasLocal()) shard.mirror = null
     if (isWanted()) this.advance(shard)
     else this.drop(shard)
+  }
+
+  /** Renews the lease of a mirror on the changes after its position, or ends it with -1. */
+  private sendLease(shard: number, after: number): void {
+    const request = { shard, after, target: everything, bytesMax: 0, waitMs: 0, isMirror: true }
+    void this.longPolls.poll(shard, 0, this.watched.method, request, retentionLimits.leaseMs)
   }
 
   private take(shard: Shard, after: number, response: ChangesResponse): void {
@@ -468,7 +473,10 @@ export class Watches implements WatchService, WatchOwner {
     const mirror = shard.mirror ?? { ring: new ChangeRing(), end: after }
     if (shard.mirror === null || !isWhole) mirror.ring.reset(isWhole ? after : response.end)
     shard.mirror = mirror
+    // One response may be larger than the ring, and no subscription has been woken for it yet.
+    this.retain(shard, mirror)
     if (isWhole) mirror.ring.append(response.changes)
+    for (const [database, index] of response.gaps?.entries() ?? []) mirror.ring.noteGap(database, index)
     mirror.end = isWhole ? Math.max(mirror.end, response.upTo) : response.end
     this.limitRing(mirror.ring, Math.max(1, this.shards.size))
     this.advance(shard)
@@ -485,44 +493,38 @@ export class Watches implements WatchService, WatchOwner {
     return readOrNull(await response.catch(() => null))
   }
 
-  private async serveChanges({
-    shard,
-    after,
-    target,
-    bytesMax,
-    waitMs,
-  }: ChangesRequest): Promise<ChangesResponse> {
-    const find = (): Replica => {
-      const replica = this.isStopped ? null : this.options.host.readable(shard)
+  private async serveChanges(request: ChangesRequest, node: string): Promise<ChangesResponse> {
+    const { shard, after, target, isMirror = false } = request
+    const { host, contact } = this.options
+    const respond = () => {
+      const replica = host.readable(shard)
       if (replica === null)
         throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
-      return replica
+      if (request.waitMs > 0 && contact.isBypassed(shard))
+        throw new RoundhouseError('NOT_READY', { why: `its replica of shard ${shard} is behind` })
+      if (isMirror && !this.isStopped) this.shard(shard).retention.lease(node, after)
+      const bytesMax = Math.min(request.bytesMax, watchLimits.responseBytesMax)
+      return responseOf(this.watched.ringOf(replica), replica.revision, { ...request, bytesMax })
     }
-    const now = (): ChangesResponse => {
-      const replica = find()
-      const { revision: end } = replica
-      const ring = this.watched.ringOf(replica)
-      if (after < 0) return { start: end, end, changes: [], upTo: end }
-      if (after < ring.start) return { start: ring.start, end, changes: [], upTo: after }
-      const { changes, upTo } = ring.read(
-        after,
-        end,
-        target,
-        Math.min(bytesMax, watchLimits.responseBytesMax),
-      )
-      return { start: ring.start, end, changes, upTo }
-    }
-    const found = now()
-    if (waitMs === 0 || after < found.start || found.changes.length > 0) return found
+    if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+    const found = respond()
+    if (request.waitMs === 0 || after < found.start || found.changes.length > 0 || found.gaps !== undefined)
+      return found
     this.reserve(1)
     this.subscriptions--
-    const watch = this.start(target, new Map([[shard, found.upTo]]))
+    const watch = this.start(
+      target,
+      new Map([[shard, found.upTo]]),
+      isMirror ? { isBlocked: () => false } : {},
+    )
+    // The caller needs to learn of entries without changes too, or restarts would leave its position behind every ring.
+    const waitMsMax = found.upTo > after ? watchLimits.promptPollMs : watchLimits.longPollMs
     try {
-      await watch.changed(Math.min(waitMs, watchLimits.longPollMs))
+      await watch.changed(Math.min(request.waitMs, waitMsMax))
+      return respond()
     } finally {
       watch.close()
     }
-    return now()
   }
 
   get clock(): Clock {

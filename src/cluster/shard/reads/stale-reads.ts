@@ -197,7 +197,7 @@ export class StaleReads {
     })
   }
 
-  private lagMsAt(nowMs: number): number {
+  lagMsAt(nowMs: number): number {
     return this.replica.isCaughtUpLeader ? 0 : Math.max(0, Math.round(nowMs - this.caughtUp.reachedMs))
   }
 

@@ -158,6 +158,11 @@ export class Applier {
   /** Returns true if nothing more can be applied now. */
   private applyOrHold(replica: Replica, untilMs: number, budget: BackgroundBudget | null): boolean {
     if (!replica.hasCommitted) return true
+    // To Raft this is a slow state machine. The listeners' node touches the replica until it can continue.
+    if (replica.awaitsListeners) {
+      replica.noteBusy()
+      return true
+    }
     // `run` releases it in every turn in which no checkpoint is awaited, so it sees when the level rises or the wait ends.
     if (replica.awaitsLevel && this.memtables.exceeds(1)) return this.hold(replica)
     const isExempt =

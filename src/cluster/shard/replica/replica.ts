@@ -56,6 +56,9 @@ export const sendersMax = 64
 /** A leader counts as busy for at least this long after `noteBusy`, in which the calls that have waited can finish. */
 export const busyMs = 2_000
 
+/** A replica that is this far behind its leader no longer waits for listeners, because its journal would grow without limit. */
+export const listenersLagMsMax = 30_000
+
 const noResults: readonly Applied[] = []
 const divergedReason = 'the leader contradicts entries that were committed here'
 
@@ -308,6 +311,22 @@ export class Replica {
   /** See stale-reads.ts. */
   get isFresh(): boolean {
     return this.staleReads.isFresh
+  }
+
+  /** The time since it last had everything that a leader reported as committed. Infinity if it never had. */
+  get lagMs(): number {
+    return this.staleReads.lagMsAt(this.options.clock.now())
+  }
+
+  /** Whether its next entry waits until listeners have read earlier changes (node/watch/retention.ts). */
+  get awaitsListeners(): boolean {
+    const isFull = this.changes.isFull || this.movements.isFull
+    return isFull && this.rules.apply === 'go' && !this.isPartial && !this.isTooLateToWait
+  }
+
+  /** Its rings must then keep nothing for listeners. */
+  get isTooLateToWait(): boolean {
+    return this.lagMs >= listenersLagMsMax
   }
 
   get waitsForDeadlines(): boolean {

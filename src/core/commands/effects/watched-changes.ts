@@ -1,5 +1,6 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Flushes } from '../../keyspace/flushes.ts'
+import { databaseOfRow } from '../../keyspace/rows/database-rows.ts'
 import type { RowValue } from '../../keyspace/rows/long-row.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { systemRows } from '../../keyspace/rows/rows.ts'
@@ -41,7 +42,7 @@ export class WatchedChanges {
       : isKeyHeader(row) || row === systemRows.flushed
         ? this.keys
         : null
-    if (held === null || held.isOverfull || (value === null && this.flushes.hides(this.base, row))) return
+    if (held === null || held.omits(row) || (value === null && this.flushes.hides(this.base, row))) return
     const old = isGeoObject || value === null ? this.base.get(row, !isGeoObject) : undefined
     if (value === null && old === undefined) return
     held.add({ row, value, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) })
@@ -56,6 +57,9 @@ export class WatchedChanges {
 class HeldChanges {
   private readonly ring: ChangeRing
   private changes: RowChange[] = []
+  /** The changes by database, and the databases that have too many. */
+  private readonly counts = new Map<number, number>()
+  private readonly overfull = new Set<number>()
   private current: RowChange | null = null
   /** Describes the current change to the ring. */
   private readonly source = { of: () => this.current!.events, get: () => this.current!.old }
@@ -64,30 +68,36 @@ class HeldChanges {
     this.ring = ring
   }
 
-  get isOverfull(): boolean {
-    return this.changes.length > changeLimits.entryChangesMax
+  /** The row of flushes concerns all databases. */
+  omits(row: string): boolean {
+    return this.overfull.size > 0 && row !== systemRows.flushed && this.overfull.has(databaseOfRow(row))
   }
 
   add(change: RowChange): void {
     this.changes.push(change)
+    if (change.row === systemRows.flushed) return
+    const database = databaseOfRow(change.row)
+    const count = (this.counts.get(database) ?? 0) + 1
+    this.counts.set(database, count)
+    if (count > changeLimits.entryChangesMax) this.overfull.add(database)
   }
 
   clear(): void {
+    if (this.changes.length === 0) return
     this.changes = []
+    this.counts.clear()
+    this.overfull.clear()
     this.current = null
   }
 
   record(revision: number, timeMs: number): void {
     const { ring } = this
     if (this.changes.length === 0) return
-    // As after any write with too many changes, watches learn that they have missed some.
-    if (this.isOverfull) ring.reset(revision)
-    else {
-      ring.startOperation(revision, timeMs, false, this.source)
-      for (const change of this.changes) {
-        this.current = change
-        ring.note(change.row, change.value, this.source)
-      }
+    ring.startOperation(revision, timeMs, false, this.source)
+    for (const database of this.overfull) ring.noteGap(database, revision)
+    for (const change of this.changes) {
+      this.current = change
+      if (!this.omits(change.row)) ring.note(change.row, change.value, this.source)
     }
     this.clear()
   }

@@ -2,8 +2,15 @@ import { firstWhere } from '../../../base/lib/bisect.ts'
 import { ByteColumn } from '../../../base/lib/byte-column.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { indexIn } from '../../../base/lib/short-list.ts'
+import { flushedBefore } from '../flushes.ts'
 import type { ValueType } from '../keys.ts'
-import { databasePrefix, databasePrefixLength, namespaceOfRow } from '../rows/database-rows.ts'
+import {
+  databaseMax,
+  databaseOfRow,
+  databasePrefix,
+  databasePrefixLength,
+  namespaceOfRow,
+} from '../rows/database-rows.ts'
 import { bytesOf, type RowValue } from '../rows/long-row.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import {
@@ -26,7 +33,10 @@ import {
  * entry's final result matters, so changes are recorded when its rows are committed. They are stored in columns to
  * avoid an allocation per change.
  *
- * Invariant: the ring holds every applied change after `start` and no unapplied one. The latest entry is never trimmed.
+ * An entry that does not name the changed keys of a database, or changes too many, leaves a *gap* in that database only.
+ *
+ * Invariant: the ring holds every applied change of a database after its `startOf`, and no unapplied one. It never trims the
+ * latest entry, or one that a listener has yet to read (`keepAfter`).
  *
  * The ring records even without a watcher, so that a watch can resume on any replica.
  */
@@ -73,7 +83,7 @@ const noEvents: EventSource = { of: () => '' }
 export const changeLimits = {
   /** Changes per ring. */
   changesMax: 16_384,
-  /** An entry with more changes is not retained, and the ring restarts after it. */
+  /** An entry with more changes in one database leaves a gap there. */
   entryChangesMax: 32_768,
   /** Bounds for the memory budget that a node assigns to one ring. */
   bytesMin: 256 * 1024,
@@ -135,6 +145,8 @@ class Columns {
 
 const slotsMin = 64
 
+const perDatabase = (value: number): number[] => new Array(databaseMax + 1).fill(value)
+
 export interface FoundChanges {
   readonly changes: readonly Change[]
   /** Every matching change up to this index is in `changes` or precedes the requested position. */
@@ -150,13 +162,48 @@ export class ChangeRing {
   /** Sequence number of the oldest change that may still have its value. */
   private valued = 0
   private bytes = 0
+  /** The part of `bytes` that the values take. */
+  private valueBytes = 0
   private bytesMax: number = changeLimits.bytesMax
-  private startIndex = 0
+  private keptAfter = Number.POSITIVE_INFINITY
+  /** The size of the latest entry, and of the largest one since the ring was last within its budget. */
+  private readonly entryBytes = { index: 0, latest: 0, largest: 0 }
+  /** The index of the last entry that was trimmed, in any database and in each. */
+  private trimmedIndex = 0
+  private trimmed = perDatabase(0)
+  private lastGapIndex = 0
+  private lastGaps = perDatabase(0)
+  /** The changes of the current entry, by database. */
+  private readonly counts = perDatabase(0)
   protected entry = { index: 0, timeMs: 0, isSweep: false, events: noEvents, changes: 0 }
 
   /** The ring holds all changes of entries after this index. */
   get start(): number {
-    return this.startIndex
+    return Math.max(this.trimmedIndex, this.lastGapIndex)
+  }
+
+  /** Like `start`, for one database. A reader of all databases reads on past their gaps, and learns of them from `lastGap`. */
+  startOf({ database = 0 }: Pick<Target, 'database'>): number {
+    if (database === 'all') return this.trimmedIndex
+    return Math.max(this.trimmed[database] ?? 0, this.lastGaps[database] ?? 0)
+  }
+
+  /** The index of the latest gap in any database, or 0. */
+  get lastGap(): number {
+    return this.lastGapIndex
+  }
+
+  /** The same for each database. */
+  get gaps(): readonly number[] {
+    return this.lastGaps
+  }
+
+  /**
+   * Whether listeners keep so much that nothing should be added until they have read some. One large entry does not count, so
+   * that small writes continue while it is delivered.
+   */
+  get isFull(): boolean {
+    return this.bytes > 2 * this.bytesMax + this.entryBytes.largest
   }
 
   get size(): number {
@@ -171,9 +218,18 @@ export class ChangeRing {
   reset(start: number): void {
     this.slots = new Columns(slotsMin)
     this.first = this.next = this.valued = 0
-    this.bytes = 0
-    this.startIndex = start
-    this.entry = { index: start, timeMs: 0, isSweep: false, events: noEvents, changes: 0 }
+    this.bytes = this.valueBytes = 0
+    this.trimmedIndex = start
+    this.trimmed = perDatabase(start)
+    this.lastGapIndex = 0
+    this.lastGaps = perDatabase(0)
+    this.startOperation(start, 0, false)
+  }
+
+  /** Keeps the changes after this index with their values, beyond the budget if necessary. Infinity keeps none. */
+  keepAfter(index: number): void {
+    this.keptAfter = index
+    this.trim()
   }
 
   /** Sets the memory budget. */
@@ -191,14 +247,21 @@ export class ChangeRing {
     entry.timeMs = timeMs
     entry.isSweep = isSweep
     entry.events = events
+    if (entry.changes > 0)
+      for (let database = 0; database <= databaseMax; database++) this.counts[database] = 0
     entry.changes = 0
+  }
+
+  /** Records that the ring lacks changes that this entry made to a database. */
+  noteGap(database: number, index: number): void {
+    this.lastGaps[database] = Math.max(this.lastGaps[database]!, index)
+    this.lastGapIndex = Math.max(this.lastGapIndex, index)
   }
 
   /** Records a row write, or a deletion if `value` is null. `rows` is the state before the entry. */
   note(row: string, value: RowValue | null, rows: Pick<RowStore, 'get'>): void {
     if (namespaceOfRow(row) !== headerCode) {
-      // A flush does not name its keys, so it is like any other write with too many changes.
-      if (row === systemRows.flushed && !this.entry.isSweep) this.forget(this.entry.index)
+      if (row === systemRows.flushed && !this.entry.isSweep) this.noteFlush(value)
       return
     }
     const { index, timeMs, isSweep } = this.entry
@@ -220,6 +283,13 @@ export class ChangeRing {
     this.add(row, isOver ? 'expire' : 'delete', typeOfHeader(old), timeMs, null)
   }
 
+  /** A flush does not name its keys. Its row has the entry's revision for each database that the entry has flushed. */
+  private noteFlush(value: RowValue | null): void {
+    const { index } = this.entry
+    for (let database = 0; value !== null && database <= databaseMax; database++)
+      if (flushedBefore(bytesOf(value), database) >= index) this.noteGap(database, index)
+  }
+
   protected add(
     row: string,
     kind: ChangeKind,
@@ -228,12 +298,9 @@ export class ChangeRing {
     header: Bytes | null,
   ): void {
     const { entry } = this
-    const number = entry.changes++
-    if (number >= changeLimits.entryChangesMax) {
-      if (number === changeLimits.entryChangesMax) this.forget(entry.index)
-      return
-    }
-    this.push(entry.index, number, row, kind, type, timeMs, entry.events.of(row), header)
+    const database = databaseOfRow(row)
+    if (this.counts[database]!++ >= changeLimits.entryChangesMax) this.noteGap(database, entry.index)
+    else this.push(entry.index, entry.changes++, row, kind, type, timeMs, entry.events.of(row), header)
   }
 
   /** Appends changes read from another ring, in their order. */
@@ -267,7 +334,8 @@ export class ChangeRing {
     if (this.next - this.first > this.slots.mask) this.grow()
     const { slots } = this
     const slot = this.next & slots.mask
-    const bytes = changeBytes + row.length + events.length + (header === null ? 0 : header.length)
+    const valueBytes = header === null ? 0 : header.length
+    const bytes = changeBytes + row.length + events.length + valueBytes
     const { numbers } = slots
     const at = fields * slot
     numbers[at + field.index] = index
@@ -282,6 +350,11 @@ export class ChangeRing {
     if (header !== null) slots.header.set(slot, header)
     this.next++
     this.bytes += bytes
+    this.valueBytes += valueBytes
+    const { entryBytes } = this
+    entryBytes.latest = bytes + (entryBytes.index === index ? entryBytes.latest : 0)
+    entryBytes.largest = Math.max(entryBytes.largest, entryBytes.latest)
+    entryBytes.index = index
     if (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) this.trim()
   }
 
@@ -296,37 +369,36 @@ export class ChangeRing {
     if (this.next === this.first) return
     const { slots } = this
     const newest = this.indexAt(this.next - 1)
-    for (; this.bytes > this.bytesMax && this.valued < this.next; this.valued++) {
-      if (this.indexAt(this.valued) === newest) break
+    const keptFrom = Math.min(newest, this.keptAfter + 1)
+    for (; this.bytes > this.bytesMax && this.indexAt(this.valued) < keptFrom; this.valued++) {
       const slot = this.valued & slots.mask
       const length = slots.header.length(slot)
       this.bytes -= length
+      this.valueBytes -= length
       slots.set(slot, field.bytes, slots.get(slot, field.bytes) - length)
       slots.header.clear(slot)
     }
-    while (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) {
+    // The values that wait for a listener must not displace the history.
+    const bytesMax = this.bytesMax + (keptFrom < newest ? this.valueBytes : 0)
+    while (this.bytes > bytesMax || this.next - this.first > changeLimits.changesMax) {
       const index = this.indexAt(this.first)
-      if (index === newest) break
+      if (index >= keptFrom) break
       const slot = this.first & slots.mask
       this.bytes -= slots.get(slot, field.bytes)
+      this.valueBytes -= slots.header.length(slot)
+      this.trimmed[databaseAt(slots.row, slot)] = this.trimmedIndex = index
       slots.row.clear(slot)
       slots.header.clear(slot)
-      this.startIndex = index
       this.first++
     }
     this.valued = Math.max(this.valued, this.first)
-  }
-
-  private forget(start: number): void {
-    const { entry } = this
-    this.reset(start)
-    this.entry = entry
+    if (this.bytes <= bytesMax) this.entryBytes.largest = this.entryBytes.latest
   }
 
   // --- Reading -------------------------------------------------------------------------------------------------------
 
   /**
-   * Returns about `bytesMax` of changes after index `after`, which must not be before `start`. It returns whole
+   * Returns about `bytesMax` of changes after index `after`, which must not be before `startOf` the target. It returns whole
    * entries, and at least one. `end` is the last applied index.
    */
   read(after: number, end: number, target: Target, bytesMax: number): FoundChanges {

@@ -22,7 +22,13 @@ class Bench {
   peeks = 0
   candidates: string[] = ['n2', 'n3']
   readonly silent = new Set<string>()
+  contact: 'local' | 'bypassed' | 'lost' = 'local'
   readonly tails = new StreamTails({
+    contact: {
+      check: shard => (this.contact === 'lost' ? new RoundhouseError('NO_LEADER', { shard }) : null),
+      isBypassed: () => this.contact === 'bypassed',
+      isAvoided: () => false,
+    },
     host: { readable: shard => (this.ends.has(shard) ? this.replica(shard) : null) },
     peers: {
       request: async (address, method, body) => {
@@ -289,5 +295,32 @@ describe('waiting at the tail without a local replica', () => {
         () => parsePeerRequest('STREAM.WAIT', JSON.stringify(wrong)),
         (error: RoundhouseError) => error.code === 'INVALID_ARGUMENT',
       )
+  })
+})
+
+describe('waiting at the tail of a replica that hears no leader', () => {
+  const location = { shard: 1, id: 7, partition: 0 }
+
+  it('fails readers and listeners with NO_LEADER', async () => {
+    const bench = new Bench()
+    bench.ends.set(1, 5)
+    const codes: string[] = []
+    bench.tails.listen(location, { reached: () => {}, failed: ({ code }) => codes.push(code) })
+    const ended = assert.rejects(bench.tails.wait(location, 5, 60_000), { code: 'NO_LEADER' })
+    bench.contact = 'lost'
+    await bench.clock.pass(tailLimits.pollMs)
+    await ended
+    assert.deepEqual([codes, bench.tails.size], [['NO_LEADER'], 0])
+  })
+
+  it('continues through another node that does', async () => {
+    const bench = new Bench()
+    bench.ends.set(1, 5)
+    const wait = bench.wait(5)
+    bench.onRequest = async () => ({ end: 6 })
+    bench.contact = 'bypassed'
+    await bench.clock.pass(tailLimits.pollMs)
+    await settle()
+    assert.equal(wait.respond(), true)
   })
 })

@@ -7,17 +7,20 @@ import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { turnLimits } from '../../../../src/base/lib/turn-budget.ts'
 import { parsePeerRequest } from '../../../../src/cluster/node/peer-methods.ts'
 import type { OpenWatch, WatchOptions } from '../../../../src/cluster/node/watch/ports.ts'
+import { patienceLimits } from '../../../../src/cluster/node/watch/watch.ts'
 import { Watches, watchLimits } from '../../../../src/cluster/node/watch/watches.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
 import { MemoryRows } from '../../../../src/core/keyspace/rows/memory-rows.ts'
 import { encodeHeader, prefixes } from '../../../../src/core/keyspace/rows/rows.ts'
-import { type Change, ChangeRing } from '../../../../src/core/keyspace/watch/changes.ts'
+import { type Change, ChangeRing, changeLimits } from '../../../../src/core/keyspace/watch/changes.ts'
 import { ManualClock, settle } from '../../../support/manual-clock.ts'
 import { WorkClock } from '../../../support/work-clock.ts'
 
 const rows = new MemoryRows()
 const shard = 0
 const many = 1_000_000
+/** In the log, a flush of database 2. */
+const flushOfOther = 'flush'
 
 interface Copy {
   readonly group: number
@@ -34,6 +37,8 @@ class Bench {
   readonly copies: (Copy | null)[] = [null, null, null]
   readonly isPartial = [false, false, false]
   readonly isSilent = [false, false, false]
+  readonly contact: ('local' | 'bypassed' | 'lost')[] = ['local', 'local', 'local']
+  touched = 0
   requested = 0
   hasLeader = true
   readonly nodes: readonly Watches[] = [0, 1, 2].map(
@@ -42,6 +47,12 @@ class Bench {
         host: {
           readable: () => (this.copies[self] as Replica | null) ?? null,
           all: () => this.copies.filter(each => each !== null) as unknown as Iterable<Replica>,
+          touch: () => this.touched++,
+        },
+        contact: {
+          check: () => (this.contact[self] === 'lost' ? new RoundhouseError('NO_LEADER', { shard }) : null),
+          isBypassed: () => this.contact[self] === 'bypassed',
+          isAvoided: () => false,
         },
         peers: {
           request: async (address, _method, body) => {
@@ -49,7 +60,10 @@ class Bench {
             const other = Number(address)
             await settle()
             if (this.isPartial[other]) throw new Error('cut off')
-            const response = await this.nodes[other]!.serveRead(parsePeerRequest('WATCH.READ', body))
+            const response = await this.nodes[other]!.serveRead(
+              parsePeerRequest('WATCH.READ', body),
+              `${self}`,
+            )
             if (this.isPartial[other]) throw new Error('cut off')
             return JSON.stringify(response)
           },
@@ -67,6 +81,7 @@ class Bench {
         addressOf: node => node,
         isSilent: node => this.isSilent[Number(node)]!,
         timeoutMsMax: 1_000,
+        ringsBytesMax: changeLimits.bytesMin,
       }),
   )
 
@@ -83,14 +98,18 @@ class Bench {
     return this.log.length
   }
 
-  /** Makes the replica apply up to `count` of its missing entries. */
+  /** Makes the replica apply up to `count` of its missing entries. Like a real one, it waits while its ring is full. */
   apply(node: number, count = many): void {
     const copy = this.copies[node]
     if (copy == null) return
-    for (; count > 0 && copy.revision < this.log.length; count--) {
+    for (; count > 0 && copy.revision < this.log.length && !copy.changes.isFull; count--) {
       const index = copy.revision + 1
       copy.changes.startOperation(index, index, false)
       for (const key of this.log[index - 1]!) {
+        if (key === flushOfOther) {
+          copy.changes.noteGap(2, index)
+          continue
+        }
         const header = encodeHeader({
           type: 'string',
           revision: index,
@@ -111,6 +130,11 @@ class Bench {
   ): Promise<OpenWatch> {
     const target = typeof request === 'string' ? { prefix: fromUtf8(request) } : request
     return this.nodes[node]!.open({ key: null, prefix: null, from, ...target })
+  }
+
+  /** Waits until the long polls of the mirrors have arrived. */
+  async connect(): Promise<void> {
+    for (let i = 0; i < 5; i++) await settle()
   }
 
   async all(watch: OpenWatch): Promise<string[]> {
@@ -275,8 +299,7 @@ describe('watches of a node', () => {
       bench.createReplica(1, 0)
       const watch = await bench.open(0, { prefix: fromUtf8(''), isPrompt })
       void watch.next(many, many)
-      await settle()
-      await bench.clock.pass(100)
+      await bench.connect()
       bench.write()
       bench.apply(1)
       for (let poll = 0; poll < 3; poll++) await bench.clock.pass(watchLimits.promptPollMs)
@@ -302,6 +325,127 @@ describe('watches of a node', () => {
       assert.deepEqual(found.kind === 'changes' && found.changes.map(text), ['2.0 b'])
   })
 
+  for (const [where, node] of [
+    ['a replica', 0],
+    ['a node without one', 1],
+  ] as const) {
+    const keys = (entry: number) => Array.from({ length: 100 }, (_, i) => `${entry}:${i}`.padEnd(400))
+    const entries = 80
+
+    /** Applies whatever the replica may, and lets the watch read a little in between. Returns the number of its changes. */
+    const load = async (bench: Bench, read: (() => Promise<number>) | null) => {
+      for (let i = 0; i < entries; i++) bench.write(...keys(i))
+      bench.copies[0]!.changes.limit(0)
+      let count = 0
+      let isReading = false
+      for (
+        let turn = 0;
+        read === null ? bench.copies[0]!.revision < entries : count < 100 * entries;
+        turn++
+      ) {
+        assert.ok(turn < 2_000, `${count} changes`)
+        bench.apply(0, 10)
+        assert.ok(bench.copies[0]!.changes.byteSize < 3 * changeLimits.bytesMin)
+        if (!isReading && read !== null) {
+          isReading = true
+          void read().then(more => {
+            count += more
+            isReading = false
+          })
+        }
+        await bench.clock.pass(patienceLimits.sampleMs)
+        await settle()
+      }
+    }
+
+    it(`lose no change and no value on ${where} that delivers more slowly than the shard writes`, async () => {
+      const bench = new Bench()
+      bench.createReplica(0, 0)
+      const watch = await bench.open(node, { prefix: fromUtf8(''), isBlocked: () => false })
+      await bench.all(watch)
+      await bench.connect()
+      await load(bench, async () => {
+        const update = await watch.next(100_000, 0)
+        return update.kind === 'idle' ? 0 : update.changes.filter(({ value }) => value !== null).length
+      })
+      assert.ok(bench.touched > 0)
+    })
+
+    it(`hold up the shard only briefly if their client on ${where} does not read`, async () => {
+      const bench = new Bench()
+      bench.createReplica(0, 0)
+      const watch = await bench.open(node, { prefix: fromUtf8(''), isBlocked: () => true })
+      await bench.all(watch)
+      await bench.connect()
+      await load(bench, null)
+      assert.ok(bench.clock.now() < 3 * patienceLimits.blockedMs, `${bench.clock.now()} ms`)
+      const ended = assert.rejects(watch.next(many, 0), { code: 'COMPACTED' })
+      await bench.clock.pass(100)
+      await ended
+    })
+
+    it(`end on ${where} at a gap in their own database only`, async () => {
+      const bench = new Bench()
+      bench.createReplica(0, 0)
+      const open = (database: number | 'all') => bench.open(node, { prefix: fromUtf8(''), database })
+      const [own, flushed, all] = [await open(0), await open(2), await open('all')]
+      for (const watch of [own, flushed, all]) await bench.all(watch)
+      await bench.connect()
+      for (const key of ['a', flushOfOther, 'b']) bench.write(key)
+      bench.apply(0)
+      await bench.clock.pass(100)
+      assert.deepEqual(await bench.all(own), ['1.0 a', '3.0 b'])
+      const update = await all.next(many, 0)
+      assert.ok(update.kind === 'changes' && update.hasGap)
+      assert.deepEqual(update.changes.map(text), ['1.0 a', '3.0 b'])
+      await assert.rejects(flushed.next(many, 0), { code: 'COMPACTED' })
+      // An earlier release could not tell that a response has passed a gap.
+      const target = { kind: 'prefix', prefix: '', database: 'all' } as const
+      const old = await bench.nodes[0]!.serveRead(
+        { shard, after: 0, target, bytesMax: many, waitMs: 0 },
+        'old',
+      )
+      assert.deepEqual([old.start, old.changes], [2, []])
+    })
+  }
+
+  it('end with their cursor when the shard has no leader, unless they are lenient', async () => {
+    const bench = new Bench()
+    bench.createReplica(0, 0)
+    const watch = await bench.open(0, 'a')
+    const lenient = await bench.open(0, { prefix: fromUtf8(''), isLenient: true })
+    const ended = assert.rejects(watch.next(many, many), { code: 'NO_LEADER' })
+    await settle()
+    bench.write('b')
+    bench.apply(0)
+    bench.contact[0] = 'lost'
+    await bench.clock.pass(watchLimits.pollMs)
+    await ended
+    watch.close()
+    bench.write('a')
+    bench.apply(0)
+    assert.deepEqual([...watch.cursor], [[shard, 1]])
+    assert.deepEqual(await bench.all(lenient), ['1.0 b', '2.0 a'])
+  })
+
+  it('continue through another node while their replica has stalled', async () => {
+    const bench = new Bench()
+    bench.createReplica(0, 0)
+    bench.createReplica(1, 0)
+    const watch = await bench.open(0, '')
+    await bench.all(watch)
+    bench.write('a')
+    bench.apply(1)
+    bench.contact[0] = 'bypassed'
+    for (let i = 0; i < 3; i++) await bench.clock.pass(watchLimits.pollMs)
+    assert.deepEqual(await bench.all(watch), ['1.0 a'])
+    bench.contact[0] = 'local'
+    await bench.clock.pass(watchLimits.pollMs)
+    bench.write('b')
+    bench.apply(0)
+    assert.deepEqual(await bench.all(watch), ['2.0 b'])
+  })
+
   it('end when the node stops, and are bounded', async () => {
     const bench = new Bench()
     bench.createReplica(0, 0)
@@ -314,7 +458,7 @@ describe('watches of a node', () => {
     await assert.rejects(bench.open(0, ''), { code: 'OVERLOADED' })
     open.pop()!.close()
     open.push(await bench.open(0, ''))
-    bench.nodes[0]!.stop()
+    void bench.nodes[0]!.stop()
     await assert.rejects(next, { code: 'SHUTTING_DOWN' })
     await assert.rejects(bench.open(0, ''), { code: 'SHUTTING_DOWN' })
   })

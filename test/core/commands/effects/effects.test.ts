@@ -259,6 +259,7 @@ describe('effects', () => {
     const replica = new Replica()
     replica.apply(replica.entriesOf([fill])[0]!)
     assert.deepEqual([replica.rings[0].start, replica.rings[0].size], [replica.machine.revision, 0])
+    assert.equal(replica.rings[0].startOf({ database: 1 }), 0)
   })
 
   it('on too many keys leave the watches of geo objects complete, and the reverse', t => {

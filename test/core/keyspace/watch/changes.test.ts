@@ -96,9 +96,36 @@ describe('a change ring', () => {
     assert.equal(ring.start, 2)
     assert.deepEqual(keysOf(ring.read(2, 3, everything, 1).changes), ['3.0 after'])
     set(ring, 4, many(changeLimits.entryChangesMax + 1))
-    assert.deepEqual([ring.start, ring.size], [4, 0])
+    assert.deepEqual([ring.start, ring.startOf({}), ring.startOf({ database: 1 })], [4, 4, 0])
     set(ring, 5, ['again'])
     assert.deepEqual(keysOf(ring.read(4, 5, everything, 1).changes), ['5.0 again'])
+  })
+
+  it('keeps the changes after an index with their values, and is full at twice its budget', () => {
+    const ring = new ChangeRing()
+    ring.limit(0)
+    set(ring, 1, ['history'])
+    ring.keepAfter(1)
+    let end = 1
+    while (!ring.isFull) set(ring, ++end, ['key'], 16 * 1024)
+    assert.ok(ring.byteSize > 2 * changeLimits.bytesMin && ring.byteSize < 3 * changeLimits.bytesMin)
+    const { changes } = ring.read(1, end, everything, Number.POSITIVE_INFINITY)
+    assert.deepEqual([ring.start, changes.filter(each => each.value !== null).length], [0, end - 1])
+    ring.keepAfter(end)
+    assert.ok(!ring.isFull && ring.byteSize <= changeLimits.bytesMin)
+  })
+
+  it('is not full because of one large entry', () => {
+    const ring = new ChangeRing()
+    ring.limit(0)
+    ring.keepAfter(0)
+    set(
+      ring,
+      1,
+      Array.from({ length: 20_000 }, (_, i) => `k${i}`),
+    )
+    for (let index = 2; index < 100; index++) set(ring, index, ['small'])
+    assert.deepEqual([ring.start, ring.isFull], [0, false])
   })
 
   it('accepts changes read from another ring', () => {

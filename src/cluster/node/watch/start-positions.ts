@@ -1,0 +1,95 @@
+/** Determines where in each shard a new watch starts. */
+import { invalid } from '../../../base/errors.ts'
+import { extended } from '../../../base/lib/extended.ts'
+import type { Target } from '../../../core/keyspace/watch/changes.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { Call } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { positionRead, positionReadAfter } from '../routing/position-read.ts'
+import type { Router } from '../routing/router.ts'
+
+export interface StartPositionsOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
+  readonly host: Pick<Host, 'readable'>
+  readonly router: Pick<Router, 'execute'>
+}
+
+export const positionLimits = {
+  /** The number of shards whose position is queried concurrently. */
+  positionReadsMax: 32,
+  /** How long a lenient watch waits for a shard's position. */
+  lenientMs: 1_000,
+  /** How long a new watch waits for a transaction that has locked one of its keys. */
+  lockWaitMs: 1_000,
+} as const
+
+export class StartPositions {
+  private readonly options: StartPositionsOptions
+
+  constructor(options: StartPositionsOptions) {
+    this.options = options
+  }
+
+  /**
+   * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
+   * respond gets the position of the local replica, or -1.
+   *
+   * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
+   * only briefly. A transaction that is stuck is reported as a change when it finishes.
+   */
+  async current(
+    shards: readonly number[],
+    signal?: AbortSignal,
+    isLenient = false,
+    target: Target | null = null,
+  ): Promise<Map<number, number>> {
+    const timeoutMs = isLenient ? positionLimits.lenientMs : this.options.timeoutMsMax
+    const positions = new Map<number, number>()
+    const left = [...shards]
+    const shardCount = requireJoined(this.options.shardCount())
+    const { clock, router } = this.options
+    const execute = (call: Call) => router.execute(signal === undefined ? call : extended(call, { signal }))
+    const poll = async () => {
+      for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
+        const deadline = clock.now() + timeoutMs
+        const withoutWaiting = () =>
+          execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
+        const waitMs = Math.min(positionLimits.lockWaitMs, timeoutMs / 2)
+        const request =
+          target === null
+            ? withoutWaiting()
+            : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
+        const { revision } = await (isLenient
+          ? request.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
+          : request)
+        positions.set(shard, revision)
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(left.length, positionLimits.positionReadsMax) }, poll))
+    return positions
+  }
+
+  /**
+   * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
+   * would skip every change before it.
+   */
+  async checked(positions: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
+    const unknown = [...positions].filter(([shard, position]) => {
+      const replica = this.options.host.readable(shard)
+      return replica === null || replica.revision < position
+    })
+    const now = await this.current(
+      unknown.map(([shard]) => shard),
+      signal,
+    )
+    for (const [shard, position] of unknown) {
+      const end = now.get(shard)!
+      if (position > end)
+        throw invalid(
+          `cursor: ${position} of shard ${shard}`,
+          `at most ${end}, the shard's current position; this cursor is from another cluster`,
+        )
+    }
+    return positions
+  }
+}
