@@ -23,6 +23,8 @@ export const subscriptionLimits = {
   batchBytes: 128 * 1024,
   /** A message of this size is a batch of its own, which is not copied. */
   aloneBytes: 64 * 1024,
+  /** The batches of one increment while more than an eighth of `unreadBytesMax` is unread. */
+  catchUpBatches: 16,
 } as const
 
 export interface SubscriptionOptions {
@@ -59,6 +61,7 @@ export class Subscription {
   private readonly budget: TurnBudget
   private readonly unread = new Fifo<Buffer>()
   private unreadBytes = 0
+  private batches = 0
   private isClosed = false
   private error: Error | null = null
   private wake: () => void = () => {}
@@ -95,7 +98,10 @@ export class Subscription {
   async next(waitMs: number): Promise<MessageBatch> {
     const { unread } = this
     if (unread.length === 0 && !this.isClosed) await this.wait(waitMs)
-    await turnOfReceiver(this.budget, 'sending published messages')
+    // A turn can queue more than one batch, so with one batch per turn even a client that reads at once would reach the limit.
+    const { unreadBytesMax, catchUpBatches } = subscriptionLimits
+    if (this.unreadBytes <= unreadBytesMax / 8 || ++this.batches % catchUpBatches === 0)
+      await turnOfReceiver(this.budget, 'sending published messages')
     if (this.error !== null) throw this.error
     if (unread.length > 0 && isAlone(unread.first!)) return { bytes: this.shift(), isShared: true }
     const batch: Buffer[] = []

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createConnection } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { type ClientReadableStream, credentials, type ServiceError, status } from '@grpc/grpc-js'
 import {
@@ -311,13 +313,34 @@ describe('watches on a cluster', () => {
     }
   })
 
+  it('outlast a flush of another database on every node', async () => {
+    const other = await connect({ addresses: cluster.addresses, database: 2, timeout: 20_000 })
+    await other.mset(Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`cache:${i}`, i])))
+    const nodes = [0, 1, 2, 3]
+    const own = await Promise.all(nodes.map(node => watch(node, prefix('config:'))))
+    const flushed = await Promise.all(nodes.map(node => watch(node, { ...prefix(''), database: 2 })))
+    await other.execute('FLUSHDB')
+    await other.close()
+    for (const each of flushed) assert.equal((await each.ended).code, status.OUT_OF_RANGE)
+    await client.set('config:a', 1)
+    for (const each of own) await each.sees('set config:a=1')
+  })
+
   it('resume on a restarted node with the changes that other nodes retain', async () => {
     const first = await watch(0, prefix('kept:'))
     const { from } = first
     for (let i = 0; i < 50; i++) await client.set(`kept:${i}`, i)
     await first.until(() => first.changes.length >= 50)
+    const quiet = await watch(0, { ...key('{quiet}'), progressMs: 600_000 })
+    await Promise.all([client.set('{quiet}other', 1), client.set('{quiet}other', 2)])
+    const { revision } = await client.execute('GET', '{quiet}other')
+    const sibling = await watch(0, prefix('{quiet}'))
+    await client.set('{quiet}other', 3)
+    await sibling.sees('set {quiet}other=3')
     await cluster.nodes[0]!.stop()
     assert.equal((await first.ended).code, status.UNAVAILABLE)
+    // A stopping node sends the cursor that a quiet watch has reached.
+    await quiet.until(() => [...quiet.cursor.values()][0]! > BigInt(revision))
     await cluster.nodes[0]!.start()
     await cluster.settled()
     // The restarted node's rings are empty at startup, but the others still have the changes.
@@ -325,5 +348,28 @@ describe('watches on a cluster', () => {
     await second.until(() => second.changes.length >= 50)
     assert.deepEqual(second.changes.sort(), first.changes.sort())
     checkOrder(second.raw)
+  })
+
+  it('end with a retryable error on a node that has lost its leaders, as all other waits for data do', async () => {
+    const address = cluster.addresses[0]!
+    const [host, port] = address.split(':')
+    const events = async (path: string) => {
+      const response = await fetch(`http://${address}${path}`, { headers: { accept: 'text/event-stream' } })
+      return { text: response.text() }
+    }
+    const blocked = (line: string) => {
+      const socket = createConnection(Number(port), host).setEncoding('latin1')
+      socket.write(`${line}\r\n`)
+      return once(socket, 'data').finally(() => socket.destroy())
+    }
+    await client.streams.create('quiet')
+    const streams = [await events('/watch?prefix=quiet'), await events('/streams/quiet/records')]
+    const replies = [blocked('BLPOP quiet:list 0'), blocked('XREAD BLOCK 0 STREAMS quiet:stream 0')]
+    const watches = await Promise.all([0, 1, 2, 3, 4, 5, 6, 7].map(i => watch(0, key(`quiet:${i}`))))
+    await Promise.all(cluster.nodes.slice(1).map(node => node.stop()))
+    for (const each of watches) assert.equal(errorInfoOf((await each.ended).metadata)?.reason, 'NO_LEADER')
+    for (const { text } of streams)
+      assert.match(await text, /event: unavailable\ndata: {"code":"NO_LEADER".*\nid: \d/)
+    for (const reply of replies) assert.match(String(await reply), /^-CLUSTERDOWN/)
   })
 })
