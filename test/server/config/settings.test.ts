@@ -497,8 +497,8 @@ describe('a no-break space in a settings file', () => {
   })
 
   it('causes a warning if the value is valid', () => {
-    assert.deepEqual(configNotes(fileOf('zone: west~\n')), [
-      'a.yaml:1: the value of zone contains a no-break space (U+00A0)',
+    assert.deepEqual(configNotes(fileOf('data_dir: /var/data~\n')), [
+      'a.yaml:1: the value of data_dir contains a no-break space (U+00A0)',
     ])
   })
 })
