@@ -197,6 +197,53 @@ describe('script threads', () => {
     assert.deepEqual(served, ['greedy', 'quiet', 'greedy', 'greedy'])
   })
 
+  it('serve a read after the writes that came before it, however many follow', async () => {
+    const served: string[] = []
+    const write = () =>
+      start(jobOf(short), () => {
+        if (served.push('write') < 20) write()
+      })
+    for (let i = 0; i < 3; i++) write()
+    start(readOf(command('DBSIZE')), () => void served.push('read'))
+    await until('all are served', () => pool.stats().long_runs_active === 0, 60_000)
+    // One thread can finish several writes while the other starts.
+    assert.ok(served.includes('read') && served.at(-1) === 'write', `${served}`)
+  })
+
+  it('take the snapshot of a read when it is ready, and serve others if that takes long', async () => {
+    const ready: (() => void)[] = []
+    const served: string[] = []
+    const job = readOf(command('DBSIZE'))
+    const whenReady = (run: () => void) => (ready.push(run) > 1 ? run() : undefined)
+    pool.start({ group: 0, replica: 1, rows, job, whenReady }, () => void served.push('unready'))
+    start(job, () => void served.push('other'))
+    assert.equal(timersOf(poolLimits.startMsMax).length, 0)
+    timersOf(poolLimits.readyMs)[0]!()
+    await until('the other is served', () => served.length === 1, 60_000)
+    ready[0]!()
+    await until('both are served', () => served.length === 2, 60_000)
+    assert.deepEqual(served, ['other', 'unready'])
+  })
+
+  it('run only as many bounded reads at once as fit with the largest reply', async t => {
+    for (const count of [1, 2]) {
+      const memoryBytesMax = (count + 0.5) * poolLimits.bytesPerRead
+      const wide = new ThreadPool({ state, clock, log: silentLogger, timeoutMs, memoryBytesMax })
+      t.after(() => wide.close())
+      let [started, served] = [0, 0]
+      const checkRows = () => {
+        started++
+        return null
+      }
+      const job = readOf(command('DBSIZE'))
+      for (let i = 0; i < 3; i++)
+        wide.start({ group: 0, replica: 1, rows, job, isBounded: true, checkRows }, () => served++)
+      assert.equal(started, count)
+      await until('all are served', () => served === 3, 60_000)
+      await wide.close()
+    }
+  })
+
   it('read the rows of one moment while writes and checkpoints continue', async () => {
     const setBoth = (value: number) => apply(command(`MSET {r}a ${value} {r}b ${value}`))
     const slowly = script(`local first = redis.call('get', '{r}a')

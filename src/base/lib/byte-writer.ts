@@ -1,6 +1,7 @@
 import type { Arena } from './arena.ts'
 import { BrokenInvariant } from './assert.ts'
 import { type Bytes, copyBytes, copyOf, writeLatin1 } from './bytes.ts'
+import { disposable, dispose } from './disposable.ts'
 import { writeVarint } from './varint.ts'
 
 /**
@@ -112,7 +113,7 @@ export class ByteWriter {
     const written = isFit
       ? this.bytes.subarray(0, this.length)
       : (arena?.copy(this.bytes, 0, this.length) ?? copyOf(this.bytes, 0, this.length))
-    this.release()
+    this.release(isFit)
     return written
   }
 
@@ -122,8 +123,8 @@ export class ByteWriter {
     this.release()
   }
 
-  private release(): void {
-    recycle(this.bytes)
+  private release(isInUse = false): void {
+    recycle(this.bytes, isInUse)
     this.bytes = nothing
     this.length = 0
   }
@@ -132,11 +133,14 @@ export class ByteWriter {
 const spareBytes = 16 * 1024
 /** Enough for the writers that are nested in one another. */
 const sparesMax = 8
+const disposedBytesMin = 4 * 1024 * 1024
 const spares: Uint8Array[] = []
 const nothing = new Uint8Array(0)
 
-function recycle(bytes: Uint8Array): void {
+function recycle(bytes: Uint8Array, isInUse = false): void {
   if (bytes.length === spareBytes && spares.length < sparesMax) spares.push(bytes)
+  // The discarded buffers of one large reply add up to twice its size.
+  else if (bytes.length >= disposedBytesMin && !isInUse) dispose(disposable(bytes))
 }
 
 /** Allocates unpooled, uninitialized memory. Bytes that were not written are never read. */

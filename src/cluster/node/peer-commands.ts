@@ -18,11 +18,11 @@ type Handler = (call: Call) => Promise<CallResult>
 export type PeerCommands = ReadonlyMap<string, Handler>
 
 export function peerCommands(router: Router, channels: Channels, archives: Archives): PeerCommands {
-  const serveStep: Handler = call => router.transactions.steps.serve(call)
+  const serveStep: Handler = call => router.held.during(() => router.transactions.steps.serve(call))
   return new Map<string, Handler>([
     [deliverCommand, call => channels.received(call)],
     [readLogsCommand, call => archives.serve(call)],
-    [batchCommand, call => router.shards.serveBatch(call)],
+    [batchCommand, call => router.held.during(() => router.shards.serveBatch(call))],
     ...[...stepsByName.keys()].map(name => [name, serveStep] as const),
   ])
 }

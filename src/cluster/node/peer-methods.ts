@@ -251,7 +251,9 @@ const peerMethods = {
   }),
   sync: method<Empty, SyncReport>({}),
   /** Whether the callee leads the shard and is working on its calls. */
-  busy: method<{ shard: number }, { readonly isBusy: boolean }>({ shard: isCount }),
+  busy: method<{ shard: number }, { readonly isBusy: boolean; readonly oldestMs?: number }>({
+    shard: isCount,
+  }),
 
   // Transactions
   /** The caller is still coordinating these transactions. */

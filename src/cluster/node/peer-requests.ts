@@ -64,6 +64,7 @@ export class PeerRequests {
       sync: () => parts.stopCheck.report(),
       busy: ({ shard }) => ({
         isBusy: host.group(shard)?.isBusyLeader === true || parts.router.shards.replies.hasWaiting,
+        oldestMs: parts.router.held.oldestMs,
       }),
 
       'renew-leases': ({ ids }) => parts.router.transactions.resolver.renew(ids),

@@ -257,8 +257,6 @@ export interface Plan {
     readonly command?: string
     readonly args: readonly Bytes[]
   }[]
-  /** The most rows that the requests of a read visit together. If they are many, the requests take turns. */
-  readonly rows?: number
   /** Receives the replies in the order of `request`, and returns the next step or the final reply. */
   readonly next: (replies: readonly Reply[]) => Plan | Reply
 }

@@ -1,7 +1,11 @@
 /**
- * Runs the scripts and commands that are too long for the main thread on a few threads. Writes go first, because their
- * shards wait for them, and reads leave one thread to them if there are several. Clients take turns with their reads.
- * Otherwise the order is that of arrival.
+ * Runs the scripts and commands that are too long for the main thread on a few threads. Reads leave one thread to writes if there
+ * are several, because a shard waits for its write. While no read runs, the order is that of arrival, and after each read the
+ * other reads go to the back. A write therefore waits for at most one read, and a read for one round of writes and one read of
+ * every other client.
+ *
+ * A bounded read must not fail for its memory, which is unknown until it has run. So only as many run at once as would fit if each
+ * had the largest reply.
  *
  * A run only computes effects. It can therefore be failed at any moment, without waiting for its thread, and whatever
  * happens to the thread affects no other call.
@@ -9,6 +13,7 @@
 
 import { type FactsOf, RoundhouseError } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
+import { disposable } from '../../base/lib/disposable.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { ScriptThreads } from '../../cluster/node/scripts/ports.ts'
 import type { LongRun } from '../../cluster/shard/jobs/long-runner.ts'
@@ -28,8 +33,12 @@ export const poolLimits = {
   threadsMax: viewersMax,
   /** A thread takes about 25 MiB even without a run, so there is one for each such amount of memory for runs. */
   bytesPerThread: 80 * 1024 * 1024,
+  /** What a read with the largest reply takes: its rows, the reply, the copy of the memtables and their garbage. */
+  bytesPerRead: 320 * 1024 * 1024,
   /** The time for starting a thread and opening the view, which does not count toward the timeout. */
   startMsMax: 60_000,
+  /** How long a thread is kept for a run that is not ready. What the run waits for may itself need the thread. */
+  readyMs: 100,
 } as const
 
 export interface ThreadPoolOptions {
@@ -46,6 +55,8 @@ interface Task {
   readonly done: (outcome: Effects | RoundhouseError) => void
   /** Null while the task waits for a thread. */
   thread: ScriptThread | null
+  /** Set while it waits for `whenReady`. */
+  isUnready: boolean
   /** When the thread started the run. */
   startedMs: number | null
   cancelTimer: () => void
@@ -57,6 +68,8 @@ export class ThreadPool implements ScriptThreads {
   private readonly idle: Set<ScriptThread>
   /** The tasks whose callers are waiting, in the order in which they get a thread. */
   private readonly tasks = new Set<Task>()
+  /** The task that is not ready and for which the idle threads wait, if any. */
+  private awaited: Task | null = null
   private startedCount = 0
   private stoppedCount = 0
   /** The bounded runs that have got a thread. */
@@ -77,7 +90,7 @@ export class ThreadPool implements ScriptThreads {
   }
 
   start(run: LongRun, done: Task['done']): () => void {
-    const task: Task = { run, done, thread: null, startedMs: null, cancelTimer: () => {} }
+    const task: Task = { run, done, thread: null, isUnready: false, startedMs: null, cancelTimer: () => {} }
     this.tasks.add(task)
     this.startedCount++
     if (run.isBounded !== true) this.limitWait(task)
@@ -121,24 +134,58 @@ export class ThreadPool implements ScriptThreads {
 
   private dispatch(): void {
     for (let task = this.nextTask(); task !== undefined; task = this.nextTask()) {
-      const idle = [...this.idle]
-      const error = task.run.checkRows?.() ?? null
-      if (error === null) void this.execute(task, idle.find(({ isAlive }) => isAlive) ?? idle[0]!)
-      else {
-        this.remove(task)
-        task.done(error)
+      if (task.run.whenReady === undefined) this.assign(task)
+      else this.assignWhenReady(task)
+    }
+  }
+
+  private assignWhenReady(task: Task): void {
+    let isNow = true
+    let cancelTimer = () => {}
+    task.isUnready = true
+    this.awaited = task
+    task.run.whenReady!(() => {
+      cancelTimer()
+      task.isUnready = false
+      if (this.awaited === task) {
+        this.awaited = null
+        // The moment may be over when this callback returns. No other task has started meanwhile, so the thread is still idle.
+        if (this.tasks.has(task)) this.assign(task)
       }
+      if (!isNow) this.dispatch()
+    })
+    isNow = false
+    if (!task.isUnready) return
+    cancelTimer = this.options.clock.after(poolLimits.readyMs, () => {
+      if (this.awaited === task) this.awaited = null
+      this.moveToBack(isRead)
+      this.dispatch()
+    })
+  }
+
+  private assign(task: Task): void {
+    const idle = [...this.idle]
+    const error = task.run.checkRows?.() ?? null
+    if (error === null) void this.execute(task, idle.find(({ isAlive }) => isAlive) ?? idle[0]!)
+    else {
+      this.remove(task)
+      task.done(error)
     }
   }
 
   /** Returns the task that gets an idle thread now, if any. */
   private nextTask(): Task | undefined {
-    if (this.idle.size === 0) return undefined
+    if (this.idle.size === 0 || this.awaited !== null) return undefined
     const tasks = [...this.tasks]
-    const waiting = tasks.filter(({ thread }) => thread === null)
-    const reading = tasks.filter(task => task.thread !== null && isRead(task)).length
-    const mayRead = reading < Math.max(1, this.threads.length - 1)
-    return waiting.find(task => !isRead(task)) ?? (mayRead ? waiting[0] : undefined)
+    const running = tasks.filter(({ thread }) => thread !== null)
+    const bytes = (running.filter(isBoundedRead).length + 1) * poolLimits.bytesPerRead
+    const isFull = bytes > Math.max(poolLimits.bytesPerRead, this.options.memoryBytesMax)
+    const waiting = tasks.filter(
+      task => task.thread === null && !task.isUnready && !(isFull && isBoundedRead(task)),
+    )
+    const reading = running.filter(isRead).length
+    if (reading === 0) return waiting[0]
+    return waiting.find(task => !isRead(task)) ?? (reading < this.threads.length - 1 ? waiting[0] : undefined)
   }
 
   private async execute(task: Task, thread: ScriptThread): Promise<void> {
@@ -150,9 +197,8 @@ export class ThreadPool implements ScriptThreads {
     this.limitTime(task, poolLimits.startMsMax)
     const run = async (view: ViewSource, onOpen = () => {}): Promise<RunOutcome> => {
       if (!this.tasks.has(task)) return { kind: 'stopped' }
-      const limitsMemory = !isBounded || !isRead(task)
       return await thread.run(
-        { view, job: packJob(job), limitsMemory, positions: threadCursors.recent() },
+        { view, job: packJob(job), limitsMemory: !isBoundedRead(task), positions: threadCursors.recent() },
         () => {
           onOpen()
           task.startedMs = this.options.clock.now()
@@ -169,15 +215,17 @@ export class ThreadPool implements ScriptThreads {
       (error: Error): RunOutcome => ({ kind: 'fault', why: error.stack ?? error.message }),
     )
     this.idle.add(thread)
-    if (isRead(task)) this.moveToBack(task.run.client)
+    if (isRead(task)) {
+      this.moveToBack(isRead)
+      this.moveToBack(each => isRead(each) && each.run.client === task.run.client)
+    }
     // After a cancellation the rows may have changed during the run, so its outcome means nothing.
     if (this.tasks.has(task)) this.settle(task, outcome)
     this.dispatch()
   }
 
-  private moveToBack(client: LongRun['client']): void {
-    for (const task of [...this.tasks])
-      if (isRead(task) && task.run.client === client && this.tasks.delete(task)) this.tasks.add(task)
+  private moveToBack(isMoved: (task: Task) => boolean): void {
+    for (const task of [...this.tasks].filter(isMoved)) if (this.tasks.delete(task)) this.tasks.add(task)
   }
 
   private limitTime(task: Task, ms: number): void {
@@ -190,6 +238,8 @@ export class ThreadPool implements ScriptThreads {
     switch (outcome.kind) {
       case 'done':
         this.remove(task)
+        // Only the one reply of a read refers to this buffer.
+        if (isRead(task)) disposable(new Uint8Array(outcome.effects.result.buffer))
         task.done(outcome.effects)
         break
       case 'corrupt':
@@ -239,6 +289,8 @@ export class ThreadPool implements ScriptThreads {
 }
 
 const isRead = ({ run }: Task) => isReadJob(run.job)
+
+const isBoundedRead = (task: Task) => isRead(task) && task.run.isBounded === true
 
 const hasScript = ({ job }: LongRun) =>
   job.operations.some(({ command }) => command === internalNames.run || command === internalNames.read)

@@ -19,6 +19,8 @@ import { heapBytes, Stopped, ThreadSupervisor } from './supervisor.ts'
 
 /** A thread that has used more than this share of the memory for runs is not used again. */
 const largeShare = 1 / 4
+/** An idle thread never collects, so it may keep only this share as garbage. */
+const garbageShare = 1 / 16
 
 const port = parentPort!
 const data = workerData as ThreadData
@@ -56,4 +58,5 @@ port.on('message', (request: ThreadRequest | null) => {
     { kind: 'ended', outcome, isLarge, positions: threadCursors.recent() } satisfies ThreadReply,
     buffers,
   )
+  if (!isLarge && heapBytes() - restingBytes > garbageShare * data.memoryBytesMax) controls.collectGarbage()
 })

@@ -338,6 +338,12 @@ export class CallMemory {
     this.connections.replies?.charge(bytes)
   }
 
+  /** Like `addResponse`, for a reply that is being encoded. The caller must take it back, also after `close`. */
+  addEncoding(bytes: number): void {
+    this.addResponse(bytes)
+    this.connections.replies?.noteEncoding(bytes)
+  }
+
   /** Whether the node has the memory for a copy of a whole shared message. TLS copies what is written to it. */
   get mayCopyShared(): boolean {
     return this.connections.bytes < this.connections.limits.allBytesMax / 8
@@ -502,7 +508,7 @@ export class Connections {
   /** Without it, every client gets client addresses. */
   readonly addresses: AddressChooser | null
   slowSubscribers = 0
-  readonly replies: Pick<ReplyBudget, 'charge' | 'setReaders'> | null
+  readonly replies: Pick<ReplyBudget, 'charge' | 'noteEncoding' | 'setReaders'> | null
   readonly pauses: Pick<Pauses, 'isWaking' | 'hold' | 'extend'> | null
   /** Total bytes charged to all connections. */
   bytes = 0

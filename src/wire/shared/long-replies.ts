@@ -125,13 +125,13 @@ export class Parts {
  */
 export function encodeInTurns(
   clock: Clock,
-  memory: Pick<CallMemory, 'addResponse'>,
+  memory: Pick<CallMemory, 'addEncoding'>,
   reply: Reply,
   work: Pausable<Buffer>,
 ): Buffer | Promise<Buffer> {
   const encoded = turnBudgetOf(clock).run('encoding a long reply', work)
   if (!(encoded instanceof Promise)) return encoded
   const bytes = bytesOfReply(reply)
-  memory.addResponse(bytes)
-  return encoded.finally(() => memory.addResponse(-bytes))
+  memory.addEncoding(bytes)
+  return encoded.finally(() => memory.addEncoding(-bytes))
 }

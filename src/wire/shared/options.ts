@@ -33,7 +33,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   /** Holds requests back while the node wakes from a pause. */
   readonly pauses?: Pick<Pauses, 'isWaking' | 'hold' | 'extend'>
   /** Counts the responses that connections hold, and reviews their readers. */
-  readonly replies?: Pick<ReplyBudget, 'charge' | 'setReaders'>
+  readonly replies?: Pick<ReplyBudget, 'charge' | 'noteEncoding' | 'setReaders'>
   /** Decides how much work pipelines may have in flight. */
   readonly load?: NodeLoad
   /** The number of nodes in the cluster. Defaults to 1. */

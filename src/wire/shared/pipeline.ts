@@ -244,7 +244,7 @@ export class Pipeline<Request> implements Session {
     respond: (response: ResponseParts) => void,
   ): void {
     this.waitingBytes += bytes
-    this.memory.addResponse(bytes)
+    this.memory.addEncoding(bytes)
     void this.budget.run('the encoding of a long reply', this.whileOpen(encoding, bytes, respond))
   }
 
@@ -254,9 +254,9 @@ export class Pipeline<Request> implements Session {
     respond: (response: ResponseParts) => void,
   ): Pausable<void> {
     let next = encoding.next()
-    for (; next.done !== true && this.state !== 'closed'; next = encoding.next()) yield
+    for (; next.done !== true && this.state !== 'closed' && !this.isGone; next = encoding.next()) yield
     this.waitingBytes -= bytes
-    this.memory.addResponse(-bytes)
+    this.memory.addEncoding(-bytes)
     respond(next.done === true ? next.value : noBytes)
   }
 

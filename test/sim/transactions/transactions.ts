@@ -21,8 +21,6 @@ export const timeLimits = {
 
 /** The time that a healed cluster gets beyond its own limits, because its processes may still be slow. */
 const slackMs = 10_000
-/** A request that the network has lost waits for as long as its shard is busy, and then for up to two timeouts. */
-const lostRequestMs = 10_000
 const pollMs = 500
 
 /**
@@ -67,7 +65,7 @@ export class Transactions {
     const { abandonedMs, attemptMs, forgetMs } = transactionLimits
     await this.awaitNone('prepared piece', abandonedMs)
     for (const each of [this.backups, ...this.inDatabase0, ...this.inOtherDatabase]) await each.finish(client)
-    await this.awaitNone('outcome', lostRequestMs + attemptMs + 2 * forgetMs)
+    await this.awaitNone('outcome', attemptMs + 2 * forgetMs)
   }
 
   private async awaitNone(description: 'prepared piece' | 'outcome', withinMs: number): Promise<void> {

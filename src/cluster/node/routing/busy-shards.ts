@@ -18,6 +18,7 @@ export class BusyShards {
   /** Until when a leader's report that it is busy holds. */
   private readonly reportedUntilMs = new Map<number, number>()
   private readonly respondedMs = new Map<number, number>()
+  private readonly held = new Map<number, { readonly node: string; readonly sinceMs: number }>()
   /** Infinity while a query is in flight. */
   private readonly nextQueryMs = new Map<number, number>()
 
@@ -40,6 +41,12 @@ export class BusyShards {
     return (this.respondedMs.get(shard) ?? -1) >= sinceMs
   }
 
+  /** At its last report, the node held no forwarded call that had arrived before this time. Nodes up to 0.12.0 do not report it. */
+  heldSinceMs(shard: number, node: string): number {
+    const held = this.held.get(shard)
+    return held?.node === node ? held.sinceMs : Number.NEGATIVE_INFINITY
+  }
+
   /** Queries the node that a slow call was forwarded to. */
   query(shard: number, node: string): void {
     const { peers, clock, addressOf, timeoutMsMax } = this.options
@@ -49,7 +56,9 @@ export class BusyShards {
     // A busy node can be slow to respond, so its last report holds until the next one.
     if (clock.now() < (this.reportedUntilMs.get(shard) ?? 0))
       this.reportedUntilMs.set(shard, Number.POSITIVE_INFINITY)
-    const received = (report: { readonly isBusy: boolean } | null) => {
+    const sentMs = clock.now()
+    const received = (report: { readonly isBusy: boolean; readonly oldestMs?: number } | null) => {
+      if (report?.oldestMs !== undefined) this.held.set(shard, { node, sinceMs: sentMs - report.oldestMs })
       const isBusy = report?.isBusy === true
       this.respondedMs.set(shard, report === null ? -1 : clock.now())
       this.reportedUntilMs.set(shard, isBusy ? clock.now() + busyMs : 0)

@@ -28,6 +28,8 @@ export interface ForwardedCallsOptions {
   readonly onSlow: (shard: number, node: string) => void
   /** Whether the shard's leader has responded to `onSlow` since this time. */
   readonly hasResponded: (shard: number, sinceMs: number) => boolean
+  /** See `BusyShards.heldSinceMs`. */
+  readonly heldSinceMs: (shard: number, node: string) => number
   /** Called when a call's deadline passes while it waits behind other calls to its node. */
   readonly onBacklog: (shard: number) => void
 }
@@ -47,6 +49,10 @@ interface ForwardedCall {
   isAbandoned: boolean
   /** Since when the shard has not been led by `node`, or null while it is. */
   deposedMs: number | null
+  /** Unless it was lost, it has arrived by then. */
+  arrivedMs: number
+  /** Since when `node` is known not to hold it, or null. */
+  missingMs: number | null
 }
 
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
@@ -101,6 +107,8 @@ export class ForwardedCalls {
         resolve,
         isAbandoned: false,
         deposedMs: null,
+        arrivedMs: sentMs,
+        missingMs: null,
       }
       const waiting = this.byShard.get(shard) ?? this.addShard(shard)
       waiting.set(id, each)
@@ -164,15 +172,20 @@ export class ForwardedCalls {
     return this.backlogs.get(node)!
   }
 
-  private isLate({ located, node, sentMs, deposedMs }: ForwardedCall, nowMs: number): boolean {
+  private isLate(call: ForwardedCall, nowMs: number): boolean {
+    const { located, node, sentMs, deposedMs } = call
     const { shard, timeoutMs } = located
-    // A former leader has no work left for the call, so the progress of its successor must not keep a lost call waiting.
-    const isOverdue = (delayMs: number) => deposedMs !== null && nowMs >= deposedMs + timeoutMs + delayMs
-    if (nowMs < located.deadline && !isOverdue(0)) return false
+    if (nowMs < located.deadline && nowMs < sentMs + timeoutMs / 2) return false
     // Large calls are sent interleaved, so none may have completed yet.
     const sendingMs = this.options.hasResponded(shard, sentMs) ? this.bytesTo(node) / bytesPerMsMin : 0
     const delayMs = Math.max(this.backlogOf(node).delayMs, sendingMs)
-    if (isOverdue(delayMs)) return true
+    call.arrivedMs = Math.max(call.arrivedMs, sentMs + timeoutMs / 2 + delayMs)
+    const isMissing = call.arrivedMs < this.options.heldSinceMs(shard, node)
+    call.missingMs = isMissing ? (call.missingMs ?? nowMs) : null
+    // The progress of a shard must not keep a lost call waiting. A node that has no work left for it may only have sent its response.
+    const isOverdue = (sinceMs: number | null) => sinceMs !== null && nowMs >= sinceMs + timeoutMs + delayMs
+    if (isOverdue(deposedMs) || isOverdue(call.missingMs)) return true
+    if (nowMs < located.deadline) return false
     if (delayMs >= backlogMsMin && nowMs < sentMs + delayMs + timeoutMs) this.options.onBacklog(shard)
     return this.options.isLate(located)
   }

@@ -11,7 +11,7 @@ import { rejectAbove, rejectEarlyDatabase } from '../../../core/metadata/feature
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import type { Settled, Write } from '../../shard/writes/proposal.ts'
+import type { ReadClaim, Settled, Write } from '../../shard/writes/proposal.ts'
 import type { CallResult } from '../ports.ts'
 import type { LockGate } from '../transactions/lock-gate.ts'
 import { callBatchLimits, isBatch, isComputed } from './call-batch.ts'
@@ -84,7 +84,8 @@ export class ReplicaCalls {
     const settle = (outcome?: CallOutcome) => {
       if (outcome !== undefined && (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')))
         return done(outcome)
-      const submit = (next: typeof done) => this.submit(replica, located, next, position)
+      const submit = (next: typeof done, claim?: ReadClaim) =>
+        this.submit(replica, located, next, position, claim)
       const orderKey = position?.orderKey ?? located.call.order
       gate.enter(replica, { located, orderKey, submit, done })
     }
@@ -97,6 +98,7 @@ export class ReplicaCalls {
     located: LocatedCall,
     done: (outcome: CallOutcome) => void,
     position: Position | undefined,
+    claim?: ReadClaim,
   ): void {
     const { command, args, call, deadline, isAtFollower, readSession, successor, trace } = located
     const settle = (result: Settled) => {
@@ -121,6 +123,7 @@ export class ReplicaCalls {
         database,
         mayFollow: isAtFollower,
         client: call.order,
+        claim,
         caller: call,
         startLeftMs: located.startLeftMs,
         deadline,

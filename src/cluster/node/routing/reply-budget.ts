@@ -15,9 +15,10 @@
  */
 
 import type { Clock } from '../../../base/lib/clock.ts'
-import { Fifo } from '../../../base/lib/fifo.ts'
+import { dispose } from '../../../base/lib/disposable.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
+import { EncodedList } from '../../../core/commands/shared/encoded-list.ts'
 
 export const replyLimits = {
   bytesMax: 128 * 1024 * 1024,
@@ -40,7 +41,8 @@ export interface Readers {
 interface Waiting {
   readonly bytes: number
   readonly arrival: number
-  readonly start: () => void
+  readonly isForwarded: () => boolean
+  readonly start: (release: () => void) => void
 }
 
 export class ReplyBudget {
@@ -51,8 +53,10 @@ export class ReplyBudget {
   private readers: Readers | null = null
   /** Unsent responses, reservations, and accepted replies that their protocol may not have charged yet. */
   private heldBytes = 0
+  /** The parts of `heldBytes` that are freed by work that is in progress: at this node, and in reads that other nodes run. */
+  private readonly working = { here: 0, elsewhere: 0 }
   /** One queue for each power of two of the size, the smallest first. */
-  private readonly queues: Fifo<Waiting>[] = []
+  private readonly queues: Set<Waiting>[] = []
   private oldest: Waiting | null = null
   /** The replies that have passed the oldest one. At `bytesMax` it has its turn, and the others wait for it. */
   private passedBytes = 0
@@ -78,11 +82,19 @@ export class ReplyBudget {
     else this.reviewLater()
   }
 
-  /** Returns 0 if the reply may be kept. Otherwise the caller must drop it, and `reserve` the size that is returned. */
+  /** Marks charged bytes as being encoded or, if `bytes` is negative, as no longer so. */
+  noteEncoding(bytes: number): void {
+    this.working.here += bytes
+  }
+
+  /** Returns 0 if the reply may be kept. Otherwise it may have been freed, and the caller must `reserve` the size that is returned. */
   excessOf(reply: Reply): number {
     const bytes = bytesOfReply(reply)
     if (bytes < replyLimits.largeBytes) return 0
-    if (this.isTurnOfOldest || !this.fits(bytes)) return bytes
+    if (this.isTurnOfOldest || !this.fits(bytes)) {
+      if (reply instanceof EncodedList) dispose(reply.encoded)
+      return bytes
+    }
     if (this.hasWaiting) this.passedBytes += bytes
     this.heldBytes += bytes
     this.release(bytes)
@@ -97,12 +109,12 @@ export class ReplyBudget {
     this.release(bytes)
   }
 
-  /** Reservations of one size resolve in order. The caller must `release` the bytes when its read has ended. */
-  reserve(bytes: number): Promise<void> {
+  /** Reservations of one size resolve in order, each with the function that the caller must call when its read has ended. */
+  reserve(bytes: number, isForwarded: () => boolean): Promise<() => void> {
     return new Promise(start => {
-      const waiting = { bytes, arrival: this.waits++, start }
-      while (this.queues.length <= rankOf(bytes)) this.queues.push(new Fifo())
-      this.queues[rankOf(bytes)]!.push(waiting)
+      const waiting = { bytes, arrival: this.waits++, isForwarded, start }
+      while (this.queues.length <= rankOf(bytes)) this.queues.push(new Set())
+      this.queues[rankOf(bytes)]!.add(waiting)
       this.oldest ??= waiting
       this.grant()
       this.reviewLater()
@@ -110,7 +122,7 @@ export class ReplyBudget {
   }
 
   /** Takes effect after this turn, by when the protocol has charged the response. */
-  release(bytes: number): void {
+  private release(bytes: number): void {
     this.clock.after(0, () => this.charge(-bytes))
   }
 
@@ -126,22 +138,29 @@ export class ReplyBudget {
     while (this.oldest !== null && this.fits(this.oldest.bytes)) this.start(this.oldest)
     if (this.oldest === null) return
     for (const queue of this.queues)
-      while (queue.length > 0 && !this.isTurnOfOldest && this.fits(queue.first!.bytes))
-        this.start(queue.first!)
+      for (const waiting of queue) {
+        if (this.isTurnOfOldest || !this.fits(waiting.bytes)) break
+        this.start(waiting)
+      }
   }
 
-  /** `waiting` is the first of its queue. */
   private start(waiting: Waiting): void {
-    this.queues[rankOf(waiting.bytes)]!.shift()
-    this.heldBytes += waiting.bytes
-    waiting.start()
+    const { bytes } = waiting
+    const where = waiting.isForwarded() ? 'elsewhere' : 'here'
+    this.queues[rankOf(bytes)]!.delete(waiting)
+    this.heldBytes += bytes
+    this.working[where] += bytes
+    waiting.start(() => {
+      this.working[where] -= bytes
+      this.release(bytes)
+    })
     if (waiting !== this.oldest) {
       this.passedBytes += waiting.bytes
       return
     }
     this.passedBytes = 0
     this.oldest = null
-    for (const { first } of this.queues)
+    for (const [first] of this.queues)
       if (first !== undefined && (this.oldest === null || first.arrival < this.oldest.arrival))
         this.oldest = first
   }
@@ -165,15 +184,20 @@ export class ReplyBudget {
   }
 
   /**
-   * What no reader holds up may be waiting for this queue: a response behind an earlier one of its pipeline, or a reservation for
-   * a read at another node, whose own budget is reserved for reads at this one. The oldest reads then start beyond the limit.
+   * What neither a reader nor running work holds up may be waiting for this queue: a response behind an earlier one of its pipeline,
+   * or a reservation for a read at another node, whose own budget is reserved for reads at this one. The oldest reads then start
+   * beyond the limit. Another node waits only for reads that run here, so only those can pass the reads that run elsewhere.
    */
   private breakCycle(unreadBytes: number): void {
+    const { working } = this
+    const all = this.queues.flatMap(queue => [...queue]).sort((a, b) => a.arrival - b.arrival)
     let bytes = 0
-    while (this.oldest !== null && bytes < this.bytesMax * replyLimits.idleShare) {
-      if (!this.fits(this.oldest.bytes, unreadBytes + bytes)) return
-      bytes += this.oldest.bytes
-      this.start(this.oldest)
+    for (const waiting of all) {
+      const endingBytes = unreadBytes + working.here
+      if (bytes >= this.bytesMax * replyLimits.idleShare || !this.fits(waiting.bytes, endingBytes)) return
+      if (waiting.isForwarded() && !this.fits(waiting.bytes, endingBytes + working.elsewhere)) continue
+      bytes += waiting.bytes
+      this.start(waiting)
     }
   }
 }

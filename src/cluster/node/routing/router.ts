@@ -6,7 +6,6 @@ import { assert } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { Durations } from '../../../base/lib/durations.ts'
 import { extended } from '../../../base/lib/extended.ts'
-import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { appended } from '../../../base/lib/short-list.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Command, GatherPart, Plan, Reply } from '../../../core/commands/command.ts'
@@ -28,9 +27,9 @@ import type { SlowLog } from '../slow-log/slow-log.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
-import { widthOf } from '../transactions/width.ts'
 import { isPatient } from './busy-shards.ts'
 import { failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
+import { type Cohort, HeldCalls } from './held-calls.ts'
 import type { Part } from './located-call.ts'
 import { hasManyArguments, needsPacking, needsPauses, runPacked } from './packed-writes.ts'
 import { ShardCalls } from './shard-calls.ts'
@@ -65,6 +64,8 @@ interface AdmittedCall {
   readonly bytes: number
   readonly startedMs: number
   readonly receiver: CallReceiver
+  /** Null unless another node has forwarded the call. */
+  readonly cohort: Cohort | null
   outcome: CallResult | Error | null
 }
 
@@ -97,11 +98,13 @@ export class Router {
   private inFlightBytes = 0
   /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
   private finished: AdmittedCall[] = []
+  readonly held: HeldCalls
   readonly shards: ShardCalls
   readonly transactions: Transactions
 
   constructor(options: RouterOptions) {
     this.options = options
+    this.held = new HeldCalls(options.clock)
     this.shards = new ShardCalls(options, this.counters)
     this.transactions = new Transactions(options, this.shards)
   }
@@ -234,13 +237,15 @@ export class Router {
     this.inFlight++
     this.inFlightBytes += bytes
     const startedMs = this.options.clock.now()
-    return { command, call, bytes, startedMs, receiver, outcome: null }
+    const cohort = call.hops > 0 ? this.held.add(startedMs) : null
+    return { command, call, bytes, startedMs, receiver, cohort, outcome: null }
   }
 
-  private release({ command, call, bytes, startedMs }: AdmittedCall, nowMs: number): void {
+  private release({ command, bytes, startedMs, cohort }: AdmittedCall, nowMs: number): void {
     this.inFlight--
     this.inFlightBytes -= bytes
-    if (call.hops === 0) this.durations.observe(command.name, nowMs - startedMs)
+    if (cohort === null) this.durations.observe(command.name, nowMs - startedMs)
+    else cohort.count--
   }
 
   /** The number of calls in flight. */
@@ -439,12 +444,7 @@ export class Router {
         command: name === undefined ? command : parseCall(name, args, this.options.commands).command,
         args,
       }))
-      const width = widthOf(this.options, parts.length, step.rows ?? 0)
-      const running =
-        width < parts.length
-          ? inParallel(parts, width, part => this.runPart(part, within))
-          : Promise.all(this.runParts(parts, within))
-      const results = await running.catch(error => {
+      const results = await Promise.all(this.runParts(parts, within)).catch(error => {
         throw command.keys === 'shard-by-shard' && command.frees === true
           ? stoppedEarly(command.name, error)
           : error

@@ -125,6 +125,7 @@ export class ShardCalls {
         options.probe?.(node)
       },
       hasResponded: (shard, sinceMs) => this.busy.hasResponded(shard, sinceMs),
+      heldSinceMs: (shard, node) => this.busy.heldSinceMs(shard, node),
       onBacklog: shard => this.busy.note(shard),
       clock,
       timeoutMsMax: options.timeoutMsMax,
@@ -343,15 +344,19 @@ export class ShardCalls {
     ticket: Ticket | null,
     search: LeaderSearch,
   ): Promise<CallOutcome> {
-    const { clock } = this.options
-    const { replyBytes, timeoutMs, call } = located
-    await this.replies.reserve(replyBytes)
+    const { clock, host } = this.options
+    const { shard, replyBytes, timeoutMs, call } = located
+    const isLocal = () =>
+      call.read === 'stale' && isRead(located)
+        ? host.readable(shard) !== null
+        : located.isAtFollower || this.leadsLocally(shard)
+    const release = await this.replies.reserve(replyBytes, () => !isLocal())
     try {
       located.deadline = clock.now() + timeoutMs
       return call.signal?.aborted === true ? dropped : await this.attempt(located, ticket, search)
     } finally {
       located.replyBytes = 0
-      this.replies.release(replyBytes)
+      release()
     }
   }
 

@@ -23,6 +23,7 @@ import { KeyClaims } from '../../../core/keyspace/transactions/locks.ts'
 import { holdsLocks, stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import type { ReadClaim } from '../../shard/writes/proposal.ts'
 import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
 import type { LocatedCall } from '../routing/located-call.ts'
 import { awaitedBy, isOnAllKeys } from './all-keys.ts'
@@ -33,7 +34,7 @@ export interface GatedCall {
   /** Writes that share this object must be applied in their order of arrival. */
   readonly orderKey: object | undefined
   /** Hands the request to the replica. It may be called again after a LOCKED outcome. */
-  readonly submit: (settle: (outcome: CallOutcome) => void) => void
+  readonly submit: (settle: (outcome: CallOutcome) => void, claim?: ReadClaim) => void
   readonly done: (outcome: CallOutcome) => void
 }
 
@@ -118,7 +119,7 @@ class ShardQueue {
   /** The keys of the waiting requests. */
   private wanted = new KeyClaims<Waiter>()
   private areAllKeysWanted = false
-  /** The keys of the PREPAREs in flight, and of the reads in flight that have had to wait. */
+  /** The keys of the PREPAREs in flight, and of the reads that have had to wait, until they are served or move to a thread. */
   private readonly claimed = new KeyClaims<Waiter>()
   /** For each order key, the write that the others wait behind and the number of those others. */
   private readonly queues = new Map<object, { head: Waiter | null; behind: number }>()
@@ -267,23 +268,41 @@ class ShardQueue {
     this.endWait(waiter)
     const isPrepare = waiter.located.command === prepare
     // A stream of transactions would otherwise lock the key again before the read is served.
-    const isClaiming = isPrepare || (hasWaited && waiter.isRead)
+    let isClaiming = isPrepare || (hasWaited && waiter.isRead)
     const unpredictable = isPrepare && waiter.touchesAnyKey ? 1 : 0
     if (waiter.orderKey !== undefined && this.mayMeetLock(waiter)) this.lead(waiter)
     else this.releaseNext(waiter)
     if (isClaiming) this.claimed.add(waiter, waiter.locks)
     this.unpredictable += unpredictable
     this.inFlight++
-    waiter.submit(outcome => {
+    const release = () => {
+      if (isClaiming) this.claimed.remove(waiter, waiter.locks)
+      isClaiming = false
+      this.advanceSoon()
+    }
+    const settle = (outcome: CallOutcome) => {
       this.inFlight--
       this.unpredictable -= unpredictable
-      if (isClaiming) this.claimed.remove(waiter, waiter.locks)
       if (isPrepare && outcome.status === 'unknown') this.doubtfulIndex = this.replica.raft.lastIndex
-      this.advanceSoon()
+      release()
       if (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')) this.settle(waiter, outcome)
       else if (waiter.mayWait) this.requeue(waiter, outcome.error.facts)
       else this.settle(waiter, lockConflict())
-    })
+    }
+    waiter.submit(
+      settle,
+      waiter.isRead ? { release, whenUnlocked: run => this.whenUnlocked(waiter, run) } : undefined,
+    )
+  }
+
+  /** Queues a stand-in at the position of a read that is in flight. It runs in the pass that finds the keys free, so it claims nothing. */
+  private whenUnlocked(read: Waiter, run: () => void): void {
+    if (!read.mayWait || !this.replica.locks.keys.excludesAny(read.locks, holder => holder === read.id)) {
+      run()
+      return
+    }
+    const submit: Waiter['submit'] = settle => settle(lockConflict())
+    this.waitInPlace({ ...read, submit, done: run, sinceMs: null })
   }
 
   /** Returns the request to its position in the queue. It now also waits for the key that it met. */
@@ -291,6 +310,10 @@ class ShardQueue {
     addLock(waiter.locks, key, isExclusive)
     this.hasMetLock = true
     waiter.wantsAllKeys = waiter.located.command === packedWrite
+    this.waitInPlace(waiter)
+  }
+
+  private waitInPlace(waiter: Waiter): void {
     this.counters.waits++
     this.wait(waiter)
     this.waiting.sort((a, b) => a.arrival - b.arrival)

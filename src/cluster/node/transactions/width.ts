@@ -1,4 +1,4 @@
-/** How many pieces of a large transaction, or pages of a scan, are in flight at a time (`transactionLimits.inFlightArgumentsMax`). */
+/** How many pieces of a large transaction are in flight at a time (`transactionLimits.inFlightArgumentsMax`). */
 
 import type { Piece } from '../../../core/commands/transactions/piece.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'

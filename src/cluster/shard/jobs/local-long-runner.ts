@@ -8,7 +8,7 @@ const localLimits = { steps: 100_000_000, memoryBytes: 64 * 1024 * 1024 } as con
 /** Runs long jobs on the calling thread, for a host without threads. Its limit counts steps, so a run is repeatable. */
 export function localLongRunner(table: CommandTable, schedule: (run: () => void) => void): LongRunner {
   return {
-    start({ rows, job, checkRows }, done) {
+    start({ rows, job, whenReady = start => start(), checkRows }, done) {
       let isCanceled = false
       let spent = 0
       const supervisor = {
@@ -28,9 +28,8 @@ export function localLongRunner(table: CommandTable, schedule: (run: () => void)
           return error
         }
       }
-      schedule(() => {
-        if (!isCanceled) done(checkRows?.() ?? run())
-      })
+      const start = () => isCanceled || done(checkRows?.() ?? run())
+      schedule(() => isCanceled || whenReady(start))
       return () => {
         isCanceled = true
       }

@@ -15,11 +15,13 @@ export interface LongRun {
   readonly job: LongJob
   /**
    * The job has no script and no long command, so it ends by itself. Neither its wait nor its run has a time limit. A read of this
-   * kind has no limit on memory either, because the limit on its reply bounds it.
+   * kind never fails for its memory either, because the limit on its reply bounds it.
    */
   readonly isBounded?: boolean
   /** The reads of different clients take turns. */
   readonly client?: object | undefined
+  /** Called when a thread is free. It calls `start` at a good moment for the snapshot, possibly at once. */
+  readonly whenReady?: ((start: () => void) => void) | undefined
   /** Called at the moment from which the run would see the rows. An error ends the run. During `start`, there is none. */
   readonly checkRows?: () => RoundhouseError | null
   /** Gets the time for which the run has had a thread, before `done`, and also if it is canceled. */

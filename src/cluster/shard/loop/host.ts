@@ -606,7 +606,7 @@ export class Host implements Loop {
     replica.hasKnownLeader = true
     if (raft.lead !== 0) this.elections.forget(replica)
     // A follower's reads wait for a confirmation from the former leader.
-    else replica.reads.failAll()
+    else replica.reads.failWaiting()
     if (isVacated) this.elections.campaign(replica)
     this.transfers.leaderChanged(replica, before)
     this.options.onLeader?.(replica)

@@ -61,7 +61,7 @@ export class LongReads {
       read.settle({ ok: false, error, isDefinite: true })
       return
     }
-    const { command, args, database = 0, client } = read
+    const { command, args, database = 0, client, claim } = read
     const job: ReadJob = {
       operations: [{ command: command.name, args }],
       database,
@@ -78,8 +78,20 @@ export class LongReads {
     const sinceMs = clock.now()
     const isBounded = !mayBeLarge(command, args)
     const onSpent = (us: number) => replica.work.noteThread('read', us, read.trace)
+    // Transactions, and the writes behind them, must wait neither for a thread nor for the run. The snapshot waits for them instead.
+    claim?.release()
     const cancel = longRunner.start(
-      { group, replica: id, rows, job, isBounded, client, checkRows, onSpent },
+      {
+        group,
+        replica: id,
+        rows,
+        job,
+        isBounded,
+        client,
+        whenReady: claim?.whenUnlocked,
+        checkRows,
+        onSpent,
+      },
       outcome => {
         running.delete(read)
         this.noteEnd(sinceMs)

@@ -159,10 +159,10 @@ export class Reads {
     const { raft } = this.replica
     if (!raft.isLeader) {
       this.pausedUntilMs = this.options.clock.now() + followerPauseMs
-      this.failAll()
+      this.failWaiting()
     } else if (this.lastRaftBatch < this.lastBatch) {
       this.lastRaftBatch = this.lastBatch
-      if (raft.readIndex(fromLatin1(String(this.lastBatch))) === 'dropped') this.failAll()
+      if (raft.readIndex(fromLatin1(String(this.lastBatch))) === 'dropped') this.failWaiting()
     }
   }
 
@@ -277,7 +277,7 @@ export class Reads {
       }
       // Only the leader can commit an expiry or wait for a lock. The later reads go there too, so that none overtakes this one.
       this.confirmed.unshift({ ...batch, reads: batch.reads.slice(i) })
-      this.failAll()
+      this.failWaiting()
       if (result.kind === 'rejected' && result.error.code === 'CORRUPT')
         this.replica.halt(result.error.message)
       break
@@ -330,7 +330,7 @@ export class Reads {
   private awaitClock(read: Read, wallNowMs: number): void {
     this.awaitingClock.push(read)
     this.clockEntryIndex ||= this.options.proposeClock(wallNowMs) ?? 0
-    if (this.clockEntryIndex === 0) this.failAll()
+    if (this.clockEntryIndex === 0) this.failWaiting()
   }
 
   private serveAgain(read: Read, needsClock: boolean): void {
@@ -358,10 +358,15 @@ export class Reads {
 
   /** Rejects all pending reads with NOT_LEADER, so that their callers try the leader. */
   failAll(): void {
+    this.failWaiting(this.long.abort())
+  }
+
+  /** Like `failAll`, but the reads in threads continue. They need no leader any more, and might never end if others could restart them. */
+  failWaiting(aborted: readonly Read[] = []): void {
     const batches = [...this.confirmed, ...this.requested]
     for (const batch of batches) if (this.awaitsReplicas(batch)) this.explain(batch)
     const reads = [
-      ...this.long.abort(),
+      ...aborted,
       ...this.awaitingClock,
       ...this.loading.keys(),
       ...batches.flatMap(batch => batch.reads),

@@ -5,6 +5,7 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Logger } from '../../../base/lib/logger.ts'
 import { type Command, mayBeLarge } from '../../../core/commands/command.ts'
+import { keys } from '../../../core/commands/keys/match-keys.ts'
 import type { ReadOptions, ReadResult, StateMachine } from '../../../core/commands/machine/machine.ts'
 import { Outlasted, ReadMeter, unsupervisedRows } from '../../../core/commands/scripts/supervision.ts'
 import { readPiece } from '../../../core/commands/transactions/commands.ts'
@@ -27,7 +28,7 @@ export interface ShortReadsOptions {
  */
 export function mayMoveToThread(command: Command, args: readonly Bytes[]): boolean {
   if (command.redis !== undefined && command.plan === undefined) return true
-  return command === readPiece || mayBeLarge(command, args)
+  return command === readPiece || (command === keys && args.length === 1) || mayBeLarge(command, args)
 }
 
 const lightArgumentBytes = 256
@@ -36,7 +37,12 @@ const lightArgumentBytes = 256
 export function isLightRead(command: Command, args: readonly Bytes[]): boolean {
   let bytes = 0
   for (let i = 0; i < args.length && bytes < lightArgumentBytes; i++) bytes += args[i]!.length + 1
-  return bytes < lightArgumentBytes && !mayBeLarge(command, args) && mayMoveToThread(command, args)
+  return (
+    bytes < lightArgumentBytes &&
+    !mayBeLarge(command, args) &&
+    command !== keys &&
+    mayMoveToThread(command, args)
+  )
 }
 
 export class ShortReads {

@@ -63,6 +63,14 @@ export function reject(writes: readonly (Write | null)[], error: RoundhouseError
   for (const write of writes) write?.settle({ ok: false, error, isDefinite: true })
 }
 
+/** What a read that has passed the lock gate holds there (node/transactions/lock-gate.ts). */
+export interface ReadClaim {
+  /** Lets transactions lock the read's keys again. */
+  release(): void
+  /** Calls `run` once, at the next moment when the keys are not locked, which may be now, or when the wait has failed. */
+  whenUnlocked(run: () => void): void
+}
+
 export interface Read {
   readonly command: Command
   readonly args: readonly Bytes[]
@@ -71,6 +79,7 @@ export interface Read {
   readonly mayFollow?: boolean
   /** The same object for all reads of one pipeline or stream. */
   readonly client?: object | undefined
+  readonly claim?: ReadClaim | undefined
   /** Only a long read looks at its signal, which a protocol may create on demand. */
   readonly caller?: { readonly signal?: AbortSignal }
   readonly startLeftMs?: (() => number) | null

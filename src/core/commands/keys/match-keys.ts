@@ -1,23 +1,27 @@
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits, readLimits } from '../../keyspace/limits.ts'
 import { scanKeys } from '../../keyspace/scan.ts'
 import { type Plan, type Reply, read } from '../command.ts'
 import { readElementCursor, scanEnd, writeElementCursor } from '../shared/cursor.ts'
-import { ListBuilder } from '../shared/encoded-list.ts'
+import { itemBytesOf, itemCountOf, ListBuilder, type ListReply } from '../shared/encoded-list.ts'
 import { Glob } from '../shared/glob.ts'
 import { checkPattern, pageLimits } from '../shared/paging.ts'
 import { ReplyBudget } from '../shared/replies.ts'
 
-/** The number of shards that are queried concurrently. */
-const shardsAtOnce = 16
-/** A page cannot pause, so it takes a few milliseconds at most. First pages are short, so that all of them fit into one round. */
-const pageRowsOf = (cursor: Bytes) => (toLatin1(cursor) === '0' ? 64 : 512)
+/** The number of shards that a script queries in one step. */
+const scriptShardsAtOnce = 16
+/** Each step of a call queries this many times as many shards as the one before, as long as their replies should fit in `stepBytes`. */
+const growth = 4
+const stepBytes = 8 * 1024 * 1024
+const pageRows = 512
+const hint = 'ask for pages with SCAN'
 
 /**
- * Reads all shards page by page, so that none is blocked for long. Nodes pass each other the cursor within a shard as a
- * second argument.
+ * With only a pattern, a shard returns all its matches as of one moment, from a thread if they are many. With a cursor as the second
+ * argument, it returns a page. Scripts ask for pages, since nothing else changes their shard meanwhile, and so do nodes up to 0.12.0.
  */
 export const keys = read({
   name: 'KEYS',
@@ -33,43 +37,64 @@ export const keys = read({
     checkPattern(pattern!)
     if (cursor !== undefined) readElementCursor(cursor)
   },
-  plan([pattern], shardCount) {
-    const budget = new ReplyBudget('ask for pages with SCAN', readLimits)
+  plan([pattern], shardCount, _random, level) {
+    const isInScript = level !== undefined
+    const budget = new ReplyBudget(hint, readLimits)
     const found = new ListBuilder()
     let nextShard = 0
-    const planFor = (open: readonly { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => ({
-      request: open,
-      rows: open.reduce((sum, { args }) => sum + pageRowsOf(args[1]!), 0),
-      next(replies): Plan | Reply {
-        const left: { shard: number; args: readonly Bytes[] }[] = []
-        for (const [i, reply] of replies.entries()) {
-          assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
-          for (const item of reply.items) budget.spend(item.key)
-          found.add(reply)
-          if (toLatin1(reply.cursor) !== '0')
-            left.push({ shard: open[i]!.shard, args: [pattern!, reply.cursor] })
-        }
-        while (left.length < shardsAtOnce && nextShard < shardCount)
-          left.push({ shard: nextShard++, args: [pattern!, scanEnd] })
-        return left.length === 0 ? found.finish() : planFor(left)
-      },
-    })
-    const first = Array.from({ length: Math.min(shardsAtOnce, shardCount) }, () => nextShard++)
-    return planFor(first.map(shard => ({ shard, args: [pattern!, scanEnd] })))
+    let width = isInScript ? scriptShardsAtOnce : 1
+    let largestBytes = 1
+    const planFor = (request: { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => {
+      while (request.length < width && nextShard < shardCount)
+        request.push({ shard: nextShard++, args: isInScript ? [pattern!, scanEnd] : [pattern!] })
+      return { request, next: replies => next(request, replies) }
+    }
+    const next = (request: Plan['request'], replies: readonly Reply[]): Plan | Reply => {
+      const left: { shard: number; args: readonly Bytes[] }[] = []
+      for (const [i, reply] of replies.entries()) {
+        assert(reply.kind === 'list', 'a shard returns a list of keys')
+        // Copying the only reply could stall the node.
+        if (shardCount === 1 && reply.cursor === undefined) return reply
+        const bytes = itemBytesOf(reply)
+        budget.spendBytes(bytes, itemCountOf(reply))
+        largestBytes = Math.max(largestBytes, bytes)
+        found.add(reply)
+        if (reply.cursor !== undefined && toLatin1(reply.cursor) !== '0')
+          left.push({ shard: request[i]!.shard, args: [pattern!, reply.cursor] })
+      }
+      if (!isInScript) width = Math.min(growth * width, Math.ceil(stepBytes / largestBytes))
+      return left.length === 0 && nextShard === shardCount ? found.finish() : planFor(left)
+    }
+    return planFor([])
   },
-  run(keyspace, [pattern, cursor = scanEnd]) {
-    const text = toLatin1(pattern!)
-    const glob = text === '*' ? null : new Glob(text)
+  run(keyspace, [pattern, cursor]) {
+    if (cursor === undefined) return matchAll(keyspace, pattern!)
     // While every replica ran a script, the number of pages counted toward its budget, so those entries keep their pages.
-    const count = keyspace.level < featureLevels.effects ? limits.rowsVisitedMax : pageRowsOf(cursor)
-    const page = scanKeys(
-      keyspace.keys,
-      readElementCursor(cursor),
-      glob?.prefix ?? '',
-      pageLimits({ glob, count }),
-      name => glob === null || glob.matches(name),
-    )
-    const items = page.items.map(key => ({ key }))
-    return { kind: 'list', items, cursor: page.after === null ? scanEnd : writeElementCursor(page.after) }
+    const count = keyspace.level < featureLevels.effects ? limits.rowsVisitedMax : pageRows
+    const { items, after } = matchPage(keyspace, pattern!, readElementCursor(cursor), count)
+    return { kind: 'list', items, cursor: after === null ? scanEnd : writeElementCursor(after) }
   },
 })
+
+function matchAll(keyspace: Keyspace, pattern: Bytes): ListReply {
+  const budget = new ReplyBudget(hint, readLimits)
+  const found = new ListBuilder()
+  let after: Bytes | null = null
+  do {
+    const page = matchPage(keyspace, pattern, after, pageRows)
+    for (const { key } of page.items) budget.spend(key)
+    found.add({ kind: 'list', items: page.items })
+    // A costly pattern must also move the read to a thread, however few rows it has visited.
+    keyspace.keys.meter?.skip?.(page.steps)
+    after = page.after
+  } while (after !== null)
+  return found.finish()
+}
+
+function matchPage({ keys }: Keyspace, pattern: Bytes, from: Bytes | null, count: number) {
+  const text = toLatin1(pattern)
+  const glob = text === '*' ? null : new Glob(text)
+  const isMatch = (name: string) => glob === null || glob.matches(name)
+  const { items, after } = scanKeys(keys, from, glob?.prefix ?? '', pageLimits({ glob, count }), isMatch)
+  return { items: items.map(key => ({ key })), after, steps: glob?.steps ?? 0 }
+}

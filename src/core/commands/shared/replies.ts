@@ -164,14 +164,15 @@ export class ReplyBudget {
     this.spendBytes((first?.length ?? 0) + (second?.length ?? 0))
   }
 
-  /** Counts an item of this size. Throws REPLY_TOO_LARGE. */
-  spendBytes(bytes: number): void {
+  /** Counts items of this total size. Throws REPLY_TOO_LARGE. */
+  spendBytes(bytes: number, items = 1): void {
     // The approximate encoding overhead of an item.
-    this.bytes += 8 + bytes
+    this.bytes += 8 * items + bytes
+    this.elements += items
     const { bytesMax: max, hint } = this
     if (this.bytes > max) throw new RoundhouseError('REPLY_TOO_LARGE', { max, hint })
     // Below feature level 5, the limit of bytes is always reached first.
-    checkReplyElements(++this.elements, max, hint)
+    checkReplyElements(this.elements, max, hint)
   }
 }
 

@@ -18,7 +18,11 @@ function budgetOf(bytesMax: number) {
     },
   })
   const granted: string[] = []
-  const reserve = (name: string, bytes: number) => void budget.reserve(bytes).then(() => granted.push(name))
+  const releases = new Map<string, () => void>()
+  const reserve = (name: string, bytes: number, isForwarded = false) =>
+    void budget
+      .reserve(bytes, () => isForwarded)
+      .then(release => releases.set(name, release) && granted.push(name))
   /** Charges responses that their clients have not read. */
   const leaveUnread = (bytes: number) => {
     readers.unreadBytes += bytes
@@ -27,7 +31,7 @@ function budgetOf(bytesMax: number) {
   const passReviews = async (count: number) => {
     for (let i = 0; i < count; i++) await clock.pass(replyLimits.reviewMs)
   }
-  return { clock, budget, readers, granted, reserve, leaveUnread, passReviews }
+  return { clock, budget, readers, granted, releases, reserve, leaveUnread, passReviews }
 }
 
 describe('the budget of replies', () => {
@@ -97,6 +101,30 @@ describe('the budget of replies', () => {
     for (const name of ['first', 'second']) reserve(name, mebibyte)
     await passReviews(1)
     assert.deepEqual(granted, ['first'])
+  })
+
+  for (const isForwarded of [false, true])
+    it(`waits for a slow read ${isForwarded ? 'at another node' : 'in a thread'}, and for the encoding of its reply`, async () => {
+      const { budget, granted, releases, reserve, passReviews } = budgetOf(8 * mebibyte)
+      for (const name of ['first', 'second']) reserve(name, 7 * mebibyte, isForwarded)
+      await passReviews(20)
+      budget.charge(7 * mebibyte)
+      budget.noteEncoding(7 * mebibyte)
+      releases.get('first')!()
+      await passReviews(20)
+      assert.deepEqual(granted, ['first'])
+      budget.noteEncoding(-7 * mebibyte)
+      budget.charge(-7 * mebibyte)
+      await passReviews(1)
+      assert.deepEqual(granted, ['first', 'second'])
+    })
+
+  it('serves the reads of another node, one at a time, while its own wait for that node', async () => {
+    const { granted, reserve, passReviews } = budgetOf(8 * mebibyte)
+    for (const name of ['own 1', 'own 2']) reserve(name, 7 * mebibyte, true)
+    for (const name of ['other 1', 'other 2']) reserve(name, 7 * mebibyte)
+    await passReviews(20)
+    assert.deepEqual(granted, ['own 1', 'other 1'])
   })
 
   it('reviews the readers only while memory is short', async () => {

@@ -104,6 +104,7 @@ class Bench {
   forwarded: (address: string, call: Call) => Promise<CallResult> = async () => result('there')
   /** What the other nodes say about their shards. */
   isBusy: boolean | Promise<boolean> = false
+  oldestMs: (() => number) | null = null
   readonly prefetcher: Pick<Prefetcher, 'isCold' | 'read'> = { isCold: () => false, read: () => false }
   readonly router: Router
   private readonly replicas = new Map<number, Replica>()
@@ -120,7 +121,7 @@ class Bench {
       touch: () => {},
     }
     const peers: Pick<Peers, 'execute' | 'request'> = {
-      request: async () => JSON.stringify({ isBusy: await this.isBusy }),
+      request: async () => JSON.stringify({ isBusy: await this.isBusy, oldestMs: this.oldestMs?.() }),
       execute: (address, call) => {
         this.existing.push({ address, call })
         return this.forwarded(address, call)
@@ -517,7 +518,7 @@ describe('a read across shards', () => {
     bench.forwarded = async (_, { args, timeoutMs }) => {
       await sleep(bench.clock, Math.min(timeoutMs, 3_000))
       if (timeoutMs < 3_000) throw notLeader()
-      const name = `${readElementCursor(args[1]!)?.length ?? 0}`
+      const name = `${readElementCursor(args[1] ?? scanEnd)?.length ?? 0}`
       const cursor =
         Number(name) + 1 < pagesPerShard ? writeElementCursor(new Uint8Array(Number(name) + 1)) : scanEnd
       return { reply: { kind: 'list', items: [{ key: fromUtf8(name) }], cursor }, revision: 1, lagMs: 0 }
@@ -528,7 +529,7 @@ describe('a read across shards', () => {
     const abandoned = bench.run('KEYS', ['*'], { timeoutMs: 5_000, signal: caller.signal })
     caller.abort()
     await assert.rejects(abandoned, { code: 'NOT_READY' })
-    assert.equal(bench.existing.length, shardCount * (pagesPerShard + 1))
+    assert.equal(bench.existing.length, shardCount * pagesPerShard + 1)
   })
 
   it('counts the keys of all shards for a random key, and draws only from one that has some', async () => {
@@ -711,6 +712,19 @@ describe('an unknown outcome', () => {
     await bench.pass(8_000)
     assert.deepEqual(errors, ['DEADLINE'])
     assert.equal(bench.existing.length, 1)
+  })
+
+  it('is awaited from a busy leader only while that holds a call of this age', async () => {
+    for (const isHeld of [true, false]) {
+      const bench = new Bench()
+      bench.forwarded = () => new Promise(() => {})
+      bench.isBusy = true
+      bench.oldestMs = () => (isHeld ? bench.clock.now() : 100)
+      const errors: unknown[] = []
+      bench.run('SET', [keyOn(1), 'v'], { timeoutMs: 5_000 }).catch(error => errors.push(error.code))
+      await bench.pass(10_000)
+      assert.deepEqual(errors, isHeld ? [] : ['DEADLINE'])
+    }
   })
 
   for (const [isAlive, what] of [

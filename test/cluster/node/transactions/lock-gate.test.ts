@@ -8,6 +8,7 @@ import { applied, type CallOutcome } from '../../../../src/cluster/node/routing/
 import { locate } from '../../../../src/cluster/node/routing/located-call.ts'
 import { LockGate } from '../../../../src/cluster/node/transactions/lock-gate.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
+import type { ReadClaim } from '../../../../src/cluster/shard/writes/proposal.ts'
 import { commands } from '../../../../src/core/commands/table.ts'
 import { encodePrepare } from '../../../../src/core/commands/transactions/messages.ts'
 import { Locks } from '../../../../src/core/keyspace/transactions/locks.ts'
@@ -81,6 +82,65 @@ describe('a call that waits for a lock in a busy shard', () => {
     const { replica, review } = overdue(set)
     replica.raft.term++
     assert.deepEqual(review(), ['notSent NOT_LEADER'])
+  })
+})
+
+describe('a read that has waited for a lock and moves to a thread', () => {
+  it('holds up no transaction, and gets its snapshot between two of them', () => {
+    const clock: Clock = { now: () => 0, wall: () => 0, after: () => () => {} }
+    const replica = { isLeader: true, raft: { term: 1 }, appliedTerm: 1, appliedIndex: 1, locks: new Locks() }
+    const gate = new LockGate(clock, commands)
+    const events: string[] = []
+    let latest: { readonly settle: (outcome: CallOutcome) => void; readonly claim: ReadClaim | undefined }
+    const enter = (name: string, args: readonly Bytes[]) => {
+      const part = { shard: 0, command: commands.get(name)!, args }
+      gate.enter(replica as unknown as Replica, {
+        located: locate(part, plainCall(name, args, timeoutMs), { clock, timeoutMsMax: timeoutMs }),
+        orderKey: undefined,
+        submit(settle, claim) {
+          events.push(name)
+          latest = { settle, claim }
+        },
+        done: () => {},
+      })
+    }
+    const review = () => {
+      gate.review()
+      return events.splice(0)
+    }
+    const held = { primaryShard: 1, step: 0, locks: new Map([['k', true]]) }
+    const lock = (id: string) =>
+      replica.locks.note(id, encodePrepared({ ...held, revision: 1, writes: emptyBytes }))
+    const piece = { timeMs: 0, seed: 1, level: 5, isIndependent: false, operations: [] }
+    const prepare = (id: string) =>
+      enter(
+        'TXN.PREPARE',
+        encodePrepare({
+          ...held,
+          id: id.repeat(transactionIdBytes),
+          mayWait: true,
+          isDry: false,
+          frees: false,
+          takes: false,
+          piece,
+        }),
+      )
+
+    lock('a')
+    enter('HGETALL', [fromUtf8('k')])
+    prepare('b')
+    replica.locks.note('a', null)
+    assert.deepEqual(review(), ['HGETALL'])
+    const claim = latest!.claim!
+    claim.release()
+    assert.deepEqual(review(), ['TXN.PREPARE'])
+    lock('b')
+    latest!.settle(applied({ reply: { kind: 'nil' }, revision: 2, lagMs: 0 }))
+    prepare('c')
+    claim.whenUnlocked(() => events.push('snapshot'))
+    assert.deepEqual(review(), [])
+    replica.locks.note('b', null)
+    assert.deepEqual(review(), ['snapshot', 'TXN.PREPARE'])
   })
 })
 

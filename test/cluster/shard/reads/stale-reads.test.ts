@@ -16,7 +16,32 @@ it('a stale read is served at once if it is short, and by a thread otherwise', a
   for (const [name, ...words] of [['SRANDMEMBER', `${members.length}`], ['SMEMBERS']]) {
     const read = { command: commands.get(name!)!, args: argsOf(...words), deadline: Number.POSITIVE_INFINITY }
     assert.equal(replica().readStale(read.command, read.args), null)
-    const { reply } = await host.waitFor(replica().readStaleInThread(read))
+    const reading = replica().readStaleInThread(read)
+    // This happens to a follower whenever another read meets a lock.
+    replica().reads.failWaiting()
+    const { reply } = await host.waitFor(reading)
     assert.deepEqual((plain(reply) as string[][]).map(([member]) => member).sort(), members.toSorted())
   }
+})
+
+it('KEYS lists a shard in one read, which moves to a thread if the shard is large', async () => {
+  const { host, replica, send, outcomeOf } = await leader(each =>
+    Object.assign(each, { journalSegments: 64 }),
+  )
+  const names = Array.from({ length: 42_000 }, (_, i) => `{k}${i}`)
+  for (let at = 0; at < names.length; at += 3_000)
+    await outcomeOf(send([op('MSET', ...names.slice(at, at + 3_000).flatMap(name => [name, 'v']))]))
+  const readOf = (pattern: string) => ({
+    command: commands.get('KEYS')!,
+    args: op('', pattern).args,
+    deadline: Number.POSITIVE_INFINITY,
+  })
+  const [few, all] = [readOf('{k}1*'), readOf('*')]
+  assert.equal((plain(replica().readStale(few.command, few.args)!.reply) as unknown[]).length, 11_111)
+  assert.equal(replica().readStale(all.command, all.args), null)
+  const { reply } = await host.waitFor(replica().readStaleInThread(all))
+  assert.deepEqual(
+    (plain(reply) as string[][]).map(([name]) => name),
+    names.toSorted(),
+  )
 })
