@@ -37,6 +37,8 @@ interface InflightsInside {
 }
 interface RingInside {
   readonly bytesMax: number
+  readonly valueBytes: number
+  readonly keptAfter: number
   readonly first: number
   readonly next: number
   indexAt(sequence: number): number
@@ -139,12 +141,15 @@ export class Bounds {
     for (const { inflights } of raft.tracker.progress.values()) this.checkWindow(node, replica, inflights)
   }
 
-  /** Checks the change ring for watches, which always keeps the newest entry whole, however large it is. */
+  /** Checks the change ring for watches, which always keeps the newest entry whole, and those that listeners have yet to read. */
   private checkRing(node: string, { id, changes }: Replica): void {
-    const { bytesMax } = changes as unknown as RingInside
-    if (changes.size <= changeLimits.changesMax && changes.byteSize <= bytesMax) return
     const ring = changes as unknown as RingInside
-    if (ring.indexAt(ring.first) === ring.indexAt(ring.next - 1)) return
+    const { bytesMax, keptAfter } = ring
+    if (changes.size === 0) return
+    const newest = ring.indexAt(ring.next - 1)
+    const bytes = changes.byteSize - (keptAfter < newest ? ring.valueBytes : 0)
+    if (changes.size <= changeLimits.changesMax && bytes <= bytesMax) return
+    if (ring.indexAt(ring.first) >= Math.min(newest, keptAfter + 1)) return
     const description = `${changes.size} changes of ${changes.byteSize} bytes`
     this.violated(
       `${node}: replica ${id} keeps ${description} for watches, the limits are ${changeLimits.changesMax} and ${bytesMax}`,

@@ -1,0 +1,96 @@
+/** Watches and blocking pops on the leader, on the followers and on a node without a replica of their shard. */
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { fromLatin1 } from '../../src/base/lib/bytes.ts'
+import { sleep } from '../../src/base/lib/clock.ts'
+import { changeLimits } from '../../src/core/keyspace/watch/changes.ts'
+import { boot, call, finish, replicaOf, wait } from './by-hand.ts'
+import { callOf, send } from './scripted-calls.ts'
+import type { SimCluster, SimMachine } from './sim-cluster.ts'
+
+async function start() {
+  const cluster = await boot(4, 3)
+  const { machines } = cluster
+  const roles = () => ({
+    leader: machines.find(each => replicaOf(each)?.isLeader === true)!,
+    follower: machines.find(each => replicaOf(each)?.isLeader === false)!,
+    outsider: machines.find(each => replicaOf(each) === undefined)!,
+  })
+  // Replicas and leaders have stopped moving by then.
+  await wait(cluster, 10_000)
+  return { cluster, ...roles() }
+}
+
+/** Watches all keys. Each batch takes the node `sendMs` to send. */
+async function listen(cluster: SimCluster, { node }: SimMachine, sendMs = 0) {
+  const options = { key: null, prefix: fromLatin1(''), from: null, isBlocked: () => false }
+  const watch = await finish(cluster, node!.watches.open(options))
+  const seen = { keys: [] as string[], error: null as string | null }
+  const read = async () => {
+    for (;;) {
+      const update = await watch.next(1_024, 60_000)
+      if (update.kind === 'changes') seen.keys.push(...update.changes.map(({ key }) => key))
+      await sleep(node!.options.clock, sendMs)
+    }
+  }
+  void read().catch(({ code }) => {
+    seen.error = code
+    watch.close()
+  })
+  await wait(cluster, 100)
+  return seen
+}
+
+for (const role of ['leader', 'follower', 'outsider'] as const) {
+  it(`the waits on the ${role} end within seconds once it is cut off, and no others do`, async () => {
+    const { cluster, [role]: victim } = await start()
+    const others = cluster.machines.filter(each => each !== victim)
+    const watches = []
+    for (const machine of [victim, ...others]) watches.push(await listen(cluster, machine))
+    const blpop = (machine: SimMachine) =>
+      machine.node!.execute(callOf('BLPOP', 'jobs', '0')).then(
+        () => 'popped',
+        ({ code }) => code,
+      )
+    const [lost, kept] = [blpop(victim), others.map(blpop)]
+    await wait(cluster, 1_000)
+    cluster.network.isolate(victim.address)
+    const cutMs = cluster.world.nowMs
+    assert.equal(await finish(cluster, lost), 'NO_LEADER')
+    assert.ok(cluster.world.nowMs - cutMs < 7_500, `${cluster.world.nowMs - cutMs} ms`)
+    await wait(cluster, 5_000)
+    await call(cluster, others[0]!, 'RPUSH', 'jobs', 'a', 'b', 'c')
+    assert.deepEqual(await finish(cluster, Promise.all(kept)), ['popped', 'popped', 'popped'])
+    assert.deepEqual(
+      watches.map(({ keys, error }) => error ?? keys[0]),
+      ['NO_LEADER', 'jobs', 'jobs', 'jobs'],
+    )
+  })
+
+  it(`a watch on the ${role} gets every change of a load that outruns its delivery`, async t => {
+    const { bytesMax } = changeLimits
+    Object.assign(changeLimits, { bytesMax: 32 * 1024 })
+    t.after(() => Object.assign(changeLimits, { bytesMax }))
+    const { cluster, leader, [role]: machine } = await start()
+    const seen = await listen(cluster, machine, 10)
+    const keys = Array.from({ length: 1_500 }, (_, i) => `${i}`)
+    for (let i = 0; i < keys.length; i += 20) {
+      send(leader, callOf('MSET', ...keys.slice(i, i + 20).flatMap(key => [key, 'v'])))
+      await wait(cluster, 1)
+    }
+    await wait(cluster, 20_000, () => seen.error !== null || seen.keys.length === keys.length)
+    assert.deepEqual([seen.error, seen.keys.length], [null, keys.length])
+    assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+  })
+}
+
+for (const role of ['follower', 'outsider'] as const)
+  it(`a watch on the ${role} continues through another node if only the leader is out of reach`, async () => {
+    const { cluster, leader, [role]: machine } = await start()
+    const seen = await listen(cluster, machine)
+    cluster.network.disconnect(leader.address, machine.address)
+    cluster.network.disconnect(machine.address, leader.address)
+    await call(cluster, leader, 'SET', 'a', '1')
+    await wait(cluster, 7_000)
+    assert.deepEqual(seen, { keys: ['a'], error: null })
+  })
