@@ -18,7 +18,7 @@ export interface ClientConnection {
   readonly host: string
   /** Keeps overlapping writes in the order of their requests. */
   readonly order: CallOrder
-  /** Aborts when the connection is closed. */
+  /** Aborts when no response can reach the client any more. It stops only reads. */
   readonly closedSignal: AbortSignal
   /** Aborts when the client has ended its input or the node is stopping. A request that waits must then respond. */
   readonly interruptSignal: AbortSignal

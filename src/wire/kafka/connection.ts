@@ -170,6 +170,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     this.onAbandoned.abort()
   }
 
+  gone(): void {
+    this.onClosed.abort()
+  }
+
   closed(): void {
     this.onClosed.abort()
   }

@@ -107,10 +107,8 @@ describe('a Kafka request', () => {
       pauses.isWaking = false
       gate.resolve()
       await Promise.all(leaving.map(({ closed }) => closed))
-      assert.deepEqual(
-        [await offsetOf(client, name), await producer.state()],
-        isPaused ? [-1, 'Empty'] : [5, 'Ongoing'],
-      )
+      // Any close stops the request of a transaction.
+      assert.deepEqual([await offsetOf(client, name), await producer.state()], [isPaused ? -1 : 5, 'Empty'])
     })
 
   it('waits for memory if its response is large, and delays no small one', async t => {

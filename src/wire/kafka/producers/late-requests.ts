@@ -22,6 +22,12 @@ export function noteTransaction(connection: ClientConnection, id: string, number
 /** Call it in every attempt, after reading the ID and before acting on it. Rejects with KafkaError if the client has gone. */
 export async function confirmClient(connection: ClientConnection): Promise<void> {
   await connection.readAhead()
+  await rejectIfClosed(connection)
+}
+
+/** Like `confirmClient`, without waiting for a close that has arrived with the request. It is for requests that end nothing. */
+export async function rejectIfClosed(connection: ClientConnection): Promise<void> {
+  await connection.rejectIfAbandoned()
   if (connection.interruptSignal.aborted) throw new KafkaError('NOT_COORDINATOR', 'the connection is closing')
 }
 

@@ -8,7 +8,7 @@ import { accepted, groupOf, identityOf } from '../groups/group-calls.ts'
 import { resolveTopics } from '../groups/offset-topics.ts'
 import { type Committed, checkOffsets, commitErrorOf } from '../groups/offsets.ts'
 import { mapPartitions } from '../records/partitions.ts'
-import { confirmClient, confirmEnd, noteTransaction } from './late-requests.ts'
+import { confirmClient, confirmEnd, noteTransaction, rejectIfClosed } from './late-requests.ts'
 import { codeOf, producerOf } from './producer.ts'
 import {
   addOffsetsToTxnSchema,
@@ -32,7 +32,7 @@ export const addPartitionsToTxn = defineApi(addPartitionsToTxnSchema, {
         if ('errorCode' in found) failures.set(`${partition}/${topic.name}`, found.errorCode)
         else partitions.push(found)
       }
-    await context.connection.rejectIfAbandoned()
+    await rejectIfClosed(context.connection)
     try {
       if (failures.size === 0)
         noteTransaction(
@@ -70,7 +70,7 @@ export const addOffsetsToTxn = defineApi(addOffsetsToTxnSchema, {
   async handle(request, context) {
     groupOf(request.groupId)
     const producer = producerOf(request, context)
-    await context.connection.rejectIfAbandoned()
+    await rejectIfClosed(context.connection)
     const number = await context.service.producers.add(producer, { groups: [request.groupId] })
     noteTransaction(context.connection, producer.id, number)
     return {}
