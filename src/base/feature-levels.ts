@@ -207,6 +207,8 @@ export const featureLevels = {
   revocationsFirst: 13,
   /** A large group of that protocol rebalances once for many joins, leaves and releases. */
   postponedRebalances: 13,
+  /** A large classic group has a tally of its members, so that a join need not read them all. */
+  memberTallies: 13,
   /** The event `wrong_node`. */
   wrongNodeEvents: 13,
 } as const

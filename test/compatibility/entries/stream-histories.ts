@@ -20,8 +20,9 @@ function kafka(log: Log, name: string, request: object, waitedMs = 0): void {
   log.call(`GROUP.KAFKA.${name}`, 'g', JSON.stringify(sent))
 }
 
-function joinGroup(log: Log): void {
+function join(log: Log, member: string): void {
   kafka(log, 'JOIN', {
+    member,
     admission: 'new',
     clientId: 'test',
     host: '/127.0.0.1',
@@ -33,6 +34,10 @@ function joinGroup(log: Log): void {
     reads: [{ stream: 1, partitions: 4 }],
     allowed: [],
   })
+}
+
+function joinGroup(log: Log): void {
+  join(log, 'a')
   kafka(log, 'SYNC', { generation: 1, assignments: [{ member: 'a', bytes: '', partitions: [] }] })
 }
 
@@ -142,6 +147,14 @@ export const streamHistories: Record<string, History> = {
       for (const member of 'bc') beat(member, { owned: null })
       for (const member of 'bcbc') beat(member)
       for (let i = 0; i < 4; i++) log.wait(25_000)
+    },
+  },
+  memberTallies: {
+    levels: [12, 13],
+    write(log) {
+      for (let i = 0; i <= 40; i++) join(log, `m${i % 40}`)
+      for (const member of ['m1', 'm0', 'm2']) kafka(log, 'SYNC', { member, generation: 2, assignments: [] })
+      for (let i = 0; i < 4; i++) log.wait(4_000)
     },
   },
   postponedRebalances: {

@@ -336,6 +336,12 @@ export function inOrder<Kind extends Partition>(filed: ReadonlyMap<string, Kind>
   return [...filed.values()].sort((a, b) => a.stream - b.stream || a.partition - b.partition)
 }
 
+/** Whether `streams` has every partition of `reads`. */
+export function includesAll(streams: readonly Subscription[], reads: readonly Subscription[]): boolean {
+  const sizes = new Map(streams.map(({ stream, partitions }) => [stream, partitions]))
+  return reads.every(({ stream, partitions }) => partitions <= (sizes.get(stream) ?? -1))
+}
+
 /** Groups partition numbers by stream, preserving the order of both. */
 export function byStream(partitions: readonly Partition[]): Map<number, number[]> {
   const streams = new Map<number, number[]>()

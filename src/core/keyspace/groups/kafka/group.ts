@@ -17,7 +17,10 @@ import { limits } from '../../limits.ts'
 import { noteLeftStreams } from '../offset-retention.ts'
 import type { GroupRow, Subscription } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
-import type { Assignment, KafkaGroupRow, KafkaMember, KafkaRows } from './rows.ts'
+import type { Assignment, KafkaGroupRow, KafkaMember, KafkaRows, Tally } from './rows.ts'
+
+/** A group with at most this many members has no tally. It decides how an entry is applied, so a change needs a feature level. */
+export const tallyLimits = { untalliedMembersMax: 32 } as const
 
 /** One group while an entry changes it. Nothing but heartbeats and opaque bytes is stored before `save`. */
 export class KafkaGroup {
@@ -163,6 +166,10 @@ export class KafkaGroup {
     const { name, shared, row, members, store } = this
     for (const member of members.values()) this.rows.members.put(member, member.id)
     if (row.savedMs !== undefined) row.savedMs = this.nowMs
+    // A sweep may record a lower level. The next request then takes the full path, and restores the tally.
+    if (this.keys.level >= featureLevels.memberTallies && members.size > tallyLimits.untalliedMembersMax)
+      row.tally = tallyOf([...members.values()])
+    else delete row.tally
     this.rows.group.put(row)
     shared.members = members.size
     const before = shared.streams
@@ -248,6 +255,14 @@ export class KafkaGroup {
 
   private deadline(sinceMs: number, timeoutMs: number): number {
     return Math.max(sinceMs, this.row.resumedMs) + timeoutMs
+  }
+}
+
+function tallyOf(members: readonly KafkaMember[]): Tally {
+  return {
+    joining: members.filter(({ phase }) => phase === 'joining').length,
+    metadataLength: members.reduce((sum, each) => sum + each.metadataLength, 0),
+    protocols: members[0]!.protocols.filter(name => members.every(each => each.protocols.includes(name))),
   }
 }
 

@@ -52,6 +52,7 @@ import {
 import { endOffsets, stageOffsets } from './pending-offsets.ts'
 import { KafkaGroupReads } from './reads.ts'
 import { type KafkaGroupRow, type KafkaMember, kafkaRows, newKafkaGroup, noAssignment } from './rows.ts'
+import { Shortcuts } from './shortcuts.ts'
 
 export class KafkaGroups {
   readonly reads: KafkaGroupReads
@@ -59,10 +60,12 @@ export class KafkaGroups {
   readonly consumerReads: ConsumerGroupReads
   private readonly keys: Keys
   private readonly store: GroupStore
+  private readonly shortcuts: Shortcuts
 
   constructor(keys: Keys, store: GroupStore, rebalancer: Rebalancer) {
     this.keys = keys
     this.store = store
+    this.shortcuts = new Shortcuts(keys, store)
     this.reads = new KafkaGroupReads(keys, store)
     this.consumers = new ConsumerGroups(keys, store, rebalancer)
     this.consumerReads = new ConsumerGroupReads(keys, store)
@@ -118,6 +121,8 @@ export class KafkaGroups {
       outdated.save()
       return { kind: 'needs-rights', streams, isOutdated: true }
     }
+    const short = row === undefined ? null : this.shortcuts.join(name, shared!, row, request)
+    if (short !== null) return short
     if (shared !== undefined) shared.kafka = undefined
     const group = this.open(name, shared ?? this.store.create(name, 'sticky'), row ?? newKafkaGroup())
     const result = join(group, rows, request, this.keys.logNowMs)
@@ -137,7 +142,9 @@ export class KafkaGroups {
     )
       return rejected('INCONSISTENT_GROUP_PROTOCOL')
     if (row.state === 'PreparingRebalance') return rejected('REBALANCE_IN_PROGRESS')
-    const group = this.open(name, this.store.load(name)!, row)
+    const shared = this.store.load(name)!
+    if (this.shortcuts.sync(name, shared, row, found.member)) return waiting
+    const group = this.open(name, shared, row)
     const member = group.members.get(request.member)!
     member.phase = row.state === 'Stable' ? 'synced' : 'syncing'
     group.renew(member)

@@ -121,13 +121,15 @@ function isFull(
   const others = [...members.values()].filter(({ id }) => id !== old?.id)
   const isAdded = old === undefined && !isPending
   const length = others.reduce((sum, each) => sum + each.metadataLength, member.metadataLength)
-  return (
-    (isAdded && others.length + row.pending.length >= limits.kafkaMembersMax) ||
-    (length / 4) * 3 > limits.kafkaGroupBytesMax
-  )
+  return exceedsLimits(isAdded ? others.length + row.pending.length + 1 : 0, length)
 }
 
-function memberOf(request: JoinRequest, old: KafkaMember | undefined, nowMs: number): KafkaMember {
+/** `ids` counts the members and the reserved IDs. */
+export function exceedsLimits(ids: number, metadataLength: number): boolean {
+  return ids > limits.kafkaMembersMax || (metadataLength / 4) * 3 > limits.kafkaGroupBytesMax
+}
+
+export function memberOf(request: JoinRequest, old: KafkaMember | undefined, nowMs: number): KafkaMember {
   const { member: id, instance, clientId, host, sessionMs, rebalanceMs, protocols } = request
   return {
     id,

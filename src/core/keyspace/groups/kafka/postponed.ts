@@ -10,7 +10,14 @@ import { featureLevels } from '../../../../base/feature-levels.ts'
 import type { Keys } from '../../keys.ts'
 import { largeGroupLimits, limits } from '../../limits.ts'
 import type { Rebalancer } from '../rebalancer.ts'
-import { type GroupRow, type Members, type Subscription, type SubscriptionSize, throwFull } from '../rows.ts'
+import {
+  type GroupRow,
+  includesAll,
+  type Members,
+  type Subscription,
+  type SubscriptionSize,
+  throwFull,
+} from '../rows.ts'
 import type { GroupStore } from '../store.ts'
 import { type Consumer, consumerRows } from './rows.ts'
 
@@ -48,9 +55,7 @@ export class PostponedRebalances {
   /** Like `postpone`. A postponed rebalance must not fail, so a join that might exceed a limit is not postponed. */
   postponeJoin(name: string, row: GroupRow, consumer: Consumer, reads: readonly Subscription[]): boolean {
     // `row.streams` also decides which rights the next member needs, so it must include the streams of this one.
-    const sizes = new Map(row.streams.map(({ stream, partitions }) => [stream, partitions]))
-    if (reads.some(({ stream, partitions }) => partitions > (sizes.get(stream) ?? -1))) return false
-    if (!this.postpone(name, row)) return false
+    if (!includesAll(row.streams, reads) || !this.postpone(name, row)) return false
     const postponed = row.kafka!.postponed!
     postponed.bytes += bytesOf([consumer])
     postponed.reads += reads.length

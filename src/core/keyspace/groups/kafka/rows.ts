@@ -48,6 +48,17 @@ export interface KafkaGroupRow {
   savedMs?: number
   /** IDs that MEMBER_ID_REQUIRED has handed out, and that have not joined yet. */
   pending: readonly { readonly id: string; readonly sinceMs: number; readonly sessionMs: number }[]
+  /** Only a large group has it, from feature level 13 (shortcuts.ts). */
+  tally?: Tally
+}
+
+export interface Tally {
+  /** The number of members in that phase. */
+  readonly joining: number
+  /** The sum over all members. */
+  readonly metadataLength: number
+  /** Protocols that every member supports. There is at least one. */
+  readonly protocols: readonly string[]
 }
 
 /**
