@@ -304,7 +304,7 @@ export class Router {
       )
     }
     if (command.plan !== undefined)
-      return this.follow(command, command.plan(args, shardCount, this.options.random), call)
+      return this.followInOrder(command, command.plan(args, shardCount, this.options.random), call)
     const { slots } = parsed
     if (slots.length > 1 || command.operations !== undefined) {
       if (this.isTransactional(command, call)) return this.runTransaction(parsed, call, shardCount)
@@ -417,6 +417,23 @@ export class Router {
     }
     const reply = command.gather!(gathered, args)
     return command.destroys ? { reply, revision, lagMs, stampMs } : { reply, revision, lagMs }
+  }
+
+  /** A read reaches some shards only in its later steps, so the calls behind it on its stream must wait in all of them. */
+  private async followInOrder(command: Command, plan: Plan, call: Call): Promise<CallResult> {
+    const { order, ...unordered } = changedCall(call, {})
+    if (order === undefined || call.isAlone === true || command.access !== 'read')
+      return await this.follow(command, plan, call)
+    const earlier = order.enterPublish()
+    const reservation = order.enterAll()
+    try {
+      await earlier.previous
+      return await this.follow(command, plan, unordered)
+    } finally {
+      for (const shard of reservation.keys()) this.shards.busy.note(shard)
+      order.leaveAll(reservation)
+      earlier.leave()
+    }
   }
 
   /** Runs a plan of several steps across shards. Each step has the whole timeout, because the one before it was progress. */
