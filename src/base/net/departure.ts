@@ -55,7 +55,8 @@ function discardFailedWrites(socket: Duplex, departure: Departure, onFailure: ()
   }
   if (writeMany == null) return
   socket._writev = (chunks, done) => {
-    pending = done
+    // The default `_write` of a stream calls this.
+    if (done !== settle) pending = done
     if (departure.isGone) done()
     else writeMany.call(socket, chunks, settle)
   }
