@@ -28,9 +28,9 @@ export interface ClientConnection {
   readAhead(): Promise<void>
   /**
    * Rejects with KafkaError if the client has left while this node was paused. It may have repeated its request elsewhere and moved
-   * on, so a request calls this between its last wait and its write. Any other close stops no write.
+   * on, so a request calls this between its last wait and its write. Any other close stops no write. It usually returns nothing.
    */
-  rejectIfAbandoned(): Promise<void>
+  rejectIfAbandoned(): Promise<void> | undefined
   /** Returns the trace for one call to the node. */
   newTrace(): Trace
   /** Counts memory toward the connection's limit. A negative amount releases it. */
@@ -74,6 +74,8 @@ export interface Handler<Schema extends ApiSchema> {
   readonly concurrency?: ConcurrencyClass
   /** It can wait a long time for records or for other members. */
   readonly mayWait?: true
+  /** Its response can be large whatever the size of the request, so it calls `memory.expect`. It is safe to repeat. */
+  readonly isWide?: true
   /** It is served before the client has logged in. */
   readonly isPublic?: true
   /** Returns null to send no response. Requests start in order, so code before the first `await` runs in order. */

@@ -154,10 +154,13 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     if (isExclusive) pipeline.setBlocked(false)
   }
 
-  async rejectIfAbandoned(): Promise<void> {
-    if (this.connection.pauses?.isWaking === true) await this.readAhead()
-    if (this.abandonedSignal.aborted)
-      throw new KafkaError('REQUEST_TIMED_OUT', 'the client has left while this node was paused')
+  rejectIfAbandoned(): Promise<void> | undefined {
+    const { abandonedSignal } = this
+    if (!abandonedSignal.aborted && this.connection.pauses?.isWaking !== true) return undefined
+    return (abandonedSignal.aborted ? Promise.resolve() : this.readAhead()).then(() => {
+      if (abandonedSignal.aborted)
+        throw new KafkaError('REQUEST_TIMED_OUT', 'the client has left while this node was paused')
+    })
   }
 
   interrupt(): void {
@@ -222,7 +225,9 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     let response: unknown
     try {
       if (api.isPublic !== true) this.connection.admit(context.principal, 'client', `call ${schema.name}`)
-      response = await memory.build(() => api.handle(request, context), this.closedSignal)
+      response = await (api.isWide === true
+        ? memory.build(api.handle.bind(api, request, context), this.closedSignal)
+        : api.handle(request, context))
     } catch (error) {
       if (hasCode(error, 'UNAUTHENTICATED', 'GROUP_FULL', 'GROUPS_FULL', 'TRANSACTIONS_FULL'))
         this.report(schema.name, error.message)

@@ -29,7 +29,7 @@ export class ResponseMemory {
 
   /**
    * Called as soon as a handler knows that its response has at least this size. If that does not fit, it throws, which drops what the
-   * handler has read, and `build` calls the handler again later. So the request must be safe to repeat, and must not catch the error.
+   * handler has read, and `build` calls the handler again later. So its API must be `isWide`, and must not catch the error.
    */
   expect(bytes: number): void {
     if (bytes <= memoryLineLimits.smallBytesMax) return
@@ -39,7 +39,7 @@ export class ResponseMemory {
 
   /** Counts the records that a fetch has read so far. The budget of reads has admitted them, but counts them only during the read. */
   hold(bytes: number): void {
-    if (bytes <= budgetLimits.smallBytes) return
+    if (bytes <= Math.max(this.recordBytes, budgetLimits.smallBytes)) return
     this.records ??= this.connection.startCall()
     this.records.add(bytes - this.recordBytes)
     this.recordBytes = bytes

@@ -49,6 +49,7 @@ export const describeLogDirsSchema = defineSchema({
 /** A node has one directory, with the partitions that it replicates. Their sizes are those that `stream describe` shows. */
 export const describeLogDirs = defineApi(describeLogDirsSchema, {
   resource: 'cluster',
+  isWide: true,
   async handle({ topics }, context) {
     const { streams } = context.service
     await streams.catchUp()

@@ -13,6 +13,7 @@ import { deleteGroupsSchema, listGroupsSchema } from './schemas.ts'
 /** Clients concatenate the lists of all brokers, so each node lists only the groups that it coordinates. */
 export const listGroups = defineApi(listGroupsSchema, {
   resource: 'cluster',
+  isWide: true,
   async handle({ statesFilter, typesFilter }, context) {
     const [hasState, hasType] = [filterOf(statesFilter), filterOf(typesFilter)]
     const groups = Array.from(await listCoordinated(context), ([groupId, text]) => {

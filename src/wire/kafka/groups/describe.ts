@@ -23,6 +23,7 @@ const notFoundVersion = 6
 
 export const describeGroups = defineApi(describeGroupsSchema, {
   resource: 'group',
+  isWide: true,
   async handle(request, context) {
     const operations = request.includeAuthorizedOperations ? { authorizedOperations: allOperations } : {}
     // A description can have megabytes, so repeating a name must not multiply it.
@@ -129,6 +130,7 @@ function named<Item extends { readonly stream: number }>(
 
 export const consumerGroupDescribe = defineApi(consumerGroupDescribeSchema, {
   resource: 'group',
+  isWide: true,
   async handle({ groupIds, includeAuthorizedOperations }, context) {
     const assignmentOf = (partitions: ConsumerGroupDescription['members'][number]['assigned']) => ({
       topicPartitions: named(partitions, context).map(each => ({ ...each, topicName: each.topic })),

@@ -134,6 +134,7 @@ const groupErrorVersion = 2
 
 export const offsetFetch = defineApi(offsetFetchSchema, {
   resource: 'group',
+  isWide: true,
   async handle(request, context) {
     if (context.version < batchVersion) {
       const topics = await fetchTopics(request, request.requireStable, context)

@@ -27,6 +27,7 @@ const describedProducersMax = 50_000
 /** Clients concatenate the lists of all brokers, so each node lists only the IDs that it coordinates. */
 export const listTransactions = defineApi(listTransactionsSchema, {
   resource: 'cluster',
+  isWide: true,
   async handle({ stateFilters, producerIdFilters, durationFilterMs }, context) {
     const brokers = context.brokers()
     const [states, producerIds] = [new Set(stateFilters), new Set(producerIdFilters)]
@@ -53,6 +54,7 @@ type Description = ResponseOf<typeof describeTransactionsSchema>['states'][numbe
 
 export const describeTransactions = defineApi(describeTransactionsSchema, {
   resource: 'transaction',
+  isWide: true,
   async handle({ transactionalIds }, context) {
     const states = await respondToEach<string, Description>([...new Set(transactionalIds)], context, {
       async respond(transactionalId, budget) {
@@ -92,6 +94,7 @@ type ActiveProducer = NonNullable<Described['producers']>[number]
 
 export const describeProducers = defineApi(describeProducersSchema, {
   resource: 'topic',
+  isWide: true,
   async handle({ topics }, context) {
     const share = Math.floor(
       describedProducersMax / topics.reduce((sum, each) => sum + each.partitions.length, 0),

@@ -65,7 +65,8 @@ export class AppendLine {
         const rules = applyTopicRules(batch, topic, this.clock.wall())
         const options = { rules, keepsCompression: streams.keepsCompression(stream) }
         const converted = await this.whenItFits(batch, () => convert(streams, stream, batch, options))
-        if (target.signal !== undefined) await this.connection.rejectIfAbandoned()
+        const confirming = target.signal && this.connection.rejectIfAbandoned()
+        if (confirming !== undefined) await confirming
         const trace = this.connection.newTrace()
         const { order } = this.connection
         this.run(streams, { stream, streamId: id, order, trace, ...target, ...converted }, admission).then(

@@ -88,6 +88,7 @@ export class Fetcher {
     await this.session.watch.confirm(this.timeoutMs)
     for (let ready = this.ready(); ; ready = this.ready()) {
       if (ready.length > 0) await this.readPaced(ready)
+      this.context.memory.hold(this.bytes)
       const waitMs = deadline - options.clock.now()
       if (this.isComplete || this.bytes >= this.limits.minBytes || waitMs <= 0) return
       if (connection.interruptSignal.aborted || connection.closedSignal.aborted || this.session.isEmpty)
@@ -121,10 +122,9 @@ export class Fetcher {
 
   private readPaced(ready: readonly FetchCursor[]): Promise<void> {
     const { pacedRead, closedSignal } = this.context.connection
-    return pacedRead(Math.max(0, this.bytesMax - this.bytes), closedSignal, async bytes => {
+    return pacedRead(Math.max(0, this.bytesMax - this.bytes), closedSignal, bytes => {
       this.bytesMax = Math.min(this.bytesMax, this.bytes + bytes)
-      await this.readAll(ready)
-      this.context.memory.hold(this.bytes)
+      return this.readAll(ready)
     })
   }
 

@@ -63,6 +63,7 @@ const configsPerTopic = 40
 
 export const describeConfigs = defineApi(describeConfigsSchema, {
   resource: 'topic',
+  isWide: true,
   async handle({ resources, includeSynonyms, includeDocumentation }, context) {
     await context.service.streams.catchUp()
     const brokers = context.brokers()

@@ -92,6 +92,7 @@ const internalTopics: ReadonlySet<string> = new Set([
 
 export const metadata = defineApi(metadataSchema, {
   resource: 'topic',
+  isWide: true,
   async handle(request, context) {
     const { service, version } = context
     const isAll = request.topics === null || (version === 0 && request.topics.length === 0)
