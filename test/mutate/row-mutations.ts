@@ -25,6 +25,13 @@ export const rowMutations: readonly Mutation[] = [
     replace: 'if (needed > table[columns * row + 1]! + 4) {',
   },
   {
+    name: 'slices-without-a-draft',
+    reason: 'The slices of a large write change the shard itself, so a read between two of them sees part of the write.',
+    file: 'src/core/commands/machine/sliced-writes.ts',
+    find: 'const root = new Keyspace(draft)',
+    replace: 'const root = new Keyspace(rows)',
+  },
+  {
     name: 'conversion-drops-expiry',
     reason: 'A collection loses its expiry when it outgrows its header row.',
     file: 'src/core/keyspace/types/forms.ts',

@@ -28,6 +28,7 @@ import { runImages } from './images.ts'
 import { InstallFaults, wrongOffers } from './installs.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { LateCopies } from './late-copies.ts'
+import { slicedWriteLimits } from './sliced-writes.ts'
 import { drawMix, type Mix, noMix, withMix } from './mix.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { PlacementOperator } from './placement-changes.ts'
@@ -182,6 +183,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(limits, { sessionSequencesMax: sequences, sessionsPerOriginMax: sessions })
   Object.assign(shortRunLimits, { steps: shortRunSteps })
   Object.assign(limits, largeWriteLimits)
+  if (mix.slicesWrites) setLimits(slicedWriteLimits)
   Object.assign(limits, { receiptsMax: Math.ceil(sessions / 12) })
   if (swarm.isSessionShort && areClocksRight(faults)) Object.assign(limits, shortSessions)
   Object.assign(changeLimits, { changesMax: swarm.changesMax })

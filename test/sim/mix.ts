@@ -39,6 +39,8 @@ export interface Mix {
   readonly growsCollections: boolean
   /** A group of Kafka's consumer protocol (kafka-consumers.ts). */
   readonly hasConsumers: boolean
+  /** Writes that are applied in slices (sliced-writes.ts). */
+  readonly slicesWrites: boolean
 }
 
 export const noMix: Mix = {
@@ -57,6 +59,7 @@ export const noMix: Mix = {
   abortsTransfers: false,
   growsCollections: false,
   hasConsumers: false,
+  slicesWrites: false,
 }
 
 /** The seeds up to this one mix in nothing. Most mutations are recorded with them, and stay so when a feature is added. */
@@ -85,6 +88,8 @@ export function drawMix(seed: number): Mix {
     abortsTransfers: chance(0.3),
     growsCollections: chance(0.1),
     hasConsumers: chance(0.25),
+    // These seeds shrink no limit, which could turn such a write into a job.
+    slicesWrites: seed % 40 === 31,
   }
 }
 

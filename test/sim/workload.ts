@@ -20,6 +20,7 @@ import { CompactedStream } from './compacted.ts'
 import { Databases } from './databases.ts'
 import { Erasures } from './erasures/erasures.ts'
 import { ExpiringCollections } from './expiring-collections.ts'
+import { SlicedWrites } from './sliced-writes.ts'
 import { GeoObjects } from './geo-objects.ts'
 import { ConsumerGroups } from './groups.ts'
 import { KafkaConsumers } from './kafka-consumers.ts'
@@ -192,6 +193,10 @@ export class Workload {
     if (mix.hasBatches) this.families.push([batchesShare * weightOf(), client => this.batches.act(client)])
     if (mix.abortsTransfers && mix.erasures !== 'all keys')
       this.families.push([pipelinesShare * weightOf(), client => pipelines.act(client)])
+    if (mix.slicesWrites) {
+      const sliced = new SlicedWrites(cluster, text => this.violated(text))
+      this.families.push([collectionsShare * weightOf(), client => sliced.act(client)])
+    }
     if (mix.growsCollections && mix.erasures !== 'all keys') {
       const collections = new ExpiringCollections(text => this.violated(text))
       this.families.push([collectionsShare * weightOf(), client => collections.act(client)])

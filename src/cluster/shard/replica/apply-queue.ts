@@ -13,7 +13,7 @@ import type { Marks } from './marks.ts'
 
 import type { ReplicaView } from './replica-view.ts'
 
-/** The most increments of a large write in one turn, however little time they take. */
+/** The most increments of a large or sliced write in one turn, however little time they take. */
 const incrementsMax = 16
 /** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
 const gatheredBytesMax = 64 * 1024
@@ -143,7 +143,7 @@ export class ApplyQueue {
           continue
         }
         if (replica.halted === null && replica.appliedIndex < entry.index) {
-          if (this.isSpent(untilMs, bytesMax)) return false
+          if (this.isSpent(untilMs, bytesMax) || ++increments === incrementsMax) return false
           continue
         }
         committed.next++
