@@ -26,7 +26,8 @@ export const rowMutations: readonly Mutation[] = [
   },
   {
     name: 'slices-without-a-draft',
-    reason: 'The slices of a large write change the shard itself, so a read between two of them sees part of the write.',
+    reason:
+      'The slices of a large write change the shard itself, so a read between two of them sees part of the write.',
     file: 'src/core/commands/machine/sliced-writes.ts',
     find: 'const root = new Keyspace(draft)',
     replace: 'const root = new Keyspace(rows)',

@@ -37,7 +37,9 @@ export class SlicedWrites {
   async act(client: Client): Promise<void> {
     const choice = client.random.below(8)
     if (choice === 0) return void (await client.write('DEL', [key]))
-    const outcome = await (choice < 5 ? client.write('RPUSH', [key, ...elements]) : client.read('LLEN', [key]))
+    const outcome = await (choice < 5
+      ? client.write('RPUSH', [key, ...elements])
+      : client.read('LLEN', [key]))
     if (outcome.kind === 'done') this.check(outcome.text)
   }
 

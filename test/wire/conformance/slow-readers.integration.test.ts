@@ -15,7 +15,12 @@ const value = Buffer.alloc(mebibyte / 4, '1234567.12345678 ')
 /** A node whose reads return large values. The test reviews its readers, in place of the budget of replies. */
 async function setUp(t: TestContext, endpoint: Endpoint) {
   const budget = deferred<Readers>()
-  const node = await startNode(t, endpoint, {}, { replies: { charge() {}, noteEncoding() {}, setReaders: budget.resolve } })
+  const node = await startNode(
+    t,
+    endpoint,
+    {},
+    { replies: { charge() {}, noteEncoding() {}, setReaders: budget.resolve } },
+  )
   node.service.onExecute = async call =>
     resultOf({ ...call, command: call.command.replace('GEO.GET', 'GET') }, value)
   const readers = await budget.promise
