@@ -43,7 +43,7 @@ export class SlicedWrites {
     if (outcome.kind === 'done') this.check(outcome.text)
   }
 
-  private check(length: string): void {
+  private check(length: string | null): void {
     if (Number(length) % elements.length > 0)
       this.violated(`${key} has ${length} elements, although every push has ${elements.length}`)
   }
