@@ -82,6 +82,8 @@ async function appendOf(given: object, where: string, request: HttpRequest): Pro
   if (typeof stream !== 'string' || stream === '') throw invalid(`stream in ${where}`, 'a name')
   if (partition !== undefined && !(Number.isSafeInteger(partition) && (partition as number) >= 0))
     throw invalid(`partition in ${where}`, 'an integer of at least 0')
+  if (numberText(fields.headers) !== null)
+    throw invalid(`${where} (its headers are not an object)`, recordForm)
   try {
     const { key = null, ...record } = recordOf(fields)
     const chosen = (partition as number | undefined) ?? (await partitionOf(request, stream, key, where))

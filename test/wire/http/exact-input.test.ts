@@ -74,6 +74,13 @@ describe('the body of a command', () => {
     })
   }
 
+  it('cannot have a number as the headers of a record', async () => {
+    const body = '{"operations": [{"stream": "s", "value": "v", "headers": 1.50}]}'
+    const { status, text } = await server.call('POST', '/atomic', {}, body)
+    assert.equal(status, 400)
+    assert.match(text, /headers are not an object/)
+  })
+
   it('is rejected if it expands beyond a limit', async () => {
     const bomb = Buffer.concat(Array(49).fill(gzipSync(Buffer.alloc(2 ** 20, ' '))))
     assert.equal((await server.call('POST', '/command', gzip, bomb)).status, 413)
