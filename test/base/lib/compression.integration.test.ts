@@ -54,8 +54,7 @@ describe('a compressed batch that a node accepts', { skip }, () => {
       const samples = reference('samples').flatMap(([name, text]) =>
         name === codec ? Buffer.from(text!, 'base64') : [],
       )
-      for (const sample of samples)
-        assert.equal(accepted(codec, sample)?.isPortable, true, sample.toString('hex'))
+      for (const sample of samples) assert.ok(accepted(codec, sample)?.portable, sample.toString('hex'))
       const [mutator, random] = [new Mutator(samples), new Prng(1)]
       const cases = Array.from({ length: rounds }, () => {
         const input = Buffer.from(mutator.next(random))
@@ -63,9 +62,12 @@ describe('a compressed batch that a node accepts', { skip }, () => {
         const found = accepted(codec, input)
         if (found === null) return []
         const sum = crc32(found.output)
-        assert.equal(crc32(decompress(codec, input, bytesMax)!), sum)
+        const kept = Buffer.from(found.portable ?? input)
+        assert.equal(crc32(decompress(codec, kept, bytesMax)!), sum)
         // A batch without records is rejected later.
-        return found.output.length === 0 ? [] : { input, sum: String(sum), isPortable: found.isPortable }
+        return found.output.length === 0
+          ? []
+          : { input: kept, sum: String(sum), isPortable: found.portable !== null }
       }).flat()
       assert.ok(cases.length > rounds / 100, `only ${cases.length} inputs were accepted`)
       const outcomes = reference(

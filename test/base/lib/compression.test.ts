@@ -92,8 +92,8 @@ describe('decompression', () => {
       ['zstd', twice(zstd), false],
       // Its window is 16 MiB.
       ['zstd', hex('28b52ffd 00 70 110000 6162'), false],
-      // Two blocks of 1 KiB, in a window of 1 KiB.
-      ['zstd', hex('28b52ffd 00 00 022000 61 032000 61'), false],
+      // Two frames that fill their windows.
+      ['zstd', twice(hex('28b52ffd 00 00 032000 61')), false],
       // The last match starts 9 bytes before the end.
       ['lz4', hex('04224d18604082 0a000000 10610100 506161616161 00000000'), false],
       ['lz4', hex('04224d18604082 00000080 02000080 6162 00000000'), false],
@@ -103,10 +103,18 @@ describe('decompression', () => {
     ] as const
     for (const [codec, bytes, expected] of cases)
       assert.equal(
-        runToEnd(inspect(codec, bytes, 1 << 20))!.isPortable,
-        expected,
+        runToEnd(inspect(codec, bytes, 1 << 20))!.portable,
+        expected ? bytes : null,
         Buffer.from(bytes).toString('hex'),
       )
+  })
+
+  it('keeps a zstd frame that is longer than its window, with a window that holds it', () => {
+    // Three blocks of 1 KiB, in a window of 1 KiB.
+    const frameOf = (window: string) => hex(`28b52ffd 00 ${window} 022000 61 022000 61 032000 61`)
+    const sent = frameOf('00')
+    const { output, portable } = runToEnd(inspect('zstd', sent, 1 << 20))!
+    assert.deepEqual([output, portable, sent], [Buffer.alloc(3_072, 'a'), frameOf('10'), frameOf('00')])
   })
 
   for (const [name, codec, bytes, length] of [

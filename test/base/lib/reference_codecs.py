@@ -32,6 +32,9 @@ def samples():
             yield 'zstd', zstandard.ZstdCompressor(write_content_size=has_size).compress(text)
         stream = zstandard.ZstdCompressor(write_checksum=True).compressobj()
         yield 'zstd', stream.compress(text) + stream.flush()
+    small_window = zstandard.ZstdCompressionParameters(window_log=10)
+    stream = zstandard.ZstdCompressor(compression_params=small_window).compressobj()
+    yield 'zstd', stream.compress(letters * 9) + stream.flush()
 
 
 def in_pieces(create, pieces):

@@ -7,7 +7,7 @@ import type { Findings } from './findings.ts'
 import { decodeGzip } from './gzip.ts'
 import { decodeLz4 } from './lz4.ts'
 import { decodeSnappy, encodeSnappy } from './snappy.ts'
-import { decodeZstd } from './zstd.ts'
+import { decodeZstd, withWindowFor } from './zstd.ts'
 
 /** Kafka's numbers, which stored batches also use. */
 export const codecNumbers = { gzip: 1, snappy: 2, lz4: 3, zstd: 4 } as const
@@ -30,8 +30,8 @@ export function decompress(codec: Codec, input: Bytes, bytesMax: number): Bytes 
 
 export interface Inspected {
   readonly output: Bytes
-  /** Whether every Kafka client gets this output from the input. If not, consumers must not be sent the input. */
-  readonly isPortable: boolean
+  /** The input, or a variant of it, from which every Kafka client gets this output. If null, consumers must be sent the output. */
+  readonly portable: Bytes | null
 }
 
 /** Like `decompress`, for what a producer sends. It also rejects what breaks the format in a way that `decompress` passes over. */
@@ -39,7 +39,12 @@ export function* inspect(codec: Codec, input: Bytes, bytesMax: number): Pausable
   const findings: Findings = { violation: null, isPortable: true }
   const output = yield* decode(codec, input, bytesMax, findings)
   if (findings.violation !== null) throw new Malformed(findings.violation)
-  return output && { output, isPortable: findings.isPortable }
+  if (output === null) return null
+  if (findings.isPortable) return { output, portable: input }
+  const widened = codec === 'zstd' ? withWindowFor(bufferOf(input), output.length) : null
+  if (widened === null) return { output, portable: null }
+  yield
+  return yield* inspect(codec, widened, bytesMax)
 }
 
 /** The libraries of gzip and zstd do not pause, but they are the fastest. */

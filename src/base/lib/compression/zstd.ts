@@ -25,6 +25,7 @@ interface Library {
 const outputTooSmall = -70
 const magic = 0xfd2f_b528
 const singleSegmentFlag = 0x20
+const windowLogMin = 10
 /** The format asks decoders to support windows up to the first size, and the library's streams reject those above the second. */
 const portableWindowBytes = 8 * 1024 * 1024
 const streamWindowBytes = 128 * 1024 * 1024
@@ -103,6 +104,20 @@ function decodeAsStream(
   const [, , written, , , read] = fields()
   findings.isPortable = result === 0 && read === input.length
   return findings.isPortable ? written! : null
+}
+
+/**
+ * Returns a copy whose first frame declares a window of at least `outputBytes`, or null if that would not make it portable. Some
+ * producers, such as franz-go, use a window that is much smaller than their batches. No checksum covers this field, and a larger
+ * window changes the meaning of no block.
+ */
+export function withWindowFor(input: Buffer, outputBytes: number): Buffer | null {
+  const windowBytes = windowOf(input)
+  if (windowBytes === null || (input[4]! & singleSegmentFlag) !== 0) return null
+  if (outputBytes <= windowBytes || outputBytes > portableWindowBytes) return null
+  const copy = Buffer.from(input)
+  copy[5] = (32 - Math.clz32(outputBytes - 1) - windowLogMin) << 3
+  return copy
 }
 
 /** Returns the window that the first frame declares, or null if the input does not start with a complete header. */

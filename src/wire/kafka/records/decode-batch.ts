@@ -97,9 +97,11 @@ export function* decodeBatch(batch: Buffer, options: DecodeOptions = {}): Pausab
   const baseMs = hasTimes ? Number(batch.readBigInt64BE(batchAt.baseTimestamp)) : null
   const contents = { input, count, baseMs, rules }
   const isSmaller = codec !== null && compressed.length < input.length
-  if (keepsCompression && isSmaller && inspected!.isPortable) {
+  const portable = inspected?.portable ?? null
+  if (keepsCompression && isSmaller && portable !== null) {
     const { hasKeys, isRegular, times } = yield* walkAll(contents, null)
-    if (isRegular) return { records: packCompressed({ count, codec, times, compressed }), hasKeys, sequence }
+    if (isRegular)
+      return { records: packCompressed({ count, codec, times, compressed: portable }), hasKeys, sequence }
   }
   const out = unzeroedBytes(convertedBytesMax(input.length, count))
   const { hasKeys, bytes } = yield* walkAll(contents, out)
