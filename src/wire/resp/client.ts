@@ -386,7 +386,7 @@ export class RespClient implements PipelineProtocol<Request> {
     const { stats, slowLog } = dispatcher
     // An unknown name is never stored: it may be a password that was typed in the wrong place.
     if (known === null) return
-    const stat = stats.statOf(dispatcher.fullNameOf(request)!)
+    const stat = stats.statOf(name)
     this.showCommand()
     if (result instanceof Error) {
       if (failedBeforeExecution(result)) {
@@ -404,7 +404,10 @@ export class RespClient implements PipelineProtocol<Request> {
     this.connection.costs.note(trace.delayingUs, name)
     this.hasRunScript ||= known.command?.keys === 'script'
     const nowMs = dispatcher.options.clock.now()
-    stat.addDuration((nowMs - startedMs) * 1_000)
+    const tookUs = (nowMs - startedMs) * 1_000
+    stat.addDuration(tookUs)
+    if (known.subcommands !== undefined)
+      stats.subcommandStatOf(dispatcher.fullNameOf(request)!).addDuration(tookUs)
     if (!slowLog.isSlow(startedMs, nowMs)) return
     const call = {
       protocol: 'redis',

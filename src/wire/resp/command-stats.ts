@@ -62,8 +62,10 @@ export class CommandStat {
 }
 
 export class CommandStats {
-  /** By name in upper case, such as `GET` or `CLIENT|LIST`. Only known commands are added, which limits its size. */
+  /** By name in upper case. Only known commands are added, which limits its size. */
   readonly commands = new Map<string, CommandStat>()
+  /** The durations by a name such as `CLIENT|LIST`. Only LATENCY HISTOGRAM shows them, because programs read INFO's fields by name. */
+  readonly subcommands = new Map<string, CommandStat>()
   readonly errors = new Map<string, number>()
   errorCount = 0
   /** Keys that GET and MGET found or did not find. */
@@ -81,6 +83,11 @@ export class CommandStats {
       this.commands.set(name, stat)
     }
     return stat
+  }
+
+  subcommandStatOf(fullName: string): CommandStat {
+    if (!this.subcommands.has(fullName)) this.subcommands.set(fullName, new CommandStat())
+    return this.subcommands.get(fullName)!
   }
 
   /** Counts the reply to GET or MGET. */

@@ -32,10 +32,13 @@ export const latency: Run<RedisValue> = ({ dispatcher: { slowLog, stats }, princ
       slowLog.slowestMs = 0
       return integer(1)
     case 'HISTOGRAM': {
-      const timed = [...stats.commands].filter(([, { timedCalls }]) => timedCalls > 0)
-      // The name of a command includes its subcommands.
-      const byName = groupBy(timed, ([name]) => name.split('|')[0]!)
-      for (const entry of timed) if (entry[0].includes('|')) byName.set(entry[0], [entry])
+      // The name of a command stands for its subcommands.
+      const byName = groupBy([...stats.subcommands], ([name]) => name.split('|')[0]!)
+      const plain = [...stats.commands].filter(
+        ([name, { timedCalls }]) => timedCalls > 0 && !byName.has(name),
+      )
+      const timed = [...stats.subcommands, ...plain]
+      for (const entry of timed) if (!byName.has(entry[0])) byName.set(entry[0], [entry])
       const wanted = [...new Set(names.map(name => name.toUpperCase()))].flatMap(
         name => byName.get(name) ?? [],
       )

@@ -107,6 +107,7 @@ describe('the commands that describe the server', () => {
       'client|getname',
     ])
     assert.deepEqual(namesOf(await call('LATENCY HISTOGRAM client|id')), ['client|id'])
+    assert.match(String(await call('INFO commandstats')), /cmdstat_client:calls=/)
   })
 
   it('are listed in the guide if they are missing', () => assertShown('missing'))
