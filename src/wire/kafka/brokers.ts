@@ -42,6 +42,8 @@ export class BrokerView {
   readonly live: readonly Broker[]
   /** The members that are down. */
   readonly fenced: readonly Broker[]
+  /** Where clients are sent while this node is cut off: to the members that it cannot reach. Otherwise empty. */
+  private readonly beyond: readonly Broker[]
   private readonly ids: ReadonlyMap<string, number>
   /** The replicas that are not in sync, as `SHARD NODE`. */
   private readonly lagging: ReadonlySet<string>
@@ -51,6 +53,7 @@ export class BrokerView {
     status: ClusterStatus,
     selfName: string,
     addressOf: (node: NodeStatus | null) => { readonly host: string; readonly port: number },
+    isCutOff = false,
   ) {
     this.status = status
     this.lagging = new Set(status.lagging.map(({ shard, node }) => `${shard} ${node}`))
@@ -68,6 +71,12 @@ export class BrokerView {
     this.fenced = status.nodes
       .filter(({ nodeId, state }) => state !== 'left' && !this.liveByName.has(nodeId))
       .map(node => brokerOf(node.nodeId, node))
+    this.beyond = isCutOff ? this.fenced : []
+  }
+
+  /** The brokers that clients should know. */
+  get listed(): readonly Broker[] {
+    return [...this.live, ...this.beyond]
   }
 
   /** The broker to which clients send administrative requests: the leader of the meta shard. */
@@ -80,14 +89,17 @@ export class BrokerView {
     return this.status.shards[0]?.voters.length ?? 1
   }
 
+  /** The broker to which clients send the shard's requests. */
   leaderOf(shard: number): Broker {
+    if (this.beyond.length > 0) return this.beyond[shard % this.beyond.length]!
     return this.brokerFor(this.status.shards[shard])
   }
 
   /** The shards whose groups and transactional IDs this node coordinates. */
   ownShards(): Set<number> {
-    const all = Array.from({ length: this.status.shardCount }, (_, shard) => shard)
-    return new Set(all.filter(shard => this.leaderOf(shard).nodeId === this.self.nodeId))
+    const { shardCount, shards } = this.status
+    const all = Array.from({ length: shardCount }, (_, shard) => shard)
+    return new Set(all.filter(shard => this.brokerFor(shards[shard]).nodeId === this.self.nodeId))
   }
 
   shardOf(key: Bytes): number {

@@ -7,10 +7,12 @@ import { Malformed } from '../../base/lib/byte-reader.ts'
 import { fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { splitAddress } from '../../base/net/address.ts'
+import type { NodeStatus } from '../../cluster/node/control/ports.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import type { Connection } from '../shared/connections.ts'
+import { isCutOff } from '../shared/cut-off.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type ConcurrencyClass, exclusiveClass, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
 import type { ResponseParts } from '../shared/response-parts.ts'
@@ -267,11 +269,11 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   private brokers(): BrokerView {
     const { node } = this.options
     const { socket, addressKind } = this.connection
-    return new BrokerView(node.status(), node.nodeId, member =>
+    const addressOf = (member: NodeStatus | null) =>
       member === null
         ? { host: socket.localAddress ?? '', port: socket.localPort ?? 0 }
-        : splitAddress(advertisedAddress(member, addressKind)),
-    )
+        : splitAddress(advertisedAddress(member, addressKind))
+    return new BrokerView(node.status(), node.nodeId, addressOf, isCutOff(node))
   }
 
   private failureOf(error: unknown, resource: Resource): Failure {

@@ -27,7 +27,7 @@ const cluster: Run<RedisValue> = (client, [first, ...args]) => {
     case 'SLOTS':
       return slots(nodes, client)
     case 'SHARDS':
-      return array(nodes.filter(({ isUp }) => isUp).map(node => shard(node, client)))
+      return array(nodes.filter(node => node.isUp || node.ranges.length > 0).map(node => shard(node, client)))
     case 'NODES':
       return text(nodes.map((node, i) => `${line(node, i === 0, map, client)}\n`).join(''))
     case 'INFO':
@@ -69,7 +69,7 @@ function shard(node: MapNode, client: RespClient): RedisValue {
     ['endpoint', text(host)],
     ['role', text('master')],
     ['replication-offset', integer(0)],
-    ['health', text('online')],
+    ['health', text(node.isUp ? 'online' : 'fail')],
   ]
   const about = { kind: 'map', items: facts.flatMap(([name, value]) => [text(name), value]) } as const
   const ranges = array(node.ranges.flatMap(([from, to]) => [integer(from), integer(to - 1)]))

@@ -7,6 +7,7 @@ import { shardOfSlot } from '../../base/api/slot.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import type { NodeStatus, ShardStatus } from '../../cluster/node/control/ports.ts'
 import type { NodeAddresses } from '../shared/advertised.ts'
+import { isCutOff } from '../shared/cut-off.ts'
 import type { NodeView } from '../shared/options.ts'
 
 /** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down or stopping. */
@@ -126,8 +127,13 @@ export class ClusterMap {
         : isUnreachable === true || this.isStopping(nodeId)
     this.avoided = new Set(speaking.filter(isAvoided).map(({ nodeId }) => nodeId))
     const slots = new Map<string, [number, number][]>()
+    const isBeyond = (node: NodeStatus) =>
+      node.state !== 'left' && (!isUp(node) || node.isUnreachable === true)
+    const beyond = this.stopStep === null && isCutOff(this.service) ? speaking.filter(isBeyond) : []
     for (const shard of shards) {
-      const owner = this.ownerOf(shard, up, nowMs)
+      const shown = this.ownerOf(shard, up, nowMs)
+      // This is a guess, so it only appears in the map. No command is redirected for it.
+      const owner = beyond.length > 0 ? beyond[shard.shardId % beyond.length]!.nodeId : shown
       if (owner === null) continue
       const own = slots.get(owner) ?? []
       slots.set(owner, own)

@@ -27,6 +27,7 @@ describe('the brokers of a cluster', () => {
     second: Partial<NodeStatus>,
     leader: string | null,
     lagging: ClusterStatus['lagging'] = [],
+    isCutOff = false,
   ) => {
     const nodes = [1, 2, 3].map(number => ({
       ...someStatus.nodes[0]!,
@@ -35,9 +36,8 @@ describe('the brokers of a cluster', () => {
       ...(number === 2 ? second : {}),
     }))
     const shards = [{ ...someStatus.shards[0]!, leader, voters: ['node2', 'node3'] }]
-    return new BrokerView({ ...someStatus, nodes, shards, lagging }, 'node1', node =>
-      splitAddress(node!.address),
-    )
+    const status = { ...someStatus, nodes, shards, lagging }
+    return new BrokerView(status, 'node1', node => splitAddress(node!.address), isCutOff)
   }
 
   it('name the real leader, or a live voter during an election', () => {
@@ -59,6 +59,14 @@ describe('the brokers of a cluster', () => {
       assert.equal(view.leaderOf(0).nodeId, 3)
       assert.deepEqual(view.replicasOf(0), { all: [2, 3], live: [3], inSync: [3] })
     }
+  })
+
+  it('send clients beyond a partition if this node is cut off', () => {
+    const idsOf = ({ listed }: BrokerView) => listed.map(({ nodeId }) => nodeId)
+    const view = viewWith({ isUnreachable: true }, null, [], true)
+    assert.deepEqual(idsOf(view), [1, 3, 2])
+    assert.equal(view.leaderOf(0).nodeId, 2)
+    assert.deepEqual(idsOf(viewWith({ isUnreachable: true }, null)), [1, 3])
   })
 
   it('leave a live replica that is behind out of the in-sync replicas', () => {

@@ -135,7 +135,7 @@ export const metadata = defineApi(metadataSchema, {
       topics.push('nonce' in each ? describe(each) : each)
     }
     return {
-      brokers: brokers.live,
+      brokers: brokers.listed,
       clusterId: brokers.status.clusterId,
       clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
         ? clusterOperations(context)
