@@ -13,8 +13,8 @@ const sets = (prefix: string, count: number, bytes: number) =>
   names(prefix, count).map(name => ['SET', name, 'v'.repeat(bytes)])
 
 /** Calls go through the node that lacks the shard of database 2. */
-async function boot(database: number, prepare?: (machine: SimMachine) => void): Promise<SimCache> {
-  const cluster = new SimCluster(1, { shardCount: 4, journalSegmentBytes: 32 * 1024 })
+async function boot(database: number, prepare?: (machine: SimMachine) => void, seed = 1): Promise<SimCache> {
+  const cluster = new SimCluster(seed, { shardCount: 4, journalSegmentBytes: 32 * 1024 })
   assert.ok(await cluster.boot(4, prepare))
   const cache = new SimCache(cluster, database)
   cache.entry = cluster.machines.find(({ node }) => node!.host.group(2) === undefined)!
@@ -77,8 +77,11 @@ for (const database of [0, 2])
 
     it('gives way to durable data on the disks, only as far as needed, and grows again', async () => {
       const reserveBytes = 2 ** 21
-      const cache = await boot(database, machine =>
-        SimVolume.mount(machine, 3.5 * reserveBytes, reserveBytes),
+      // One shard fills 1.3 to 1.9 MB, depending on the seed.
+      const cache = await boot(
+        database,
+        machine => SimVolume.mount(machine, 3.5 * reserveBytes, reserveBytes),
+        5,
       )
       const { cluster } = cache
       const write = async (prefix: string, rounds: number, into: number, pauseMs: number) => {

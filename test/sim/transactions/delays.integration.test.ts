@@ -163,9 +163,9 @@ describe('a lock that is not released', () => {
     for (const list of [trimmed, deleted]) await finished(call(first, 'RPUSH', list, ...elements))
     await finished(Promise.all(expiring.map(key => call(first, 'SET', key, 'x', 'PX', '2000'))))
     await finished(call(first, 'SET', free, 'x', 'PX', '2500'))
-    const resume = await strand('prepared', () => {
-      void call(first, 'LTRIM', trimmed, '0', '0')
-      return call(first, 'DEL', ...expiring, trimmed, other)
+    const resume = await strand('prepared', async () => {
+      await call(first, 'LTRIM', trimmed, '0', '0')
+      return await call(first, 'DEL', ...expiring, trimmed, other)
     })
     await finished(call(first, 'DEL', deleted))
     await world.run(world.nowMs + 6_000)
