@@ -130,7 +130,9 @@ class Run {
       scene.active === 0 && !injector.isMending && cluster.isSettled(cluster.machines.length)
     if (!(await cluster.world.runPatiently(cluster.world.nowMs + 2 * settleMs, isSettled)))
       return `${scene.active} clients are left, and the cluster is ${JSON.stringify(cluster.describe())}`
-    await wait(cluster, straddling.transactionMs + transactionLimits.abandonedMs + 4_000)
+    // Until a slow coordinator continues, its node can abort no other transaction with the same keys.
+    const slowMs = Math.max(0, coordinators.slowUntilMs - cluster.world.nowMs)
+    await wait(cluster, slowMs + straddling.transactionMs + transactionLimits.abandonedMs + 4_000)
     const wrong = await this.resultOf(() => this.wrongEnd())
     if (wrong !== null) return wrong ?? 'the final reads did not end'
     await wait(cluster, calmMs)

@@ -21,6 +21,8 @@ const repeatRate = 0.7
 const copyInFlight = failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a copy is in flight' }))
 
 export class CoordinatorFaults {
+  /** When the last slow coordinator continues, which can be long after `end`. */
+  slowUntilMs = 0
   private readonly cluster: SimCluster
   private readonly injector: FaultInjector
   private readonly random: Prng
@@ -97,6 +99,8 @@ export class CoordinatorFaults {
     const { abandonedMs, attemptMs, forgetMs } = transactionLimits
     const delayMsMax =
       draw < 0.65 ? 300 : draw < 0.85 ? 3 * abandonedMs : 2 * (attemptMs + forgetMs) + abandonedMs
-    return new Promise(resolve => clock.soon(random.next() * delayMsMax, resolve))
+    const delayMs = random.next() * delayMsMax
+    this.slowUntilMs = Math.max(this.slowUntilMs, this.cluster.world.nowMs + delayMs)
+    return new Promise(resolve => clock.soon(delayMs, resolve))
   }
 }
