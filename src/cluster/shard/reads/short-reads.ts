@@ -7,7 +7,13 @@ import type { Logger } from '../../../base/lib/logger.ts'
 import { type Command, mayBeLarge } from '../../../core/commands/command.ts'
 import { keys } from '../../../core/commands/keys/match-keys.ts'
 import type { ReadOptions, ReadResult, StateMachine } from '../../../core/commands/machine/machine.ts'
-import { Outlasted, ReadMeter, unsupervisedRows } from '../../../core/commands/scripts/supervision.ts'
+import {
+  Outlasted,
+  ReadMeter,
+  SupervisedRows,
+  type Supervisor,
+  unsupervisedRows,
+} from '../../../core/commands/scripts/supervision.ts'
 import { readPiece } from '../../../core/commands/transactions/commands.ts'
 import { runShort } from '../jobs/short-runs.ts'
 
@@ -29,6 +35,14 @@ export interface ShortReadsOptions {
 export function mayMoveToThread(command: Command, args: readonly Bytes[]): boolean {
   if (command.redis !== undefined && command.plan === undefined) return true
   return command === readPiece || (command === keys && args.length === 1) || mayBeLarge(command, args)
+}
+
+/** Ends a read after about 250 rows. */
+const untilFirstCheck: Supervisor = {
+  check() {
+    throw new Outlasted()
+  },
+  reserve() {},
 }
 
 const lightArgumentBytes = 256
@@ -61,8 +75,9 @@ export class ShortReads {
     const { machine, level } = this.options
     if (mayBeLarge(command, args) && level() >= featureLevels.effects)
       return this.supervise(command, args, given)
-    if (mayMoveToThread(command, args) && level() >= featureLevels.effects) given.meter = this.meter.restart()
-    else given.meter = unsupervisedRows
+    if (!mayMoveToThread(command, args) || level() < featureLevels.effects) given.meter = unsupervisedRows
+    // KEYS reads many shards at once, and the other reads of each would wait for all those short runs.
+    else given.meter = command === keys ? new SupervisedRows(untilFirstCheck) : this.meter.restart()
     try {
       return machine.read(command, args, given)
     } catch (error) {

@@ -11,8 +11,8 @@ import { Glob } from '../shared/glob.ts'
 import { checkPattern, pageLimits } from '../shared/paging.ts'
 import { ReplyBudget } from '../shared/replies.ts'
 
-/** The number of shards that a script queries in one step. */
-const scriptShardsAtOnce = 16
+/** The most shards that are queried in one step. */
+const shardsAtOnce = 16
 /** Each step of a call queries this many times as many shards as the one before, as long as their replies should fit in `stepBytes`. */
 const growth = 4
 const stepBytes = 8 * 1024 * 1024
@@ -42,7 +42,7 @@ export const keys = read({
     const budget = new ReplyBudget(hint, readLimits)
     const found = new ListBuilder()
     let nextShard = 0
-    let width = isInScript ? scriptShardsAtOnce : 1
+    let width = isInScript ? shardsAtOnce : 1
     let largestBytes = 1
     const planFor = (request: { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => {
       while (request.length < width && nextShard < shardCount)
@@ -62,7 +62,7 @@ export const keys = read({
         if (reply.cursor !== undefined && toLatin1(reply.cursor) !== '0')
           left.push({ shard: request[i]!.shard, args: [pattern!, reply.cursor] })
       }
-      if (!isInScript) width = Math.min(growth * width, Math.ceil(stepBytes / largestBytes))
+      if (!isInScript) width = Math.min(shardsAtOnce, growth * width, Math.ceil(stepBytes / largestBytes))
       return left.length === 0 && nextShard === shardCount ? found.finish() : planFor(left)
     }
     return planFor([])

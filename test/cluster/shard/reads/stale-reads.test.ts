@@ -36,8 +36,8 @@ it('KEYS lists a shard in one read, which moves to a thread if the shard is larg
     args: op('', pattern).args,
     deadline: Number.POSITIVE_INFINITY,
   })
-  const [few, all] = [readOf('{k}1*'), readOf('*')]
-  assert.equal((plain(replica().readStale(few.command, few.args)!.reply) as unknown[]).length, 11_111)
+  const [few, all] = [readOf('{k}111*'), readOf('*')]
+  assert.equal((plain(replica().readStale(few.command, few.args)!.reply) as unknown[]).length, 111)
   assert.equal(replica().readStale(all.command, all.args), null)
   const { reply } = await host.waitFor(replica().readStaleInThread(all))
   assert.deepEqual(
