@@ -18,15 +18,14 @@ import {
 import { RealRedis } from '../../../core/commands/redis/real-redis.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { pause } from './pause.ts'
+import { type Calls, loadText, SpreadLoad, type Target } from './spread-load.ts'
 import { type Cell, type Context, measure, type Suite } from './suite.ts'
-import { timedRate } from './timed-redis.ts'
 
-const load = '-c 50 -r 100000 -d 128'
 const cases = [
-  { name: 'SET', flags: '-t set' },
-  { name: 'SET, `-P 16`', flags: '-t set -P 16' },
-  { name: 'GET', flags: '-t get' },
-  { name: 'GET, `-P 16`', flags: '-t get -P 16' },
+  { name: 'SET', calls: { command: 'SET', pipeline: 1 } },
+  { name: 'SET, pipeline 16', calls: { command: 'SET', pipeline: 16 } },
+  { name: 'GET', calls: { command: 'GET', pipeline: 1 } },
+  { name: 'GET, pipeline 16', calls: { command: 'GET', pipeline: 16 } },
 ] as const
 
 /** In multiples of `--warm-up`. A node compiles its write path during the first seconds of load. */
@@ -60,10 +59,10 @@ export const floor: Suite = {
     }
     grpc ??= await grpcBesideEtcd(context)
     rows.push(['SET over gRPC, 64 in flight', grpc.ours, null, null, grpc.theirs, ratio(grpc)])
-    const caption = `Three nodes, 64 shards, \`redis-benchmark --cluster ${load}\`; calls per second, medians of ${options.floorRounds} runs in turn`
+    const caption = `Three nodes, 64 shards, the cluster port unless noted, ${loadText}; calls per second, medians of ${options.floorRounds} runs in turn`
     const head = ['', 'Roundhouse', 'floor', 'Redis Cluster', 'etcd', 'ratio']
     const notes = [
-      'The ratio is to the floor, for the standalone port to the cluster port, and for gRPC to etcd.',
+      'The ratio is to the floor, for the main port to the cluster port, and for gRPC to etcd.',
       'Redis has `appendfsync always` and no replicas: it writes each value once, and confirms no read.',
       ...(options.floorPath === null ? ['The floor was not measured, because `--floor` was not given.'] : []),
       ...(hasEtcd ? [] : ['etcd was not measured, because it is not in PATH.']),
@@ -97,24 +96,25 @@ async function redisRows(context: Context, ours: OwnCluster, clusterPort: number
   let minimal: Floor | null = null
   try {
     if (options.floorPath !== null) minimal = await startFloor(options.floorPath, signal)
-    const sides = new Map([['Roundhouse', `-p ${clusterPort} --cluster`]])
-    if (minimal !== null) sides.set('floor', `-p ${minimal.port} --cluster`)
-    sides.set('Redis', `-p ${redis[0]!.port} --cluster`)
-    const standalone = `-p ${ours.nodes[0]!.address.split(':')[1]}`
+    const sides = new Map<string, Target>([['Roundhouse', { port: clusterPort, isCluster: true }]])
+    if (minimal !== null) sides.set('floor', { port: minimal.port, isCluster: true })
+    sides.set('Redis', { port: redis[0]!.port, isCluster: true })
+    const main = { port: Number(ours.nodes[0]!.address.split(':')[1]), isCluster: false }
+    const load = new SpreadLoad(signal)
     print('warming up')
-    await timedRate(`${sides.get('Roundhouse')} ${load} -t set`, firstWarmUpFactor * options.warmUpMs, signal)
+    for (const target of sides.values()) await load.fill(target)
+    await load.warmUp(sides.get('Roundhouse')!, cases[0].calls, firstWarmUpFactor * options.warmUpMs)
     const rows: Cell[][] = []
-    let standaloneRow: Cell[] = []
-    for (const { name, flags } of cases) {
-      const measured = name === 'GET' ? new Map([...sides, ['standalone port', standalone]]) : sides
-      const rate = await mediansOf(context, name, measured, flags)
+    let mainPortRow: Cell[] = []
+    for (const { name, calls } of cases) {
+      const measured = name === 'GET' ? new Map([...sides, ['main port', main]]) : sides
+      const rate = await mediansOf(context, load, name, measured, calls)
       const pair = { ours: rate('Roundhouse'), theirs: rate('floor') }
       rows.push([name, pair.ours, pair.theirs, rate('Redis'), null, ratio(pair)])
-      const alone = { ours: rate('standalone port'), theirs: pair.ours }
-      if (alone.ours !== null)
-        standaloneRow = ['GET, standalone port', alone.ours, null, null, null, ratio(alone)]
+      const alone = { ours: rate('main port'), theirs: pair.ours }
+      if (alone.ours !== null) mainPortRow = ['GET, main port', alone.ours, null, null, null, ratio(alone)]
     }
-    return [...rows, standaloneRow]
+    return [...rows, mainPortRow]
   } finally {
     await Promise.all([minimal?.stop(), ...redis.map(node => node.stop())])
   }
@@ -122,16 +122,17 @@ async function redisRows(context: Context, ours: OwnCluster, clusterPort: number
 
 /** Measures the sides in turn, and returns a lookup of their medians. */
 async function mediansOf(
-  { options, signal, print }: Context,
+  { options, print }: Context,
+  load: SpreadLoad,
   name: string,
-  sides: ReadonlyMap<string, string>,
-  flags: string,
+  sides: ReadonlyMap<string, Target>,
+  calls: Calls,
 ): Promise<(side: string) => number | null> {
   const rates = new Map<string, number[]>()
-  for (const target of sides.values()) await timedRate(`${target} ${load} ${flags}`, options.warmUpMs, signal)
+  for (const target of sides.values()) await load.warmUp(target, calls, options.warmUpMs)
   for (let round = 0; round < options.floorRounds; round++)
     for (const [side, target] of sides) {
-      const rate = await timedRate(`${target} ${load} ${flags}`, options.durationMs, signal)
+      const { perSecond: rate } = await load.measure(target, calls, options.durationMs)
       print(`${name}, ${side}: ${Math.round(rate)} per second`)
       rates.set(side, [...(rates.get(side) ?? []), rate])
     }

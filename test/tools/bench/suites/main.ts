@@ -158,8 +158,8 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-The areas, collections, queues, follow, large, redis and floor suites need redis-server in PATH, and the last two also need
-redis-benchmark.
+The areas, collections, queues, follow, large, redis, floor and neighbors suites need redis-server in PATH, and the last also
+needs redis-benchmark and kcat.
 The etcd, failover, interruptions and backup suites need etcd (Debian: etcd-server, etcd-client), and use h2load if it is installed
 (nghttp2-client).
 The cold suite needs Docker on Linux, and root to read the container's counters.
