@@ -1,4 +1,4 @@
-/** What both HTTP versions keep of a request: its target, its memory, and whether its work may go on without its client. */
+/** The state of a request in both HTTP versions: its target, its memory, and whether it may continue after its client has left. */
 import { setMaxListeners } from 'node:events'
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Lifetime } from '../../base/net/http2/stream.ts'

@@ -156,7 +156,7 @@ export class LeaderContact {
     const timeoutMs = ticks.confirmed * this.tickMs
     const current = await callPeer(peers, address, 'current-shards', { shards }, timeoutMs).then(
       response => response.shards,
-      // Of a node of an earlier release, it is only known that it responds.
+      // A node of an earlier release lacks this call, so any response from it counts for all the shards.
       error => (hasCode(error, 'UNKNOWN_COMMAND') ? shards : []),
     )
     for (const shard of current) {
