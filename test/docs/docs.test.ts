@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, it } from 'node:test'
+import { parse } from 'yaml'
 import { supportedLevel } from '../../src/base/feature-levels.ts'
 import { compiledMain, programArguments } from '../support/program.ts'
 import { assertShown } from './tables.ts'
@@ -44,9 +45,10 @@ function anchorsOf(page: string): Set<string> {
   )
 }
 
+const linksOf = (page: string) => [...proseOf(read(page)).matchAll(/\]\(([^)\s]+)\)/g)].map(([, link]) => link!)
+
 /** Returns the broken links as `page: link`. */
-function deadLinks(page: string): string[] {
-  const links = [...proseOf(read(page)).matchAll(/\]\(([^)\s]+)\)/g)].map(([, link]) => link!)
+function deadLinks(page: string, links: readonly string[]): string[] {
   return links
     .filter(link => {
       if (/^https?:/.test(link)) return false
@@ -72,7 +74,20 @@ function subcommandsOf(): string[] {
 
 describe('the documentation', () => {
   it('has no dead links in the repository or in the package', () => {
-    assert.deepEqual(pages.flatMap(deadLinks), [])
+    assert.deepEqual(pages.flatMap(page => deadLinks(page, linksOf(page))), [])
+  })
+
+  it('has the section that each alert links to', () => {
+    const { groups } = parse(read('deploy/prometheus/alerts.yml')) as {
+      groups: { rules: { alert: string; annotations: { runbook_url?: string } }[] }[]
+    }
+    const rules = groups.flatMap(group => group.rules)
+    assert.ok(rules.length > 20)
+    for (const { alert, annotations } of rules) {
+      const { runbook_url: link = '' } = annotations
+      assert.match(link, /^docs\/.+\.md#.+$/, `${alert} links to no section`)
+      assert.deepEqual(deadLinks('README.md', [link]), [], alert)
+    }
   })
 
   it('is listed in the README, page by page', () => {
