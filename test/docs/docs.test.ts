@@ -45,7 +45,8 @@ function anchorsOf(page: string): Set<string> {
   )
 }
 
-const linksOf = (page: string) => [...proseOf(read(page)).matchAll(/\]\(([^)\s]+)\)/g)].map(([, link]) => link!)
+const linksOf = (page: string) =>
+  [...proseOf(read(page)).matchAll(/\]\(([^)\s]+)\)/g)].map(([, link]) => link!)
 
 /** Returns the broken links as `page: link`. */
 function deadLinks(page: string, links: readonly string[]): string[] {
@@ -74,7 +75,10 @@ function subcommandsOf(): string[] {
 
 describe('the documentation', () => {
   it('has no dead links in the repository or in the package', () => {
-    assert.deepEqual(pages.flatMap(page => deadLinks(page, linksOf(page))), [])
+    assert.deepEqual(
+      pages.flatMap(page => deadLinks(page, linksOf(page))),
+      [],
+    )
   })
 
   it('has the section that each alert links to', () => {

@@ -50,7 +50,7 @@ describe('the rotations in docs/operations/security.md', () => {
 
   async function run(script: string): Promise<string> {
     const env = { ...process.env, ...adminEnv() }
-    const text = script.replaceAll('npx roundhouse', `${process.execPath} ${programPath()}`)
+    const text = script.replaceAll(/(?<=^|\| )roundhouse(?= )/gm, `${process.execPath} ${programPath()}`)
     return (await promisify(execFile)('bash', ['-ec', text], { cwd: directory, env })).stdout
   }
 

@@ -45,7 +45,7 @@ describe('the setups in docs/operations/security.md', () => {
       const here = (text: string) =>
         text
           .replace(/(127\.0\.0\.1:|--port )809\d/g, `$1${port}`)
-          .replaceAll('npx roundhouse', `${process.execPath} ${programPath()}`)
+          .replaceAll(/(?<=^|\| )roundhouse(?= )/gm, `${process.execPath} ${programPath()}`)
       const [start, second] = blocksOf(heading).map(here) as [string, string]
       const [preparation, serve] = start.split(/(?=^\S+ \S+ serve )/m) as [string, string]
       const prepared = await run(`set -e\n${preparation}`)

@@ -80,7 +80,7 @@ describe('a development cluster', () => {
     assert.match(text, new RegExp(`node1 +127.0.0.1:${port(0)} .*alive`))
     assert.match(
       text,
-      /npx roundhouse set greeting hello --node 127\.0\.0\.1:\d+\n.*get greeting.*\n.*dev add-node --data/,
+      / {2}roundhouse set greeting hello --node 127\.0\.0\.1:\d+\n.*get greeting.*\n.*dev add-node --data/,
     )
     // The piped output may arrive after the response to the status call.
     await until('the warning', () => first.shell.stdout.text().includes('node1 warn slow sync\n'))
@@ -112,7 +112,7 @@ describe('a development cluster', () => {
     assert.match(
       first.shell.stdout.text(),
       new RegExp(
-        `the other nodes keep running[^\\n]*\\n +npx roundhouse serve --node-id node2 .*--port ${port(1)} .*--seed 127`,
+        `the other nodes keep running[^\\n]*\\n +roundhouse serve --node-id node2 .*--port ${port(1)} .*--seed 127`,
       ),
     )
 

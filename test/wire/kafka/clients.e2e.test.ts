@@ -279,7 +279,7 @@ describe('Kafka clients', { concurrency: 4 }, () => {
       ${example('docs/guides/kafka.md', '## Dead letters').replace("'kafkajs'", `'${root}/node_modules/kafkajs/index.js'`)}`
     assert.match(await run(process.execPath, ['--input-type=module', '-e', script]), /^1\n2\n$/m)
     assert.match(await kcat('-C -t orders.dead -e -f %s/%h'), /^broken\/source=orders\/0\/1,error=/)
-    await shell(/^npx roundhouse consume orders.dead .*$/m.exec(read('docs/guides/kafka.md'))![0])
+    await shell(/^roundhouse consume orders.dead .*$/m.exec(read('docs/guides/kafka.md'))![0])
     assert.equal(await kcat('-C -t orders -e -o -1'), 'broken\n')
   })
 })

@@ -7,6 +7,11 @@ import { readFileSync } from 'node:fs'
 
 const pollMs = 100
 
+/** The command that a hint should show. npx is safe only in a project that has the package, as one has if npm started this process. */
+export function programName(env: Readonly<Record<string, string | undefined>>): string {
+  return env.npm_lifecycle_event === undefined ? 'roundhouse' : 'npx roundhouse'
+}
+
 /** What `launchers` returns if another process has adopted this one or its shell. */
 const adopted = 'adopted'
 

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { outputOption } from '../core/connection.ts'
+import { programName } from '../core/npx.ts'
 import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { sendRequest, socketPath } from './socket.ts'
@@ -32,7 +33,7 @@ export const devAddNodeSubcommand: Subcommand = {
     if (response.kind !== 'added')
       throw new Error(response.kind === 'failed' ? response.why : `unexpected response: ${response.kind}`)
     const { node, address, reach = '' } = response
-    const text = `${node} joined at ${address}; follow the rebalancing with "npx roundhouse rebalance --watch${reach}"`
+    const text = `${node} joined at ${address}; follow the rebalancing with "${programName(shell.env)} rebalance --watch${reach}"`
     printResult(input, shell, { node_id: node, address }, text)
     return exitCodes.done
   },

@@ -16,6 +16,7 @@ import { ManagedProcess } from '../../../base/lib/managed-process.ts'
 import { freePort } from '../../../base/net/free-port.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { Nodes } from '../core/connection.ts'
+import { programName } from '../core/npx.ts'
 import type { Output } from '../core/shell.ts'
 import { Lines, LogFile } from '../server/log-file.ts'
 import { echoOf } from './echo.ts'
@@ -301,7 +302,7 @@ export class DevCluster {
       signal !== null ? `was killed by ${signal}` : code === 0 ? 'was stopped' : `exited with status ${code}`
     const log = signal === null && code !== 0 ? ` (log: ${this.logOf(id)})` : ''
     this.print(
-      `${id} ${how}${log}; the other nodes keep running. To restart it:\n  npx roundhouse ${restart.map(inShell).join(' ')}`,
+      `${id} ${how}${log}; the other nodes keep running. To restart it:\n  ${programName(this.options.env)} ${restart.map(inShell).join(' ')}`,
     )
     void this.watchFor(id)
   }

@@ -8,6 +8,7 @@ import { defaultNodes } from '../../../client/core/addresses.ts'
 import { readSettingsFile } from '../../../server/config/file.ts'
 import { nodesTable } from '../cluster/status-view.ts'
 import { colorsFor } from '../core/colors.ts'
+import { programName } from '../core/npx.ts'
 import { countText } from '../core/print.ts'
 import {
   exitCodes,
@@ -207,7 +208,8 @@ function webUrlOf({ tls }: DevOptions, { addresses: [first = ''] }: DevCluster):
   return `${tls === null || tls === undefined ? 'http' : 'https'}://${first}/`
 }
 
-function hints({ dataDir, tls }: DevOptions, cluster: DevCluster): string[] {
+function hints({ dataDir, tls, env }: DevOptions, cluster: DevCluster): string[] {
+  const program = programName(env)
   const node = nodeOption(cluster)
   const data = dataDir === defaults.data ? '' : ` --data ${dataDir}`
   const files = tls?.admin.files
@@ -216,10 +218,10 @@ function hints({ dataDir, tls }: DevOptions, cluster: DevCluster): string[] {
     ...(files === undefined
       ? []
       : [`export TLS_CA_PATH=${files.ca} TLS_CERT_PATH=${files.cert} TLS_KEY_PATH=${files.key}`]),
-    `npx roundhouse set greeting hello${node}`,
-    `npx roundhouse get greeting${node}`,
-    `npx roundhouse dev add-node${data}`,
-    `npx roundhouse${node === '' ? '' : ` prompt${node}`}`,
+    `${program} set greeting hello${node}`,
+    `${program} get greeting${node}`,
+    `${program} dev add-node${data}`,
+    `${program}${node === '' ? '' : ` prompt${node}`}`,
   ]
 }
 

@@ -1,6 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { launchers, whenNpxEnds } from '../../../../src/tools/cli/core/npx.ts'
+import { launchers, programName, whenNpxEnds } from '../../../../src/tools/cli/core/npx.ts'
+
+describe('a hint', () => {
+  it('suggests npx only if npm has started the program', () => {
+    const envs = [{}, { npm_lifecycle_event: 'npx' }, { npm_lifecycle_event: 'start' }]
+    assert.deepEqual(envs.map(programName), ['roundhouse', 'npx roundhouse', 'npx roundhouse'])
+  })
+})
 
 describe('a process started by npx', () => {
   it('exits when the shell of npx exits, and only then', t => {
