@@ -131,7 +131,7 @@ describe('a simulated cluster with Zipfian shards and unequal disks', () => {
       .node()
       .status()
       .nodes.find(({ nodeId }) => nodeId === 'node6')!
-    const reported = bytes!.data / sim.bytesOn(added)
+    const reported = bytes!.data! / sim.bytesOn(added)
     assert.ok(reported >= 1 && reported < 1.25, `reported: ${reported}`)
     await sim.check(3)
   })

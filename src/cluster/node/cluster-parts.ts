@@ -359,7 +359,7 @@ export abstract class ClusterParts {
       onWrongNode: wrong => this.reachedWrongNode(wrong),
       operations: () => this.operations(),
       loadMeter: this.loadMeter,
-      storedBytes: () => this.sizes.storedBytes(),
+      stored: () => this.sizes.stored(),
       overdueLocks: () => this.overdueLocks(),
     })
     peers.onRefused(node => {

@@ -18,7 +18,7 @@ export const memberStates = ['joining', 'alive', 'leaving', 'suspect', 'dead', '
 export type MemberState = (typeof memberStates)[number]
 
 export interface Load {
-  /** The number of replicas on the node. `leaders` counts those that lead. */
+  /** The number of replicas that had received their data when the node measured them. Releases before 0.13 count all. */
   readonly replicas: number
   readonly leaders: number
   /** The size of those replicas. Releases before 0.6 report that of their state file. */

@@ -88,7 +88,7 @@ function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): Pro
   const { isUnreachable, clockAheadMs, certificateExpiresMs, releaseLevel, bytes, ...plain } = node
   // Here and in `writeShard`, the spread is not in first place (lib/extended.ts).
   return {
-    dataBytes: bytes && BigInt(bytes.data),
+    dataBytes: bytes?.data == null ? undefined : BigInt(bytes.data),
     ...plain,
     freeBytes: bytes && BigInt(bytes.free),
     disk,

@@ -47,7 +47,7 @@ interface HeartbeatsOptions {
   readonly onWrongNode: (wrong: WrongNode) => void
   /** The calls and reads of records that this node has served since it started. */
   readonly operations: () => number
-  readonly storedBytes: () => number
+  readonly stored: () => Pick<Load, 'replicas' | 'storedBytes'>
   readonly loadMeter: LoadMeter
   readonly overdueLocks: () => readonly OverdueLocks[]
 }
@@ -295,13 +295,13 @@ export class Heartbeats {
 
   private load(): Load {
     const { host, node } = this.options
-    const replicas = [...host.all()].filter(replica => replica.group !== metaGroup)
+    const { replicas, storedBytes } = this.options.stored()
     const before = this.operations
     this.operations = this.options.operations()
     return {
-      replicas: replicas.length,
-      leaders: replicas.filter(replica => replica.isLeader).length,
-      storedBytes: this.options.storedBytes(),
+      replicas,
+      leaders: [...host.all()].filter(({ group, isLeader }) => isLeader && group !== metaGroup).length,
+      storedBytes,
       freeBytes: node.disk?.freeBytes ?? 0,
       operationsPerSecond: Math.round((1_000 * (this.operations - before)) / node.heartbeatIntervalMs),
     }

@@ -99,8 +99,8 @@ export interface NodeStatus {
   readonly leaders: number
   /** Set while the node is being removed, whatever its state. */
   readonly leaving?: true
-  /** The size of its replicas, and the free space of its disk. Absent if unknown. */
-  readonly bytes?: { readonly data: number; readonly free: number }
+  /** The size of its replicas, and the free space of its disk. Absent if unknown. `data` is null until it has been measured. */
+  readonly bytes?: { readonly data: number | null; readonly free: number }
   /** Its estimated load in percent of a core. Absent if unknown. */
   readonly loadPercent?: number
   /** The shard that causes the largest part of that load. Absent on an idle node. */

@@ -3,6 +3,7 @@
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
+import type { Load } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { LoadsRequest, SizesRequest } from '../../../core/metadata/sizes.ts'
 import { loadPercent } from '../../../core/ring/loads.ts'
@@ -42,6 +43,13 @@ export interface SizeSurveyOptions
   readonly record: (command: string, request: SizesRequest | LoadsRequest) => Promise<unknown>
 }
 
+interface Measurement {
+  readonly configuration: Replica['configuration']
+  /** Whether the replica had applied the entry that added it, and therefore had received the shard's data. */
+  readonly isFilled: boolean
+  readonly bytes: number
+}
+
 const requestTimeoutMs = 2_000
 const storedBytesAgeMsMax = 5_000
 
@@ -51,33 +59,48 @@ export class SizeSurvey {
   static readonly intervalMs = surveyIntervalMs
   private readonly options: SizeSurveyOptions
   private history = new LoadHistory()
-  private readonly stored = { bytes: 0, atMs: Number.NEGATIVE_INFINITY }
+  private readonly measured = new WeakMap<Replica, Measurement>()
+  /** When the last measurement of all replicas started. */
+  private measuredAtMs = Number.NEGATIVE_INFINITY
 
   constructor(options: SizeSurveyOptions) {
     this.options = options
   }
 
-  /** The size of all local replicas, for gossip. It is the previous figure while a measurement is in progress. */
-  storedBytes(): number {
-    const { clock } = this.options
-    if (clock.now() - this.stored.atMs >= storedBytesAgeMsMax) {
-      this.stored.atMs = clock.now()
-      void turnBudgetOf(clock).run('measuring its replicas', this.measure())
+  /**
+   * The number and size of the local replicas, for gossip. A replica keeps its previous size while a measurement is in progress.
+   * One whose members have changed is measured at once, because a small shard moves in much less than `storedBytesAgeMsMax`.
+   */
+  stored(): Pick<Load, 'replicas' | 'storedBytes'> {
+    const { clock, host } = this.options
+    const isDue = clock.now() - this.measuredAtMs >= storedBytesAgeMsMax
+    if (isDue) this.measuredAtMs = clock.now()
+    const replicas = [...host.all()].filter(holdsUserData)
+    const outdated = replicas.filter(
+      replica => isDue || this.measured.get(replica)?.configuration !== replica.configuration,
+    )
+    if (isDue || outdated.length > 0)
+      void turnBudgetOf(clock).run('measuring its replicas', this.measure(outdated))
+    const sizes = replicas.flatMap(replica => this.measured.get(replica) ?? [])
+    return {
+      replicas: sizes.filter(({ isFilled }) => isFilled).length,
+      storedBytes: sizes.reduce((sum, { bytes }) => sum + bytes, 0),
     }
-    return this.stored.bytes
   }
 
   /** The size of a replica comes from samples of its rows, which take about a millisecond. */
-  private *measure(): Pausable<void> {
+  private *measure(replicas: readonly Replica[]): Pausable<void> {
     const { host } = this.options
-    let bytes = 0
-    for (const replica of host.all()) {
-      // The node may have closed its files during the pause.
+    for (const replica of replicas) {
+      // The node may have closed its files, or removed the replica, during the pause.
       if (host.isStopped) return
-      if (holdsUserData(replica)) bytes += replica.state.storedBytes
+      const { id, configuration } = replica
+      if (host.replica(id) === replica && holdsUserData(replica)) {
+        const isFilled = configuration.members.some(member => member.replica === id)
+        this.measured.set(replica, { configuration, isFilled, bytes: replica.state.storedBytes })
+      }
       yield
     }
-    this.stored.bytes = bytes
   }
 
   /** Balancing uses only what is in files, because the rest is an estimate that varies even if the data keeps its size. */

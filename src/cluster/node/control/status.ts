@@ -277,7 +277,7 @@ export class ClusterView {
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
         ...(state === 'leaving' && { leaving: true }),
         ...(version ? { version } : {}),
-        ...(member && bytesOf(member, node)),
+        ...(member && bytesOf(member, node, replicas)),
         ...(member && loadOf(member, node)),
         ...(member?.failedReloads ? { failedReloads: member.failedReloads } : {}),
         ...(mismatches?.has(nodeId) && { backupMismatch: mismatches.get(nodeId)! }),
@@ -402,8 +402,15 @@ function loadOf(
 }
 
 /** A member that has not been heard from has an empty load, and earlier releases leave out the records of streams. */
-function bytesOf({ load, releaseLevel }: MemberRecord, node: NodeRecord): Pick<NodeStatus, 'bytes'> {
+function bytesOf(
+  { load, releaseLevel }: MemberRecord,
+  node: NodeRecord,
+  replicas: number,
+): Pick<NodeStatus, 'bytes'> {
   const isKnown =
     load.storedBytes + load.freeBytes > 0 && (releaseLevel ?? levelOfNode(node)) >= featureLevels.placement
-  return isKnown ? { bytes: { data: load.storedBytes, free: load.freeBytes } } : {}
+  if (!isKnown) return {}
+  // The metadata lists a new node's first replicas before gossip brings their size.
+  const isOutdated = load.storedBytes === 0 && load.replicas < replicas
+  return { bytes: { data: isOutdated ? null : load.storedBytes, free: load.freeBytes } }
 }

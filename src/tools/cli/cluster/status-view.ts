@@ -143,8 +143,7 @@ export function loadText(percent: number | undefined): string {
 
 /** The size of the node's replicas, and the free space of its disk. */
 function sizeCells({ dataBytes, freeBytes }: NodeStatus): string[] {
-  if (dataBytes === undefined || freeBytes === undefined) return ['-', '-']
-  return [bytesText(Number(dataBytes)), bytesText(Number(freeBytes))]
+  return [dataBytes, freeBytes].map(bytes => (bytes === undefined ? '-' : bytesText(Number(bytes))))
 }
 
 /** Sorts node10 after node9. */

@@ -4,11 +4,12 @@ import { verdictOf } from '../../../../src/base/api/health/verdict.ts'
 import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { plainCall } from '../../../../src/cluster/node/ports.ts'
 import { statusMessage } from '../../../../src/wire/admin/status-messages.ts'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
+import { SimCluster, type SimMachine } from '../../../sim/sim-cluster.ts'
+import { SimVolume } from '../../../sim/volume.ts'
 
-async function start(shardCount: number) {
+async function start(shardCount: number, prepare?: (machine: SimMachine) => void) {
   const cluster = new SimCluster(1, { shardCount })
-  assert.ok(await cluster.boot(3))
+  assert.ok(await cluster.boot(3, prepare))
   const run = (ms: number, isDone?: () => boolean) => cluster.world.run(cluster.world.nowMs + ms, isDone)
   const node = cluster.machines[0]!.node!
   return { cluster, run, node, verdict: () => verdictOf(statusMessage(node.status())) }
@@ -28,6 +29,36 @@ describe('the status of a simulated cluster', () => {
     }
     assert.ok(await run(120_000, isDone))
     assert.deepEqual([sawTransfer, ...states], [true, 'healthy'])
+  })
+
+  it('shows the size of a new node within three heartbeats of its moves, and never as zero', async () => {
+    const mount = (machine: SimMachine) => SimVolume.mount(machine, 2 ** 30, 2 ** 20)
+    const { cluster, run, node } = await start(4, mount)
+    const value = fromUtf8('v'.repeat(1_000))
+    let written = 0
+    for (let i = 0; i < 100; i++)
+      void node.execute(plainCall('SET', [fromUtf8(`key${i}`), value], 5_000)).then(() => written++)
+    assert.ok(await run(10_000, () => written === 100))
+    await run(10_000)
+    const totalBytes = () => node.status().nodes.reduce((sum, { bytes }) => sum + (bytes?.data ?? 0), 0)
+    const before = totalBytes()
+    assert.ok(before >= 3 * 100 * value.length, `${before} bytes`)
+
+    void node.administration.pauseRebalance(true)
+    const joiner = cluster.add()
+    mount(joiner)
+    void joiner.start({ seeds: [cluster.machines[0]!.address] })
+    const joined = () => {
+      const found = node.status().nodes.find(({ nodeId }) => nodeId === joiner.nodeId)
+      if (found !== undefined && found.replicas > 0) assert.notEqual(found.bytes?.data, 0)
+      return found
+    }
+    assert.ok(await run(60_000, () => joined()?.bytes?.data === 0), 'it has measured its empty directory')
+    void node.administration.pauseRebalance(false)
+    assert.ok(await run(60_000, () => joined()?.replicas === 3))
+    // The other nodes no longer count what they have given away.
+    const isMeasured = () => joined()!.bytes?.data != null && Math.abs(totalBytes() - before) < before / 20
+    assert.ok(await run(3_000, isMeasured), `${totalBytes()} of ${before} bytes`)
   })
 
   it('is degraded without one node, unavailable without two, and healthy after they restart', async () => {
