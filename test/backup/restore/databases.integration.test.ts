@@ -208,6 +208,21 @@ describe('a backup of databases', () => {
       await assert.rejects(run(to, 'restore', path('full'), ...flags.split(' ')), /database 1 evicts keys/)
   })
 
+  it('is restored with advice on only those limits that the cluster lacks', async t => {
+    await evictIn(t, to, 5)
+    await send(to, 'SET a zero')
+    await run(to, 'backup', path('limited'), '--full-speed')
+    const restore = () => run(to, 'restore', path('limited'), '--keys', '--keep-existing')
+    assert.doesNotMatch(await restore(), /limit|database change/)
+    for (const change of ['--eviction noeviction', '--eviction allkeys-lru --max-size 1MiB']) {
+      await run(to, ...`database change 5 ${change} --yes`.split(' '))
+      assert.match(
+        await restore(),
+        /^ {2}roundhouse database change 5 --max-size \d+B --eviction allkeys-lru$/m,
+      )
+    }
+  })
+
   it('gets a skipped database if it no longer evicts when the restore resumes', async t => {
     await evictIn(t, to, 1)
     t.mock.method(EvictionGuard.prototype, 'confirm', () => Promise.reject(invalid('run', 'another')), {

@@ -101,7 +101,7 @@ async function restore(
   // A conflict after an interruption may be with the restore's own data, if only its last response was missing.
   if (hasGivenUp || (status !== 0 && wasInterrupted)) expectPart(model)
   else if (status === 0) {
-    for (const [, command] of text.matchAll(/npx roundhouse (stream change .*)/g)) await world.run(command!)
+    for (const [, command] of text.matchAll(/roundhouse (stream change .*)/g)) await world.run(command!)
     expectRestored(model, selected, { ...rule, isPartial: false })
   }
   return status === 0

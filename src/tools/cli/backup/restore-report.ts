@@ -1,4 +1,4 @@
-import type { Manifest } from '../../../backup/format/manifest.ts'
+import type { Manifest, RecordedLimit } from '../../../backup/format/manifest.ts'
 import type { Filter } from '../../../backup/restore/filter.ts'
 import { type Restored, regainsRetention } from '../../../backup/restore/restore.ts'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
@@ -11,6 +11,8 @@ interface Outcome {
   readonly manifest: Manifest
   readonly filter: Filter
   readonly isDryRun: boolean
+  /** The limits that the cluster's databases have now. */
+  readonly currentLimits: readonly RecordedLimit[]
 }
 
 const namesPerLineMax = 10
@@ -103,22 +105,23 @@ function retentionLines({ report, manifest, filter }: Outcome): string[] {
     const isOff = (ms !== null || bytes !== null) && !(filter.isAll && regainsRetention(stream, manifest))
     if (name === null || !isOff || report.keptStreams.includes(name)) return []
     const age = ms === null ? '' : ` --retention ${formatDuration(ms)}`
-    return [
-      `  npx roundhouse stream change ${name}${age}${bytes === null ? '' : ` --retention-bytes ${bytes}`}`,
-    ]
+    return [`  roundhouse stream change ${name}${age}${bytes === null ? '' : ` --retention-bytes ${bytes}`}`]
   })
   return commands.length === 0
     ? []
     : ['These streams keep all records until you restore their retention settings:', ...commands]
 }
 
-function limitLines({ manifest: { database_limits: limits = [] }, filter, report }: Outcome): string[] {
-  const commands = limits
-    .filter(({ database }) => filter.hasKeysIn(database) && !report.skippedDatabases.includes(database))
-    .map(
-      ({ database, max_bytes, eviction }) =>
-        `  npx roundhouse database change ${filter.databaseFor(database)} --max-size ${formatSize(max_bytes)} --eviction ${eviction}`,
-    )
+function limitLines({ manifest, filter, report, currentLimits }: Outcome): string[] {
+  const commands = (manifest.database_limits ?? []).flatMap(({ database, max_bytes, eviction }) => {
+    if (!filter.hasKeysIn(database) || report.skippedDatabases.includes(database)) return []
+    const target = filter.databaseFor(database)
+    const current = currentLimits.find(each => each.database === target)
+    if (current?.eviction === eviction && Number(current.maxBytes) === max_bytes) return []
+    return [
+      `  roundhouse database change ${target} --max-size ${formatSize(max_bytes)} --eviction ${eviction}`,
+    ]
+  })
   return commands.length === 0
     ? []
     : ['A restore sets no size limits. To set those of the backup:', ...commands]

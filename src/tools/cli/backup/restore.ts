@@ -1,12 +1,12 @@
 /** `restore`: writes a backup into a cluster of any size. */
 
 import { checkShards } from '../../../backup/format/checks.ts'
-import { bytesOf, sizeOf } from '../../../backup/format/manifest.ts'
+import { bytesOf, type RecordedLimit, sizeOf } from '../../../backup/format/manifest.ts'
 import { bucketAt } from '../../../backup/objects/location.ts'
 import { Filter } from '../../../backup/restore/filter.ts'
 import { restore } from '../../../backup/restore/restore.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { AdminClient, RestoreRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { fetchStatus } from '../core/calls.ts'
 import {
@@ -184,7 +184,8 @@ async function restoreFrom(
     })
     progress.stop()
     for (const [shard, why] of damaged) report.skipped.push({ what: `shard ${shard} of the backup`, why })
-    const outcome = { report, manifest, filter, isDryRun: dryRun === true }
+    const currentLimits = manifest.database_limits === undefined ? [] : await limitsIn(nodes)
+    const outcome = { report, manifest, filter, isDryRun: dryRun === true, currentLimits }
     const at = input.options.at === undefined ? {} : { at: manifest.started }
     printResult(input, shell, { ...reportJson(outcome), ...at }, reportText(outcome))
     // Whole shards are loaded without the filter.
@@ -194,5 +195,15 @@ async function restoreFrom(
   } finally {
     checking.stop()
     progress.stop()
+  }
+}
+
+/** The restore has succeeded by now, so a failure only makes its report name every limit of the backup. */
+async function limitsIn(nodes: Nodes): Promise<readonly RecordedLimit[]> {
+  try {
+    return (await nodes.admin('listDatabases', { limitsOnly: true })).databases
+  } catch (error) {
+    if (!hasCode(error) && !nodes.signal.aborted) throw error
+    return []
   }
 }
