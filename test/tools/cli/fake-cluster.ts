@@ -22,6 +22,7 @@ import {
 import {
   AdminService,
   type LeaveRequest,
+  type ListEventsResponse,
   type MapResponse,
   RebalanceStatus,
   type StatsResponse,
@@ -39,6 +40,7 @@ export interface FakeResponses {
   command?: (request: CommandRequest) => CommandResponse | ServiceError | 'silence'
   status?: () => StatusResponse
   rebalance?: (action: string) => RebalanceStatus
+  events?: () => ListEventsResponse
   leave?: (request: LeaveRequest) => ServiceError | null
   stats?: () => StatsResponse
   map?: () => MapResponse
@@ -90,6 +92,7 @@ export async function fakeNode(responses: FakeResponses, port = 0): Promise<Fake
   } as import('../../../src/base/gen/clusterpb/cluster.ts').ClusterNodeServer)
   server.addService(AdminService, {
     status: (_call, callback) => reply(callback, responses.status?.()),
+    listEvents: (_call, callback) => reply(callback, responses.events?.()),
     map: (_call, callback) => reply(callback, responses.map?.()),
     stats: (_call, callback) => reply(callback, responses.stats?.()),
     leave: (call, callback) => reply(callback, responses.leave?.(call.request) ?? {}),

@@ -24,7 +24,10 @@ function nodesOnlyIn(members: Members, other: Members): string[] {
     .map(each => each.node)
 }
 
-/** `record` still has the operation, which has led to the members `after`. */
+/**
+ * `record` still has the operation, which has led to the members `after`. The message is a stored format, which
+ * base/api/event-log/moves.ts decodes.
+ */
 export function moveEvent(shard: number, record: ShardRecord, after: Members, nowMs: number): EventFacts {
   const { cause = 'it started before the event log did', openedMs } = record.operation!
   const [to, from] = [nodesOnlyIn(after, record), nodesOnlyIn(record, after)]

@@ -3,7 +3,11 @@ import { isDown, seesMajority } from '../../../base/api/health/availability.ts'
 import { verdictOf } from '../../../base/api/health/verdict.ts'
 import { nodeJson, rebalanceJson } from '../../../base/api/json/status.ts'
 import { isTransient } from '../../../base/errors.ts'
-import { RebalanceStatus, type StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
+import {
+  type NodeStatus,
+  RebalanceStatus,
+  type StatusResponse,
+} from '../../../base/gen/roundhouse/v1/admin.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { secondsText } from '../../../base/lib/units.ts'
@@ -11,10 +15,11 @@ import { fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { columnsOf } from '../core/fit.ts'
-import { isJson, printResult } from '../core/print.ts'
+import { isJson, printJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { planOptions, showPlan } from './plan.ts'
+import { fetchRecentMoves, recentMovesJson, recentMovesText, routesTable } from './recent-moves.ts'
 import { fullSpeedText, nodesTable, rebalanceText, verdictText } from './status-view.ts'
 import { nodeCountOf, pollMs, WaitingNotes } from './waiting.ts'
 
@@ -34,7 +39,11 @@ export const rebalanceSubcommand: Subcommand = {
     },
   ],
   options: {
-    watch: { kind: 'boolean', alias: 'w', describe: 'Show progress until replicas and leaders are balanced' },
+    watch: {
+      kind: 'boolean',
+      alias: 'w',
+      describe: 'Show progress until replicas and leaders are balanced, then what has moved',
+    },
     nodes: {
       kind: 'text',
       describe: 'With --watch: wait until this many nodes are up, and end with a summary',
@@ -83,8 +92,17 @@ export async function watchRebalance(
   isReady: (status: StatusResponse) => boolean = () => true,
   isEnough: (status: StatusResponse) => boolean = () => false,
 ): Promise<number> {
+  const startedMs = performance.now()
   const status = await follow(() => fetchStatus(nodes), isJson, shell, isReady, isEnough)
-  if (status === null || isJson) return exitCodes.done
+  if (status === null) return exitCodes.done
+  const recent = await fetchRecentMoves(nodes, status, performance.now() - startedMs)
+  if (isJson) {
+    if (recent !== null)
+      printJson(shell.stdout, { ...rebalanceJson(status.rebalance!), recent_moves: recentMovesJson(recent) })
+    return exitCodes.done
+  }
+  const colors = colorsFor(shell.stdout, shell.env)
+  if (recent !== null) shell.stdout.write(`${recentMovesText(recent)}\n\n${routesTable(colors, recent)}\n\n`)
   const verdict = verdictOf(status)
   const paused = status.rebalance?.state === 'paused' ? ' (and moves are paused)' : ''
   const blockedBy = status.rebalance?.state === 'blocked' ? status.rebalance.blockedBy : null
@@ -93,8 +111,7 @@ export async function watchRebalance(
       ? `balanced: nothing to move${paused}\n`
       : `done; the remaining moves wait for another node: ${blockedBy}\n`,
   )
-  if (verdict.state !== 'healthy')
-    shell.stdout.write(`${verdictText(colorsFor(shell.stdout, shell.env), verdict)}\n`)
+  if (verdict.state !== 'healthy') shell.stdout.write(`${verdictText(colors, verdict)}\n`)
   return exitCodes.done
 }
 
@@ -112,18 +129,26 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
   }
   const last = await follow(() => fetchPatiently(nodes, shell), isJson(input), shell, hasAllNodes)
   if (last === null) throw interrupted(shell.signal)
-  const seconds = (performance.now() - startedMs) / 1_000
+  const watchedMs = performance.now() - startedMs
   const moved = replicasAdded(first, last)
+  const recent = await fetchRecentMoves(nodes, last, watchedMs)
   const verdict = verdictOf(last)
   const colors = colorsFor(shell.stdout, shell.env)
-  const outcome =
+  const watched =
     moved === 0
       ? 'nothing left to move'
-      : `${amount(moved, 'replica')} moved in ${secondsText(seconds)} of watching`
+      : `${amount(moved, 'replica')} moved in ${secondsText(watchedMs / 1_000)} of watching`
+  const outcome = recent === null ? watched : `${recentMovesText(recent)}\n\n${routesTable(colors, recent)}`
   printResult(
     input,
     shell,
-    { ...rebalanceJson(last.rebalance!), replicas_moved: moved, verdict, nodes: last.nodes.map(nodeJson) },
+    {
+      ...rebalanceJson(last.rebalance!),
+      replicas_moved: moved,
+      recent_moves: recent && recentMovesJson(recent),
+      verdict,
+      nodes: last.nodes.map(nodeJson),
+    },
     `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}\n\n${nodesTable(colors, last.nodes, columnsOf(shell.stdout))}\n\n${verdictText(colors, verdict)}`,
   )
 }
@@ -181,7 +206,7 @@ async function follow(
         progress.show({ done: state.movesDone, total, detail: detailOf(state) })
       }
       // A restarted node is up before the leaders report that it is catching up.
-      const isSettled = isEven(status) && status.lagging.length === 0
+      const isSettled = isEven(status) && status.lagging.length === 0 && !status.nodes.some(awaitsSize)
       if (idleSince !== null && (isSettled || performance.now() - idleSince >= settledMs)) {
         // The last moves finish between two polls; do not leave the bar short of its end.
         if (total > 0 && shell.stdout.isTerminal) progress.show({ done: total, total, detail: '' })
@@ -219,6 +244,11 @@ function replicasAdded(before: StatusResponse, after: StatusResponse): number {
   return after.shards.flatMap(({ voters }, i) =>
     voters.filter(node => !before.shards[i]?.voters.includes(node)),
   ).length
+}
+
+/** The size of a new node's first replicas arrives a heartbeat or two after them. */
+function awaitsSize(node: NodeStatus): boolean {
+  return node.dataBytes === undefined && node.freeBytes !== undefined && !isDown(node)
 }
 
 function isMembershipStable(status: StatusResponse): boolean {

@@ -1,0 +1,68 @@
+/**
+ * Reconstructs the latest rebalancing from the event log.
+ *
+ * Only the message of a `move` event has its direction and duration. Every replica of the meta shard must compute the same
+ * message (core/metadata/event-log/changes.ts), so its form is as fixed as any other stored format.
+ */
+import type { ClusterEvent } from '../../gen/roundhouse/v1/admin.ts'
+import { parseDuration } from '../../lib/units.ts'
+
+/** A finished change of the nodes that hold a shard. A copy has no `from`, and a removal has no `to`. */
+export interface Move {
+  readonly shard: number
+  readonly from: readonly string[]
+  readonly to: readonly string[]
+  readonly startedMs: number
+  readonly finishedMs: number
+}
+
+type Event = Pick<ClusterEvent, 'kind' | 'message' | 'timeMs'>
+
+/** The kinds of events that `latestMoves` needs. Those other than `move` can start a rebalancing. */
+export const rebalancingKinds = ['move', 'node_joined', 'admin']
+/** A longer time without any move in progress separates two rebalancings. */
+const gapMsMax = 10_000
+/** A message rounds a duration of this length or more up to a multiple of it. */
+const roundingMs = 1_000
+
+const messageForm =
+  /^shard (\d+) (?:moved from (.+) to (.+)|was copied to (.+)|was removed from (.+)|was rebuilt on (.+)) in (\w+)$/
+
+/** Returns null for any other event, including those on leaders, voters and the meta shard. */
+export function moveOf({ kind, message, timeMs }: Event): Move | null {
+  const match = kind === 'move' ? messageForm.exec(message) : null
+  if (match === null) return null
+  const [, shard, from, to, copied, removed, rebuilt, took] = match
+  return {
+    shard: Number(shard),
+    from: (from ?? removed ?? rebuilt)?.split(', ') ?? [],
+    to: (to ?? copied ?? rebuilt)?.split(', ') ?? [],
+    startedMs: Number(timeMs) - (parseDuration(took!) ?? 0),
+    finishedMs: Number(timeMs),
+  }
+}
+
+/**
+ * Returns the moves of the latest rebalancing, and any others that finished after `sinceMs`. Both `events` and the result are
+ * oldest first. A join or an administrative change starts a new rebalancing unless a move was in progress.
+ */
+export function latestMoves(events: readonly Event[], sinceMs: number): Move[] {
+  const moves: Move[] = []
+  let startedMs = Number.POSITIVE_INFINITY
+  /** A time at which the earliest of the moves had started, however its duration was rounded. */
+  let runningMs = Number.POSITIVE_INFINITY
+  for (const event of events.toReversed()) {
+    const atMs = Number(event.timeMs)
+    const mayEnd = moves.length > 0 && atMs < sinceMs
+    if (mayEnd && atMs < startedMs - gapMsMax) break
+    if (mayEnd && event.kind !== 'move' && atMs <= runningMs)
+      return moves.reverse().map(move => ({ ...move, startedMs: Math.max(move.startedMs, atMs) }))
+    const move = moveOf(event)
+    if (move === null) continue
+    moves.push(move)
+    const isRounded = move.finishedMs - move.startedMs >= roundingMs
+    startedMs = Math.min(startedMs, move.startedMs)
+    runningMs = Math.min(runningMs, move.startedMs + (isRounded ? roundingMs : 0))
+  }
+  return moves.reverse()
+}
