@@ -11,6 +11,8 @@ import type { Deadline } from '../core/pending-call.ts'
 
 /** The group removes a member that is silent for this long. */
 const silentMsMax = 15_000
+/** After this long, a sweep at the default interval has removed such a member. */
+const removalMsMax = 2 * silentMsMax
 
 export interface MemberOptions extends Deadline {
   readonly group: string
@@ -51,6 +53,9 @@ export class GroupMember {
   /** The last accepted generation, which commits are made under. */
   generation = 0
   private partitions: number
+  private joinedAtMs = 0
+  /** GROUP.DESCRIBE needs the right to consume every stream. */
+  private mayDescribe = true
 
   constructor(engine: Engine, options: MemberOptions) {
     this.engine = engine
@@ -65,6 +70,7 @@ export class GroupMember {
       await this.send('JOIN', this.id, silentMsMax, assign, streamId, this.partitions),
     )
     this.generation = joined.generation
+    this.joinedAtMs = performance.now()
     return joined
   }
 
@@ -106,7 +112,7 @@ export class GroupMember {
   async activeSinceMs(): Promise<number | null> {
     const { streamId } = this.options
     const group = await this.describe().catch(error => {
-      if (hasCode(error, 'NO_SUCH_GROUP', 'DENIED')) return null
+      if (hasCode(error, 'NO_SUCH_GROUP')) return null
       throw error
     })
     if (group === null) return null
@@ -131,7 +137,9 @@ export class GroupMember {
    * partitions until it is removed, so each other owner must have sent a heartbeat since this member joined.
    */
   async isRestRead(isRead: (partition: number) => boolean): Promise<boolean> {
-    const members = (await this.describe())?.members ?? []
+    const group = await this.describe()
+    if (!this.mayDescribe) return this.isRestReadByTime(isRead)
+    const members = group?.members ?? []
     const self = members.find(({ member }) => member === this.id)
     const isComing = self?.assigned.some(({ partitions }) => !partitions.every(isRead))
     if (self === undefined || self.awaited.length > 0 || isComing) return false
@@ -140,9 +148,23 @@ export class GroupMember {
     return members.every(each => each === self || !holds(each) || each.lastHeartbeatMs > self.joinedMs)
   }
 
+  /** A member that cannot see the others' heartbeats waits until it would have received the partitions of a crashed one. */
+  private isRestReadByTime(isRead: (partition: number) => boolean): boolean {
+    if (Array.from({ length: this.partitions }, (_, partition) => partition).every(isRead)) return true
+    return performance.now() - this.joinedAtMs > removalMsMax
+  }
+
+  /** Returns null if the caller may not describe groups. */
   private async describe(): Promise<DescribedGroup | null> {
-    const { response } = await this.send('DESCRIBE')
-    return response?.$case === 'value' ? JSON.parse(response.value.toString()) : null
+    if (!this.mayDescribe) return null
+    try {
+      const { response } = await this.send('DESCRIBE')
+      return response?.$case === 'value' ? JSON.parse(response.value.toString()) : null
+    } catch (error) {
+      if (!hasCode(error, 'DENIED')) throw error
+      this.mayDescribe = false
+      return null
+    }
   }
 
   private triples(offsets: Offsets): number[] {
