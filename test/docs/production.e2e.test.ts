@@ -1,0 +1,167 @@
+/**
+ * Runs the commands of docs/operations/production.md. A machine is a directory and a loopback address, and the bucket is in
+ * MinIO. Shell functions stand in for the programs that need root or other hosts, and the test starts each enabled unit as
+ * systemd would, without its user and its sandbox.
+ */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
+import { it } from 'node:test'
+import { parseEnv, promisify } from 'node:util'
+import {
+  inPath,
+  OwnProcess,
+  ownPort,
+  removeDirectory,
+  temporaryDirectory,
+} from '../../src/tools/bench/own-process.ts'
+import { eventually } from '../support/cluster-harness.ts'
+import { programPath } from '../support/cluster-program.ts'
+import { bucket, credentials, isolatedEnv, missingS3, S3Server } from '../support/s3-server.ts'
+import { scale } from '../support/scale.ts'
+
+const root = resolve(import.meta.dirname, '../..')
+const skip = missingS3('minio') || (inPath('prometheus') === null && 'prometheus is not installed')
+const patienceMs = 120_000
+const workstation = 'workstation'
+const machines = ['127.0.0.11', '127.0.0.12', '127.0.0.13']
+
+/** They run in the directory of a host, which is next to those of the others. */
+const standIns = `
+npm() { if [ "$1" = root ]; then echo "$PWD/../packages"; else ln -s ../../packages/roundhouse/command bin/roundhouse; fi; }
+scp() { local to=\${!#}; to=\${to#root@}; cp "\${@:1:$#-1}" "../\${to/:/}"; }
+useradd() { echo "\${!#}" > user; }
+chgrp() { [ "$2" = "$(cat user)" ] && [ -d "$3" ]; }
+systemctl() { [ "$1" = daemon-reload ] || { [ "$1 $2" = 'enable --now' ] && echo "$3" > enabled; }; }
+`
+
+/** Creates the hosts' directories, and the package with the program under test. */
+function prepareHosts(directory: string): void {
+  const installed = join(directory, 'packages/roundhouse')
+  mkdirSync(join(installed, 'dist'), { recursive: true })
+  symlinkSync(programPath(), join(installed, 'dist/main.js'))
+  writeFileSync(join(installed, 'command'), `#!/bin/sh\nexec node '${programPath()}' "$@"\n`, { mode: 0o755 })
+  for (const name of ['certs.sh', 'deploy']) symlinkSync(join(root, name), join(installed, name))
+  for (const host of [workstation, ...machines])
+    for (const path of ['bin', 'opt', 'etc/systemd/system'])
+      mkdirSync(join(directory, host, path), { recursive: true })
+}
+
+/** The command and the environment of the unit that is enabled on the machine in `home`. */
+function enabledUnit(home: string, hostName: string) {
+  const [template, instance] = readFileSync(join(home, 'enabled'), 'utf8').trim().split('@')
+  const read = (path: string) =>
+    readFileSync(path, 'utf8').replaceAll(/(?<=[= -])\/(?=etc|opt|var)/g, `${home}/`)
+  const unit = read(join(home, `etc/systemd/system/${template}@.service`))
+    .replaceAll('%i', instance!)
+    .replaceAll('%H', hostName)
+  const values = (name: string) => unit.match(new RegExp(`(?<=^${name}=-?)[^-].*`, 'gm'))!
+  assert.deepEqual(values('User'), [readFileSync(join(home, 'user'), 'utf8').trim()])
+  mkdirSync(join(home, 'var/lib', values('StateDirectory')[0]!), { recursive: true })
+  const settings = [...values('Environment')[0]!.split(' '), ...values('EnvironmentFile').map(read)]
+  return {
+    command: values('ExecStart')[0]!.replace('/usr/bin/node', process.execPath).split(' '),
+    env: parseEnv(settings.join('\n')),
+  }
+}
+
+it('the steps of docs/operations/production.md lead to a secured cluster with a backup and metrics', {
+  skip,
+}, async t => {
+  const directory = temporaryDirectory('roundhouse-production-')
+  const running: OwnProcess[] = []
+  const s3 = new S3Server('minio')
+  t.after(async () => {
+    await Promise.all([...running.map(each => each.kill()), s3.stop()])
+    removeDirectory(directory)
+  })
+  await s3.start(join(directory, 's3'))
+  prepareHosts(directory)
+  const port = await ownPort()
+  const page = readFileSync(join(root, 'docs/operations/production.md'), 'utf8')
+    .replaceAll('10.0.0.', '127.0.0.1')
+    .replaceAll('8081', `${port}`)
+    .replaceAll('acme-backups', bucket)
+    .replace('YOUR_KEY_ID', credentials.accessKeyId)
+    .replace('YOUR_SECRET', credentials.secretAccessKey)
+    .replace('scrape_interval: 10s', 'scrape_interval: 2s')
+  const envOf = (host: string) => ({
+    ...isolatedEnv(s3.endpoint),
+    PATH: `${join(directory, host, 'bin')}:${dirname(process.execPath)}:${process.env.PATH}`,
+    TMPDIR: directory,
+  })
+
+  /** The lines that have changed the workstation's shell. */
+  const shellState: string[] = []
+  const run = async (host: string, script: string) => {
+    const cwd = join(directory, host)
+    // The paths under /etc in the workstation's commands are those of the machines.
+    const here = script.replaceAll(
+      host === workstation ? /(?<=\s)\/(?=opt)/g : /(?<=\s)\/(?=opt|etc)/g,
+      `${cwd}/`,
+    )
+    const lines = [standIns, ...(host === workstation ? shellState : []), here]
+    const options = { cwd, env: envOf(host), timeout: patienceMs }
+    return (await promisify(execFile)('bash', ['--norc', '-euc', lines.join('\n')], options)).stdout
+  }
+  const start = (host: string, command: string[], env: object = {}) =>
+    running.push(
+      new OwnProcess({
+        name: host,
+        command,
+        env: { ...envOf(host), ...env },
+        directory: join(directory, host),
+        isSupervised: false,
+      }),
+    )
+
+  let outputs = ''
+  for (const [, where, block] of page.matchAll(/^```sh\n(.*)\n([\s\S]*?)^```$/gm)) {
+    if (where === '# On the workstation:') {
+      shellState.push(...(block!.match(/^(export|umask) .*/gm) ?? []))
+      if (/^roundhouse status$/m.test(block!))
+        await eventually('the backup and the archive', patienceMs, async () => {
+          assert.match(await run(workstation, 'roundhouse status'), /^healthy.*^backup +\d.*^archive /ms)
+          return true
+        })
+      const output = await run(workstation, block!)
+      for (const [, shown] of block!.matchAll(/# → (.*)/g))
+        assert.ok(output.split('\n').includes(shown!), output)
+      outputs += output
+      continue
+    }
+    if (where === '# Everywhere, as root:') await run(workstation, block!)
+    else assert.equal(where, '# On each machine, as root:')
+    for (const [i, host] of machines.entries()) {
+      await run(host, block!.replace('@n1', `@n${i + 1}`))
+      if (!block!.includes('systemctl enable')) continue
+      const { command, env } = enabledUnit(join(directory, host), `machine${i + 1}`)
+      start(host, command, { ...env, SHARD_COUNT: `${scale(4, 64)}` })
+    }
+  }
+  const web = `127.0.0.1:${await ownPort()}`
+  start(workstation, ['prometheus', '--config.file=prometheus/prometheus.yml', `--web.listen-address=${web}`])
+
+  assert.match(outputs, /^restored: 1 key/m)
+  assert.match(outputs, /^n3 .* alive +machine3 /m)
+  const as = (user: string) => `ROUNDHOUSE_USER=${user} ROUNDHOUSE_PASSWORD=$(cat passwords/${user})`
+  await run(workstation, 'roundhouse stream create app-events --partitions 1')
+  const exchange = `export ${as('app')}; echo one | roundhouse produce app-events; roundhouse consume app-events --group g`
+  assert.match(await run(workstation, exchange), /one$/m)
+  await assert.rejects(run(workstation, `${as('app')} roundhouse get restored:greeting`), /NOPERM/)
+  const anonymous = `curl -s -o /dev/null -w '%{http_code}' --cacert certs/ca.crt https://${machines[0]}:${port}/metrics`
+  assert.equal(await run(workstation, anonymous), '401')
+
+  const query = async (path: string) =>
+    JSON.parse(await (await fetch(`http://${web}/api/v1/${path}`)).text()).data
+  await eventually('Prometheus scrapes every node', patienceMs, async () => {
+    const { activeTargets } = await query('targets')
+    const states = activeTargets.map(
+      (each: { health: string; lastError: string }) => each.lastError || each.health,
+    )
+    assert.deepEqual(states, ['up', 'up', 'up'])
+    return true
+  })
+  assert.ok((await query('rules')).groups[0].rules.length > 0)
+})
