@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} is not responding'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#a-dead-node
+          runbook_url: docs/operations/troubleshooting.md#a-dead-node
           action: >-
             Check the process and its log, and restart it; its data is kept. If the machine is lost, run
             roundhouse replace DEAD NEW. The other nodes keep serving as long as each shard has a majority of its replicas.
@@ -20,7 +20,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} is running but not ready'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#a-node-is-not-ready
+          runbook_url: docs/operations/troubleshooting.md#a-node-is-not-ready
           action: 'curl http://{{ $labels.instance }}/readyz?verbose shows the reason.'
 
       - alert: RoundhouseNoLeader
@@ -29,7 +29,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $value }} shards have no leader, so their keys cannot be read or written'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#a-shard-is-unavailable
+          runbook_url: docs/operations/troubleshooting.md#a-shard-is-unavailable
           action: >-
             Bring back the nodes that are down or partitioned; a shard needs a majority of its replicas. roundhouse status
             lists the shards and their nodes.
@@ -40,7 +40,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} is not applying the committed writes of shard {{ $labels.shard }}'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#a-replica-is-stuck
+          runbook_url: docs/operations/troubleshooting.md#a-replica-is-stuck
           action: >-
             If it leads the shard, calls time out. Check its disk and its log. If neither explains it, restart the node.
 
@@ -50,7 +50,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Leaders are changing frequently'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#leaders-change-often
+          runbook_url: docs/operations/troubleshooting.md#leaders-change-often
           action: >-
             CPU starvation, a slow disk or a lossy network causes elections. Compare
             roundhouse_journal_sync_duration_seconds and nodejs_eventloop_lag_p99_seconds across the nodes.
@@ -61,7 +61,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} shards have a replica on a node that is down'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#a-dead-node
+          runbook_url: docs/operations/troubleshooting.md#a-dead-node
           action: >-
             Restart the node, or add one. Replicas are rebuilt after node_down_after if there are enough nodes.
             roundhouse rebalance shows what it is waiting for.
@@ -72,7 +72,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.node_id }} is not in sync in {{ $value }} shards'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/catching-up.md#in-sync
+          runbook_url: docs/operations/catching-up.md#in-sync
           action: >-
             Do not stop another node. roundhouse status shows how much is missing and the time remaining. If the node makes
             no progress, check its disk and its log.
@@ -83,7 +83,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Writes to {{ $value }} shards are slowed so that {{ $labels.node_id }} can catch up'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/catching-up.md#when-writes-outrun-a-transfer
+          runbook_url: docs/operations/catching-up.md#when-writes-outrun-a-transfer
           action: >-
             This ends when the node is in sync. If it happens again, check the node's disk and network, or raise
             journal_budget.
@@ -94,7 +94,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Retention or compaction keeps failing on {{ $labels.instance }}'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#retention-or-compaction-fails
+          runbook_url: docs/operations/troubleshooting.md#retention-or-compaction-fails
           action: >-
             The streams keep growing. roundhouse events names the partitions and the cause.
 
@@ -104,7 +104,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Consumers of {{ $labels.stream }} have waited over 15 minutes for a Kafka transaction'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/guides/streams.md#records-of-kafka-transactions
+          runbook_url: docs/guides/streams.md#records-of-kafka-transactions
           action: >-
             roundhouse stream describe names its producer and timeout. Restart that application, or discard the
             transaction with roundhouse stream abort.
@@ -114,7 +114,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The disk of {{ $labels.instance }} is nearly full'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/disk-space.md#when-a-disk-fills-up
+          runbook_url: docs/operations/disk-space.md#when-a-disk-fills-up
           action: >-
             Free space or enlarge the disk. Once a majority of a shard's nodes is this full, the shard rejects writes;
             deleting keys and shortening the retention of streams still works.
@@ -125,7 +125,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'At this rate the disk of {{ $labels.instance }} will be full within a day'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/disk-space.md#when-a-disk-fills-up
+          runbook_url: docs/operations/disk-space.md#when-a-disk-fills-up
           action: 'Enlarge the disk, add a node, or shorten the retention of streams.'
 
       - alert: RoundhouseDatabaseFull
@@ -134,7 +134,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Database {{ $labels.database }} is at its size limit and rejects writes'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/guides/caches.md#a-full-database
+          runbook_url: docs/guides/caches.md#a-full-database
           action: 'Delete keys, or raise the limit or allow eviction with "roundhouse database change".'
 
       - alert: RoundhouseSlowSync
@@ -145,7 +145,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#slow-writes
+          runbook_url: docs/operations/troubleshooting.md#slow-writes
           action: >-
             Every write waits for a sync. Check for other programs on that disk, exhausted burst credits, or a
             failing disk.
@@ -156,7 +156,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value | humanize }} commands per second are failing without a response'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#a-shard-is-unavailable
+          runbook_url: docs/operations/troubleshooting.md#a-shard-is-unavailable
           action: 'Run roundhouse status, and check for shards without a leader, slow disks and partitioned nodes.'
 
       - alert: RoundhouseSessionTableNearlyFull
@@ -165,7 +165,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A session table on {{ $labels.instance }} is {{ $value | humanizePercentage }} full'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#too-many-sessions
+          runbook_url: docs/operations/troubleshooting.md#too-many-sessions
           action: >-
             A client opens a new session every few writes and will get SESSION_FULL. Make it reuse its connection or
             session. The log of the node names the shard.
@@ -176,7 +176,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/clocks.md#clocks
+          runbook_url: docs/operations/clocks.md#clocks
           action: 'Fix time synchronization (NTP) on that machine. Expiry uses cluster time, so no data is at risk.'
 
       - alert: RoundhouseCertificateExpiresSoon
@@ -184,7 +184,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A TLS certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/security.md#rotating-credentials
+          runbook_url: docs/operations/security.md#rotating-credentials
           action: 'Replace the file that the log of the node names. The node reloads it without a restart.'
 
       - alert: RoundhouseSweepBacklog
@@ -193,7 +193,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Expired data has been waiting for {{ $value | humanizeDuration }} to be removed from {{ $labels.instance }}'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/disk-space.md#expiring-data
+          runbook_url: docs/operations/disk-space.md#expiring-data
           action: 'Watch its free disk space. If the backlog keeps growing, add nodes or spread the expiry times.'
 
       - alert: RoundhouseConsumerLag
@@ -204,7 +204,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.stream }}, and the lag is growing'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#a-consumer-group-falls-behind
+          runbook_url: docs/operations/troubleshooting.md#a-consumer-group-falls-behind
           action: >-
             Check that its consumers are running, and add more, up to one per partition: roundhouse stream groups
             {{ $labels.stream }}.
@@ -215,7 +215,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The latest backup of the cluster failed'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#backups-fail
+          runbook_url: docs/operations/troubleshooting.md#backups-fail
           action: 'roundhouse status shows the reason and the node. The backup is retried every ten minutes.'
 
       # The threshold is twice the default backup interval; change both together.
@@ -224,7 +224,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The latest complete backup is {{ $value | humanizeDuration }} old'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#backups-fail
+          runbook_url: docs/operations/troubleshooting.md#backups-fail
           action: 'Run roundhouse status, and check that the nodes can write to their --backup-dir.'
 
       # The meta shard's leader reports these, and a change of leader must not restart the wait.
@@ -234,7 +234,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The archive {{ $labels.archive }} is {{ $value | humanizeDuration }} behind'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#the-archive-is-behind
+          runbook_url: docs/operations/troubleshooting.md#the-archive-is-behind
           action: 'Run roundhouse status. Later writes would be lost with the cluster.'
 
       - alert: RoundhouseArchiveFailing
@@ -243,7 +243,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The archive {{ $labels.archive }} cannot be written'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#the-archive-is-behind
+          runbook_url: docs/operations/troubleshooting.md#the-archive-is-behind
           action: 'roundhouse status shows the error. Fix it before the missing writes exceed --journal-budget.'
 
       - alert: RoundhouseArchiveGap
@@ -251,7 +251,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The archive {{ $labels.archive }} has a gap'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#the-archive-is-behind
+          runbook_url: docs/operations/troubleshooting.md#the-archive-is-behind
           action: 'roundhouse events --kind archive shows the cause. A backup closes it once the archive can be written.'
 
       - alert: RoundhouseDamagedData
@@ -259,5 +259,5 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The disk of {{ $labels.instance }} returned corrupt data'
-          runbook_url: https://git.example.com/roundhouse/blob/main/docs/operations/troubleshooting.md#disk-failures
+          runbook_url: docs/operations/troubleshooting.md#disk-failures
           action: 'The node rebuilds the lost data from other replicas. Replace the disk before more data is corrupted.'

@@ -103,6 +103,13 @@ describe('the documentation', () => {
     )
   })
 
+  it('shows npx only where the reader is in a project, because it would otherwise run another package', () => {
+    assert.deepEqual(
+      pages.filter(page => page.startsWith('docs/') && read(page).includes('npx roundhouse')),
+      ['docs/getting-started/installation.md'],
+    )
+  })
+
   it('lists every error code with its current statuses', () => assertShown('errors'))
 
   it('has the version of package.json in every package name, image tag and chart', () => {
