@@ -47,19 +47,22 @@ export function moveOf({ kind, message, timeMs }: Event): Move | null {
  * oldest first. A join or an administrative change starts a new rebalancing unless a move was in progress.
  */
 export function latestMoves(events: readonly Event[], sinceMs: number): Move[] {
-  const moves: Move[] = []
+  let moves: Move[] = []
   let startedMs = Number.POSITIVE_INFINITY
   /** A time at which the earliest of the moves had started, however its duration was rounded. */
   let runningMs = Number.POSITIVE_INFINITY
+  let hasFoundStart = false
   for (const event of events.toReversed()) {
     const atMs = Number(event.timeMs)
-    const mayEnd = moves.length > 0 && atMs < sinceMs
-    if (mayEnd && atMs < startedMs - gapMsMax) break
-    if (mayEnd && event.kind !== 'move' && atMs <= runningMs)
-      return moves.reverse().map(move => ({ ...move, startedMs: Math.max(move.startedMs, atMs) }))
+    if (moves.length > 0 && atMs < sinceMs && (hasFoundStart || atMs < startedMs - gapMsMax)) break
+    if (moves.length > 0 && event.kind !== 'move' && atMs <= runningMs) {
+      moves = moves.map(move => ({ ...move, startedMs: Math.max(move.startedMs, atMs) }))
+      hasFoundStart = true
+    }
     const move = moveOf(event)
     if (move === null) continue
     moves.push(move)
+    hasFoundStart = false
     const isRounded = move.finishedMs - move.startedMs >= roundingMs
     startedMs = Math.min(startedMs, move.startedMs)
     runningMs = Math.min(runningMs, move.startedMs + (isRounded ? roundingMs : 0))

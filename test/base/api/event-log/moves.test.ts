@@ -62,10 +62,12 @@ describe('the latest rebalancing', () => {
   })
 
   it('starts at a join or an administrative change, even if its rounded durations reach further back', () => {
-    for (const kind of ['node_joined', 'admin']) {
-      const moves = latestMoves([move(1, 0, 900), other(kind, 1_000), move(2, 1_010, 2_100)], 5_000)
-      assert.deepEqual(moves, [{ shard: 2, from: ['a'], to: ['b'], startedMs: 1_000, finishedMs: 2_100 }])
-    }
+    // The watch starts just before the change, or after the moves.
+    for (const kind of ['node_joined', 'admin'])
+      for (const sinceMs of [950, 5_000]) {
+        const moves = latestMoves([move(1, 0, 900), other(kind, 1_000), move(2, 1_010, 2_100)], sinceMs)
+        assert.deepEqual(moves, [{ shard: 2, from: ['a'], to: ['b'], startedMs: 1_000, finishedMs: 2_100 }])
+      }
   })
 
   it('continues across a join during a move, and is not ended by a later change', () => {
