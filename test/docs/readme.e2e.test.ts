@@ -26,6 +26,7 @@ const outputs: Readonly<Record<string, RegExp>> = {
   '"command":"GET"': /aGVsbG8=/,
   'roundhouse import': /50,?000/,
   'roundhouse status': /node4/,
+  'rebalance --watch': /\d+ replicas moved in .*^node\d +node4 /ms,
   HGETALL: /Ada/,
   '/kv/greeting': /^hello/,
   'consume orders': /1\n.*2\n.*3\n/,
