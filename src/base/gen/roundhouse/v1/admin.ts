@@ -156,7 +156,10 @@ export interface NodeStatus {
   version?:
     | string
     | undefined;
-  /** The size of the node's replicas, and the free space of its disk, as last reported. Absent before release 0.6. */
+  /**
+   * The size of the node's replicas, and the free space of its disk, as last reported. Absent before release 0.6.
+   * The size is also absent until the first replicas of a new node have been measured.
+   */
   dataBytes?: bigint | undefined;
   freeBytes?:
     | bigint
