@@ -81,6 +81,43 @@ describe('a slow transaction', () => {
     })
 })
 
+describe('a transaction that waits for a lock for longer than a lease', () => {
+  const heldMs = 1.25 * abandonedMs
+
+  /** Its coordinator neither leads the shard of the lock nor coordinates the holder. */
+  async function startWaiting() {
+    const scene = await start(3)
+    const { world, machines } = scene.cluster
+    delayCommits(scene.first, heldMs)
+    const holder = scene.mset('new')
+    await world.run(world.nowMs + 100)
+    const machine = machines.slice(1).find(({ node }) => !node!.host.group(0)!.isLeader)!
+    // Its lock lasts for several reviews.
+    delayCommits(machine.node!, abandonedMs / 4)
+    const waiter = scene.call(machine.node!, 'MSET', locked, 'later', other, 'later')
+    waiter.catch(() => undefined)
+    await world.run(world.nowMs + 100)
+    return { ...scene, machine, holder, waiter }
+  }
+
+  it('gets no new lease with the lock if its coordinator has crashed', async () => {
+    const { cluster, first, machine, holder, finished, read } = await startWaiting()
+    const { world } = cluster
+    machine.crash()
+    await finished(holder)
+    const releasedMs = world.nowMs
+    assert.deepEqual(await read(first), ['new', 'new'])
+    assert.ok(world.nowMs - releasedMs < abandonedMs / 4, `after ${world.nowMs - releasedMs} ms`)
+  })
+
+  it('is not aborted while its coordinator is at work', async () => {
+    const { cluster, first, waiter, finished, read } = await startWaiting()
+    await finished(waiter)
+    assert.deepEqual(await read(first), ['later', 'later'])
+    for (const { node } of cluster.machines) assert.equal(node!.stats().transactions_resolved, 0)
+  })
+})
+
 describe('a lock that is not released', () => {
   async function startStuck() {
     const scene = await start(3)

@@ -96,6 +96,11 @@ export class LockGate {
     if (this.queues.size > 0) this.queues.get(replica)?.advanceSoon()
   }
 
+  /** The IDs of the transactions whose PREPARE has had to wait in the shard and is not settled yet. */
+  delayedPrepares(replica: Replica): string[] {
+    return [...(this.queues.get(replica)?.delayedPrepares ?? [])].map(({ id }) => id)
+  }
+
   /** Fails the requests that are out of time or have lost their leader. Must be called every few ticks. */
   review(): void {
     for (const [replica, queue] of this.queues) {
@@ -111,6 +116,7 @@ const lockConflict = (): Failure => ({ status: 'rejected', error: conflict('a ke
 const isCaughtUp = (replica: Replica) => replica.appliedTerm === replica.raft.term
 
 class ShardQueue {
+  readonly delayedPrepares = new Set<Waiter>()
   private waiting: Waiter[] = []
   private readonly replica: Replica
   private readonly clock: Clock
@@ -237,6 +243,7 @@ class ShardQueue {
     waiter.sinceMs ??= this.clock.now()
     this.waiting.push(waiter)
     this.wanted.add(waiter, waiter.locks)
+    if (waiter.located.command === prepare) this.delayedPrepares.add(waiter)
     this.areAllKeysWanted ||= waiter.wantsAllKeys
     this.lead(waiter)
   }
@@ -321,6 +328,7 @@ class ShardQueue {
   }
 
   private settle(waiter: Waiter, outcome: CallOutcome): void {
+    this.delayedPrepares.delete(waiter)
     const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
     // The router will send this write again, so the writes behind it must be sent again too.
     const isRetried = orderKey?.head === waiter && outcome.status !== 'applied' && mayResend(outcome, true)
@@ -369,6 +377,7 @@ class ShardQueue {
       }
       if (failure !== null) {
         broken.add(waiter.orderKey)
+        this.delayedPrepares.delete(waiter)
         this.endWait(waiter)
         this.releaseNext(waiter)
         waiter.done(notSent(failure))

@@ -7,6 +7,7 @@ import { deadlineOf, outcomesIn } from '../../../core/keyspace/transactions/rows
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { renewalMs } from './leases.ts'
+import type { LockGate } from './lock-gate.ts'
 import type { Steps } from './steps.ts'
 
 /** The outcomes that one entry removes. */
@@ -18,7 +19,7 @@ const overdueMs = 3_000
 interface PieceAge {
   /** When the piece was first seen, on the monotonic clock. */
   readonly seenMs: number
-  /** The time since then, or since its lease was renewed. */
+  /** The time since its PREPARE was first seen, or since its lease was renewed. */
   silentMs: number
 }
 
@@ -29,8 +30,14 @@ interface PieceAge {
 export class Resolver {
   readonly counters = { resolved: 0 }
   private readonly steps: Steps
+  private readonly gate: Pick<LockGate, 'delayedPrepares'>
   /** By shard and ID. Followers count too, so an election does not restart the times. */
   private pieces = new Map<string, PieceAge>()
+  /**
+   * The `silentMs` of the PREPAREs that wait for a lock, by shard and ID. If a lease started only with the lock, each waiting
+   * PREPARE of a crashed coordinator would add a whole lease to the wait of the calls behind it.
+   */
+  private waits = new Map<string, number>()
   /** The transactions whose lease was renewed since the last review. */
   private readonly renewed = new Set<string>()
   /** Whether a replica may hold a piece that is not in `pieces`. */
@@ -40,8 +47,9 @@ export class Resolver {
   private readonly forgetting = new Set<number>()
   private forgottenMs = 0
 
-  constructor(steps: Steps) {
+  constructor(steps: Steps, gate: Resolver['gate']) {
     this.steps = steps
+    this.gate = gate
   }
 
   /** The age of the oldest piece in a replica on this node. */
@@ -88,14 +96,16 @@ export class Resolver {
     // A node that was stalled could not receive renewals, so a long interval counts only in part.
     const elapsedMs = Math.min(nowMs - this.reviewedMs, renewalMs())
     this.reviewedMs = nowMs
-    if (!isForgetDue && !this.hasNewPieces && this.pieces.size + this.renewed.size === 0) return
+    if (!isForgetDue && !this.hasNewPieces && this.pieces.size + this.waits.size + this.renewed.size === 0)
+      return
     this.hasNewPieces = false
     const pieces = new Map<string, PieceAge>()
+    const waits = new Map<string, number>()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
       for (const [id, { primaryShard, writeBytes }] of replica.locks.holders.entries()) {
         const name = `${replica.group} ${id}`
-        const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: -elapsedMs }
+        const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: this.waits.get(name) ?? -elapsedMs }
         age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
         pieces.set(name, age)
         // The pieces of a large transaction take turns (width.ts), so the calls that wait for its locks are in a queue that moves.
@@ -103,9 +113,15 @@ export class Resolver {
         if (replica.isLeader && age.silentMs >= transactionLimits.abandonedMs)
           void this.resolve(name, replica.group, primaryShard, id)
       }
+      // In a busy shard, a PREPARE may wait beyond its deadline, after which a live coordinator sends no renewals.
+      for (const id of replica.suspendsDeadlines ? [] : this.gate.delayedPrepares(replica)) {
+        const name = `${replica.group} ${id}`
+        waits.set(name, this.renewed.has(id) ? 0 : (this.waits.get(name) ?? -elapsedMs) + elapsedMs)
+      }
       if (isForgetDue && replica.isLeader) void this.forgetOld(replica)
     }
     this.pieces = pieces
+    this.waits = waits
     this.renewed.clear()
   }
 

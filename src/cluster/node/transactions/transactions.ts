@@ -70,7 +70,7 @@ export class Transactions {
     this.steps = new Steps(options, shards)
     this.coordinator = new Coordinator(this.steps)
     this.scheduler = new Scheduler(this.coordinator, this.steps)
-    this.resolver = new Resolver(this.steps)
+    this.resolver = new Resolver(this.steps, shards.gate)
   }
 
   stats(): Record<string, number> {
