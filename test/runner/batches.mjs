@@ -4,26 +4,37 @@
  * A marker test before each file shows where one file ends and the next starts.
  */
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { tierOf } from './tiers.mjs'
 
-const filesPerBatchMax = { unit: 48, integration: 4 }
 const stopwatch = pathToFileURL(join(import.meta.dirname, 'stopwatch.mjs')).href
 const loader = pathToFileURL(join(import.meta.dirname, 'load-in-turn.mjs')).href
 const timesPath = compiled => join(compiled.directory, 'times.jsonl')
 
-/** The integration tests of the protocols run much the same code, which a shared process loads and optimizes once. */
-const sharingFolders = /[\\/]test[\\/]wire[\\/](?!auth|peer)/
+/** The files of a family run much the same code, which a shared process loads and optimizes once. */
+const families = [
+  { tier: 'unit', folders: /./, filesPerBatchMax: 48 },
+  { tier: 'integration', folders: /\/test\/wire\/(?!auth|peer)/, filesPerBatchMax: 4 },
+  // These tests run on simulated time.
+  {
+    tier: 'integration',
+    folders: /\/test\/(sim|core|cluster\/node\/control|cluster\/shard\/loop)\//,
+    filesPerBatchMax: 12,
+  },
+]
+const familyOf = source =>
+  families.find(({ tier, folders }) => tier === tierOf(source) && folders.test(source.replaceAll(sep, '/')))
 /** These files are small but take long. */
 const slowFiles = /\b(fuzz|operations|lmdb-state)\.integration\.test\.ts$/
 
 /** Top-level hooks and changes to the process would affect the other files of a batch. */
 function needsOwnProcess(source) {
-  const tier = tierOf(source)
-  const mayShare = tier === 'unit' || (tier === 'integration' && sharingFolders.test(source))
-  if (!mayShare) return true
-  return /^(before|after)(Each)?\(|process\.(env\.\w+ =|exitCode|on\()/m.test(readFileSync(source, 'utf8'))
+  if (familyOf(source) === undefined) return true
+  const text = readFileSync(source, 'utf8')
+  // Forced collections take much longer in the heap that other clusters have left.
+  if (tierOf(source) === 'integration' && text.includes('--expose-gc')) return true
+  return /^(before|after)(Each)?\(|process\.(env\.\w+ = |exitCode|on\()/m.test(text)
 }
 
 /** These assert that no election happens, and how long a failover takes. Another test's load on the disk could disturb both. */
@@ -39,8 +50,9 @@ export function writeBatches(compiled) {
     .filter(({ source }) => needsOwnProcess(source))
     .sort((a, b) => weightOf(b) - weightOf(a))
   const groups = []
-  for (const [tier, countMax] of Object.entries(filesPerBatchMax)) {
-    const shared = files.filter(file => !alone.includes(file) && tierOf(file.source) === tier)
+  for (const family of families) {
+    const countMax = family.filesPerBatchMax
+    const shared = files.filter(file => !alone.includes(file) && familyOf(file.source) === family)
     for (let i = 0; i < shared.length; i += countMax) groups.push(shared.slice(i, i + countMax))
   }
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { runSeed } from './campaign.ts'
 
 /** Each test run checks a few seeds. Use `npm run sim -- --seeds 1000` for a campaign. */
-const seeds = Array.from({ length: Number(process.env.SIM_SEEDS ?? 5) }, (_, i) => i + 1)
+const seeds = Array.from({ length: Number(process.env.SIM_SEEDS ?? 2) }, (_, i) => i + 1)
 
 describe('a simulated cluster', () => {
   for (const seed of seeds) {

@@ -65,11 +65,10 @@ const draws = [
 
 for (const [line, drawn] of draws)
   it(`${line} in a piece reads few rows per increment, and gives the same result as without pauses`, t => {
+    t.after(setLimits(new Map()))
     const run = (incrementElementsMax: number) => {
-      t.after(
-        setLimits(
-          new Map([['core/keyspace/draw-method:drawLimits.incrementElementsMax', incrementElementsMax]]),
-        ),
+      setLimits(
+        new Map([['core/keyspace/draw-method:drawLimits.incrementElementsMax', incrementElementsMax]]),
       )
       const shard = Object.assign(new Shard(), { level: featureLevels.givenDraws })
       shard.call('SADD', 's', ...names)
