@@ -3,7 +3,7 @@
  * and prints a summary (runner/report.mjs). It finds the files itself because the runner of Node.js 20 does not see
  * TypeScript tests in a folder and reports success.
  */
-import { relative, resolve } from 'node:path'
+import { relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
@@ -19,6 +19,7 @@ const help = `Usage: node test/run.mjs [options] [FILE…]
 Runs the given test files, or all files of a tier.
 
   --tier NAME      ${Object.keys(tiers).join(', ')} (default: unit)
+  --except PATH    leave out this file or folder of the tier (repeatable)
   --name PATTERN   run only the tests whose name matches this regular expression
   --times          list the time of every file, not only of the slowest
   --verbose        list every test
@@ -39,6 +40,7 @@ function usage(message) {
 function parseCommandLine() {
   const options = {
     tier: { type: 'string', default: 'unit' },
+    except: { type: 'string', multiple: true, default: [] },
     name: { type: 'string' },
     times: { type: 'boolean', default: false },
     verbose: { type: 'boolean', default: false },
@@ -59,7 +61,12 @@ if (values.help) {
 if (!Object.hasOwn(tiers, values.tier)) usage(`--tier: there is no tier "${values.tier}"`)
 const tier = tiers[values.tier]
 const hasNamedFiles = positionals.length > 0
-const files = hasNamedFiles ? positionals.map(name => resolve(name)) : filesOf(values.tier)
+let files = hasNamedFiles ? positionals.map(name => resolve(name)) : filesOf(values.tier)
+for (const path of values.except) {
+  const others = files.filter(file => !(file + sep).startsWith(resolve(path) + sep))
+  if (others.length === files.length) usage(`--except ${path}: none of the selected files is there`)
+  files = others
+}
 
 if (process.env.TEST_SEED === 'random') process.env.TEST_SEED = String(Math.floor(Math.random() * 2 ** 31))
 if (!/^(-?\d+)?$/.test(process.env.TEST_SEED ?? '')) usage('TEST_SEED: expected an integer or "random"')
