@@ -4,8 +4,8 @@ import { constants, getPriority, setPriority } from 'node:os'
 
 /** Node.js starts a timer thread and then V8's helpers, before any other thread. Before version 24, they have no names. */
 const helperThreads = { first: 2, count: 4 } as const
-/** At this niceness, the four helpers together weigh as much as one ordinary thread. */
-const helperNiceness = 6
+/** The four helpers together then weigh as much as two ordinary threads. With less, a busy machine runs unoptimized code for longer. */
+const helperNiceness = 3
 
 /** Lowers the priority of the calling thread. */
 export function stepBack(): void {
