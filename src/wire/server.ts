@@ -28,7 +28,7 @@ export type { ServerOptions } from './shared/options.ts'
 export interface Server {
   /** The limit of client connections. */
   readonly connectionsMax: number
-  /** Whether a client has lately sent single calls (shared/fair-shares.ts). */
+  /** Whether its clients have lately sent many single calls (shared/fair-shares.ts). */
   hasQuietClients(): boolean
   /** The names that `listen` takes. */
   readonly protocols: readonly string[]

@@ -15,7 +15,7 @@ import {
 import { type Cluster, portOf, ports } from './cluster.ts'
 import { jobClients } from './jobs.ts'
 import { grpcProducers, kafkaConsumers, kafkaProducers } from './streams.ts'
-import { after, random } from './world.ts'
+import { after, elapse, random } from './world.ts'
 
 export interface Workload {
   /** What one operation is. */
@@ -72,6 +72,26 @@ function pipelined(name: 'SET' | 'GET', depth: number, requests: number): Worklo
       )
     },
   }
+}
+
+/** The pipeline is longer than any share, and the probe's calls keep that share at its smallest. */
+const bulkBesideProbe: Workload = {
+  operation: 'SET over RESP, in one pipeline of 6,000 beside a client that sends single GETs',
+  operationsPerRequest: 6_000,
+  requests: 1,
+  async setUp() {
+    const [bulk, probe] = [respConnection(ports[0]), respConnection(ports[0])]
+    const get = respRequest([['GET', 'probe']])
+    await responseTo(probe, respRequest([['SET', 'probe', value]]))
+    const connection: Connection = async (request, done) => {
+      for (let i = 0; i < 300; i++) await responseTo(probe, get)
+      let isLoading = true
+      const loaded = responseTo(bulk, request).finally(() => (isLoading = false))
+      while (isLoading) await Promise.all([responseTo(probe, get), elapse(5)])
+      done(await loaded)
+    }
+    return [{ connection, next: () => respRequest(times(6_000, () => ['SET', anyKey(), value])) }]
+  },
 }
 
 function unary(command: 'SET' | 'GET', requests: number): Workload {
@@ -156,6 +176,7 @@ const idle: Workload = {
 export const workloads: Readonly<Record<string, Workload>> = {
   set: pipelined('SET', 1, 3_840),
   'set-pipelined': pipelined('SET', 16, 480),
+  'set-bulk': bulkBesideProbe,
   get: pipelined('GET', 1, 9_600),
   'get-pipelined': pipelined('GET', 16, 1_440),
   'set-nine': onNineNodes(pipelined('SET', 1, 2_880)),

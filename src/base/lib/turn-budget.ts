@@ -18,10 +18,8 @@ import type { Pausable } from './pausable.ts'
 export const turnLimits = {
   /** A small write needs three or four turns, and each may exceed the quota by a few increments. */
   ms: 4,
-  /** While only busy clients call. Each turn has a fixed cost, such as a write to the journal. */
+  /** While few other calls run beside those of busy clients. Each turn has a fixed cost, such as a write to the journal. */
   relaxedMs: 10,
-  /** If the rest of such a turn takes even longer, the quota follows it up to this. Otherwise batches would shrink as the load grows. */
-  overloadedMs: 50,
   /** Ends a turn if the clock stands still, as the simulator's does. */
   incrementsMax: 100_000,
   /** The most that the shards get in return for overlong turns. */
@@ -190,15 +188,10 @@ export class TurnBudget {
   private startTurn(nowMs: number): void {
     this.turn++
     const isRelaxed = nowMs < this.relaxedUntilMs
-    this.turnUntilMs = nowMs + (isRelaxed ? this.relaxedMs(nowMs) : turnLimits.ms)
+    this.turnUntilMs = nowMs + (isRelaxed ? turnLimits.relaxedMs : turnLimits.ms)
     this.idleMs = this.clock.idleMs?.() ?? nowMs
     this.increments = 0
     if (!isRelaxed && (this.shares.tasks.isWaiting || this.shares.shards.isWaiting)) this.onLongWork()
-  }
-
-  private relaxedMs(nowMs: number): number {
-    const excessMs = this.hasIdled(nowMs) ? 0 : nowMs - this.turnUntilMs
-    return Math.min(turnLimits.overloadedMs, Math.max(turnLimits.relaxedMs, excessMs))
   }
 
   private schedule(): void {

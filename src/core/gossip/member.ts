@@ -115,7 +115,7 @@ export interface MemberDetails {
   readonly isStopping?: boolean
   /** True if a Redis Sentinel client has queried the node since its start. Releases before 0.8 do not relay it. */
   readonly isSentinelQueried?: boolean
-  /** True while its clients send single calls, which pipelines at other nodes must not crowd out (wire/shared/fair-shares.ts). */
+  /** True while its clients send many single calls, which pipelines at other nodes must not crowd out (wire/shared/fair-shares.ts). */
   readonly hasQuietClients?: boolean
   /** The node's Redis Cluster port, if it has one. */
   readonly redisClusterPort?: number

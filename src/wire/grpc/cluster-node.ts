@@ -39,6 +39,7 @@ import { readMembers, writeMember } from '../peer/member-codec.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import { mayBlock } from '../shared/lanes.ts'
 import { encodeInTurns, isLong } from '../shared/long-replies.ts'
+import { ShardFinder } from '../shared/look-ahead.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { startCall } from '../shared/start-call.ts'
 import { type ArrivedAtomic, decodeAtomic, readAtomic } from './atomic.ts'
@@ -66,10 +67,12 @@ type CommandStream = GrpcCall<Arrived<CommandRequest>>
 
 export class ClusterNodeHandlers {
   private readonly options: ProtocolOptions
+  private readonly shards: ShardFinder
   private readonly streams = new Set<Pick<OrderedWindow<Sized>, 'finish'>>()
 
   constructor(options: ProtocolOptions) {
     this.options = options
+    this.shards = new ShardFinder(options.node)
   }
 
   handlers(): Handlers<typeof clusterNodeMethods> {
@@ -212,14 +215,15 @@ export class ClusterNodeHandlers {
     setMaxListeners(0, abort.signal, interrupt.signal)
     const order = new CallOrder()
     const memory = stream.memory
-    const window = new OrderedWindow(stream, windowLimits, memory, ({ message, error }) => {
+    const handle = ({ message, error }: Arrived<CommandRequest>) => {
       if (message === null) return this.inBand(0n, error)
       use ??= message.transfer === undefined ? 'commands' : 'bulk'
       if (use === 'bulk') return this.chunk(message, stream.principal)
       // A blocking pop must take no element for a client that may have gone.
       const isBlocking = mayBlock(message.command.toUpperCase(), () => argumentsOf(message))
       return this.command(message, stream, (isBlocking ? interrupt : abort).signal, order)
-    })
+    }
+    const window = new OrderedWindow(stream, windowLimits, memory, handle, this.shardOf)
     this.streams.add(window)
     stream.once('inputEnded', () => interrupt.abort())
     stream.once('cancelled', () => {
@@ -230,7 +234,15 @@ export class ClusterNodeHandlers {
     stream.once('close', () => this.streams.delete(window))
   }
 
-  /** Never rejects. It calls `execute` in request order, and the router keeps that order on each shard. */
+  private readonly shardOf = ({ message }: Arrived<CommandRequest>): number | null => {
+    if (message === null || message.transfer !== undefined || message.shard !== undefined || message.database)
+      return null
+    const key = message.keyBytes.length > 0 ? message.keyBytes : Buffer.from(message.key)
+    const command = commands.get(message.command.toUpperCase())
+    return key.length === 0 ? null : this.shards.ofCall(command, key, 1 + message.args.length)
+  }
+
+  /** Never rejects. It calls `execute` in the order of the shard's requests, which the router keeps. */
   private command(
     message: CommandRequest,
     stream: CommandStream,

@@ -1,7 +1,7 @@
 /**
- * The requests in flight on a streaming call. They start in order, run concurrently, and respond in order. Their
- * number and size are limited until their responses have been sent. At a limit, reading pauses and HTTP/2 flow control
- * slows the client down. The bytes also count toward the connection's limit.
+ * The requests in flight on a streaming call. They start in order or shard by shard (shared/look-ahead.ts), run concurrently, and
+ * respond in order. Their number and size are limited until their responses have been sent. At a limit, reading pauses and HTTP/2 flow
+ * control slows the client down. The bytes also count toward the connection's limit.
  *
  * The size of a response is unknown when its request starts, and 256 short requests could return 8 MiB each. A running
  * request therefore counts as much as the largest recent response. The first estimate is high, so a stream starts with
@@ -11,10 +11,12 @@
  */
 
 import { dispose } from '../../base/lib/disposable.ts'
+import { requestUs } from '../../base/lib/prices.ts'
 import type { ServerCall } from '../../base/net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
 import type { CallMemory } from '../shared/connections.ts'
-import { costOfBytes, type Flow } from '../shared/fair-shares.ts'
+import type { Flow } from '../shared/fair-shares.ts'
+import { LookAhead, lookAheadLimits } from '../shared/look-ahead.ts'
 import type { Pace } from '../shared/pace.ts'
 
 export interface WindowLimits {
@@ -35,7 +37,6 @@ const fading = 7 / 8
 
 interface Slot {
   readonly requestBytes: number
-  readonly costMs: number
   /** The bytes that it currently counts toward the window. */
   bytes: number
   response: Response | null
@@ -51,6 +52,10 @@ export class OrderedWindow<Request extends Sized> {
   private readonly pace: Pace
   private readonly flow: Flow | null
   private readonly handle: (request: Request) => Promise<Response> | Response
+  private readonly backlog: LookAhead<Request, Slot>
+  private readonly looksAhead: boolean
+  /** The requests that are running, or whose responses have been written and not sent. */
+  private inFlight = 0
   /** Oldest first. The slots before `head` have been sent, and those before `next` have been written. */
   private slots: Slot[] = []
   private head = 0
@@ -58,37 +63,49 @@ export class OrderedWindow<Request extends Sized> {
   private bytes = 0
   private expectedBytes: number
   private isPaused = false
+  /** Set while the node wakes from a pause, and may still find that the call was canceled. */
+  private isHeld = false
   private isEnding = false
   private isOver = false
   private endError: GrpcStatus | null = null
 
-  /** `handle` is called in request order and must not reject. It returns an error as a response. */
+  /** `handle` must not reject. It returns an error as a response. With `shardOf`, that response must be a message. */
   constructor(
     stream: ServerCall<Request>,
     limits: WindowLimits,
     memory: CallMemory,
     handle: (request: Request) => Promise<Response> | Response,
+    shardOf?: (request: Request) => number | null,
   ) {
     this.stream = stream
     this.limits = limits
     this.memory = memory
     this.pace = memory.newPace(limits.requestsMax)
-    this.flow = memory.openFlow(() => this.resumeIfAble())
+    this.flow = memory.openFlow(() => this.advance())
     this.handle = handle
+    this.looksAhead = shardOf !== undefined
+    this.backlog = new LookAhead({
+      shardOf: shardOf ?? (() => null),
+      newSlot: requestBytes => {
+        const slot = { requestBytes, bytes: 0, response: null }
+        this.slots.push(slot)
+        return slot
+      },
+    })
     this.expectedBytes = limits.responseBytes ?? firstResponseBytes
     stream.lifetime = 'work'
     stream.on('data', (request: Request) => this.accept(request))
-    stream.once('end', () => this.finish())
+    stream.once('end', () => {
+      this.isEnding = true
+      this.flush()
+    })
   }
 
-  get requestsInFlight(): number {
-    return this.slots.length - this.head
-  }
-
-  /** Starts no further request, responds to those in flight, and then ends the stream, with `error` if one is given. */
+  /** Responds to the requests up to the last one that has started, and then ends the stream, with `error` if one is given. */
   finish(error: GrpcStatus | null = null): void {
     this.isEnding = true
     this.endError ??= error
+    this.dropUnpassed()
     this.flush()
   }
 
@@ -100,38 +117,83 @@ export class OrderedWindow<Request extends Sized> {
     this.next = 0
   }
 
-  private accept(request: Request): void {
-    if (this.isEnding || this.isOver) return
-    const requestBytes = request.bytes
-    const costMs = Math.max(costOfBytes(requestBytes), this.memory.costs?.expectedMs(0) ?? 0)
-    const slot: Slot = {
-      requestBytes,
-      costMs,
-      bytes: Math.max(requestBytes, this.expectedBytes),
-      response: null,
-    }
-    this.slots.push(slot)
-    this.bytes += slot.bytes
-    this.memory.handOver()
-    this.memory.add(requestBytes)
-    this.memory.addRunning(requestBytes)
-    this.memory.markRunning()
-    this.flow?.started(costMs)
-    const responded = this.handle(request)
-    if (responded instanceof Promise) void responded.then(response => this.fill(slot, response))
-    else this.fill(slot, responded)
-    if (!this.isPaused && !this.hasCapacity()) {
-      this.isPaused = true
-      this.stream.pause()
-    }
+  private get isDone(): boolean {
+    return this.isEnding && this.head === this.slots.length && this.backlog.length === 0
   }
 
-  private fill(slot: Slot, response: Response): void {
+  private dropUnpassed(): void {
+    const bytes = this.backlog.dropUnpassed()
+    this.memory.add(-bytes)
+    this.memory.addRunning(-bytes)
+  }
+
+  private accept(request: Request): void {
+    if (this.isEnding || this.isOver) return
+    this.memory.handOver()
+    this.memory.add(request.bytes)
+    // It counts toward the request budget while it waits, because every stream may have read one large request ahead.
+    this.memory.addRunning(request.bytes)
+    this.backlog.push(request, request.bytes)
+    this.advance()
+  }
+
+  /** Starts what may start, and reads on if a further request could start or join a group. */
+  private advance(): void {
+    const { backlog, memory } = this
+    if (this.isOver || this.isHeld) return
+    if (backlog.length > 0 && memory.holdIfWaking(this.advanceAfterPause)) {
+      this.isHeld = true
+      return
+    }
+    while (backlog.length > 0 && !this.isOver && this.mayStartNext()) this.startNext()
+    const isFull =
+      this.slots.length - this.head >= (this.looksAhead ? lookAheadLimits.slotsMax : this.limits.requestsMax)
+    const looksAhead = this.looksAhead && backlog.wantsMore && !memory.isCrowded && !memory.isThrottled
+    const mayRead = !isFull && (looksAhead || (backlog.length === 0 && this.hasCapacity()))
+    if (mayRead !== this.isPaused) return
+    this.isPaused = !mayRead
+    if (mayRead) this.stream.resume()
+    else this.stream.pause()
+  }
+
+  private readonly advanceAfterPause = (): void => {
+    this.isHeld = false
+    this.advance()
+  }
+
+  private mayStartNext(): boolean {
+    // The response of a request that passes others waits for theirs, so it must leave them space.
+    if (this.bytes >= this.limits.bytesMax / 4) this.backlog.endGroup()
+    return this.backlog.isInGroup || this.hasCapacity()
+  }
+
+  private startNext(): void {
+    const { request, bytes } = this.backlog.next!
+    const { costs } = this.memory
+    const costMs = Math.max(requestUs(bytes) / 1_000, costs?.expectedMs(0) ?? 0)
+    const slot = this.backlog.take(costMs)
+    slot.bytes = Math.max(bytes, this.expectedBytes)
+    this.bytes += slot.bytes
+    this.inFlight++
+    this.memory.markRunning()
+    if (this.flow !== null && costs !== null) costs.shareWaitMs = this.flow.started(costMs)
+    const responded = this.handle(request)
+    if (responded instanceof Promise)
+      void responded.then(response => {
+        this.fill(slot, response, costMs)
+        this.advance()
+      })
+    else this.fill(slot, responded, costMs)
+  }
+
+  private fill(slot: Slot, response: Response, costMs: number): void {
     const bytes = response instanceof Uint8Array ? response.length : 0
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
+    this.inFlight--
     this.memory.ended()
-    this.flow?.ended(slot.costMs)
+    this.flow?.ended(costMs)
+    this.pace.ended()
     this.memory.addRunning(-slot.requestBytes)
     this.memory.addResponse(bytes)
     this.bytes -= slot.bytes
@@ -149,36 +211,32 @@ export class OrderedWindow<Request extends Sized> {
         this.endError ??= slot.response
         this.isEnding = true
         this.slots.length = this.next
+        this.dropUnpassed()
         break
       }
       this.next++
+      this.inFlight++
       this.stream.write(slot.response, this.onSent)
     }
-    if (this.isEnding && this.requestsInFlight === 0) this.end()
+    if (this.isDone) this.end()
   }
 
   private readonly onSent = (): void => {
     if (this.isOver || this.head === this.next) return
     const slot = this.slots[this.head++]!
+    this.inFlight--
     this.bytes -= slot.bytes
     this.memory.add(-slot.requestBytes)
     this.memory.addResponse(slot.requestBytes - slot.bytes)
     dispose(slot.response as Buffer)
-    this.pace.ended()
     // Slots are removed in batches, because a shift per response would move the whole window each time.
     if (this.head === this.slots.length || this.head > this.limits.requestsMax) {
       this.slots.splice(0, this.head)
       this.next -= this.head
       this.head = 0
     }
-    this.resumeIfAble()
-    if (this.isEnding && this.requestsInFlight === 0) this.end()
-  }
-
-  private resumeIfAble(): void {
-    if (this.isOver || !this.isPaused || !this.hasCapacity()) return
-    this.isPaused = false
-    this.stream.resume()
+    this.advance()
+    if (this.isDone) this.end()
   }
 
   private end(): void {
@@ -188,9 +246,8 @@ export class OrderedWindow<Request extends Sized> {
   }
 
   private hasCapacity(): boolean {
-    // Reading resumes when a response has been sent, so an empty window is never throttled.
-    if (this.requestsInFlight > 0 && this.memory.isThrottled) return false
-    if (this.flow?.isFull() === true) return false
-    return !this.pace.isFull(this.requestsInFlight) && this.bytes < this.limits.bytesMax
+    // Only a request in flight leads to the next attempt. Without one, the responses that fill the window wait for the next request.
+    if (this.inFlight > 0 && (this.memory.isThrottled || this.bytes >= this.limits.bytesMax)) return false
+    return !this.pace.isFull(this.inFlight) && this.flow?.isFull() !== true
   }
 }

@@ -123,7 +123,9 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   }
 
   newTrace(): Trace {
-    return new Trace('kafka', this.connection.from, this.sasl.principal.user, this.client.name)
+    const trace = new Trace('kafka', this.connection.from, this.sasl.principal.user, this.client.name)
+    trace.shareWaitMs = this.connection.costs.takeShareWaitMs()
+    return trace
   }
 
   charge(bytes: number): void {

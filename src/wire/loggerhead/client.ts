@@ -7,6 +7,7 @@ import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import type { Connection } from '../shared/connections.ts'
+import { ShardFinder } from '../shared/look-ahead.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import {
   type ConcurrencyClass,
@@ -38,8 +39,8 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
   private readonly port: PortKind
   private readonly options: ProtocolOptions
   private readonly sessions: Sessions
-  /** Writes in flight, by object. */
-  private readonly writes = new Map<string, { readonly order: CallOrder; calls: number }>()
+  private readonly order = new CallOrder()
+  private readonly shards: ShardFinder
   private readonly abort = new AbortController()
   private readonly lines = new LineSplitter()
   private readonly subscriptions: Subscriptions
@@ -61,6 +62,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     this.user = user
     this.port = port
     this.options = options
+    this.shards = new ShardFinder(options.node)
     setMaxListeners(0, this.abort.signal)
     this.subscriptions = new Subscriptions(
       this.service.geoWatches,
@@ -90,6 +92,10 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     if (this.lines.pendingBytes > 0) this.pipeline.enqueue(invalidQuery, 0)
   }
 
+  shardOf(request: Request): number | null {
+    return 'args' in request ? this.shards.ofKey(request.args[1]!) : null
+  }
+
   concurrencyOf({ kind }: Request): ConcurrencyClass {
     return kind === 'area' ? exclusiveWorkClass : kind === 'subscription' ? exclusiveClass : objectClass
   }
@@ -101,7 +107,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     } else if (request.kind === 'response') respond(Buffer.from(request.lines))
     else if (request.kind === 'area') this.stream(this.sendArea(request), respond)
     else if (request.kind === 'subscription') this.stream(this.subscribe(request), respond)
-    else void this.inTurn(request).then(respond)
+    else void this.respondTo(request).then(respond)
   }
 
   ending(): void {
@@ -128,27 +134,9 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     })
   }
 
-  /**
-   * Writes to one object keep their order, and overlap if this node leads its shard. All other queries run
-   * concurrently.
-   */
-  private async inTurn(query: Query & { readonly kind: 'save' | 'delete' | 'get' }): Promise<Buffer> {
-    if (query.kind === 'get') return this.respondTo(query)
-    const objectKey = `${query.args[0]!.toString('latin1')} ${query.args[1]!.toString('latin1')}`
-    const queue = this.writes.get(objectKey) ?? { order: new CallOrder(), calls: 0 }
-    this.writes.set(objectKey, queue)
-    queue.calls++
-    const response = await this.respondTo(query, queue.order)
-    if (--queue.calls === 0) this.writes.delete(objectKey)
-    return response
-  }
-
-  private async respondTo(
-    query: Query & { readonly kind: 'save' | 'delete' | 'get' },
-    order?: CallOrder,
-  ): Promise<Buffer> {
+  private async respondTo(query: Query & { readonly kind: 'save' | 'delete' | 'get' }): Promise<Buffer> {
     try {
-      const { reply } = await this.execute(query.command, query.args, order)
+      const { reply } = await this.execute(query.command, query.args)
       if (query.kind !== 'get') return Buffer.from(`1.0,${query.kind}d\n`)
       const [namespace, id] = query.args
       const found = reply.kind === 'value' ? lineOf(namespace!, id!, reply.value) : []
@@ -162,7 +150,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
    * A write that has started is completed even if the client leaves. Loggerhead clients cannot retry safely, so the
    * router retries for them under a session of this node, and the write is applied once.
    */
-  private async execute(command: string, args: readonly Uint8Array[], order?: CallOrder) {
+  private async execute(command: string, args: readonly Uint8Array[]) {
     // The node itself accepts GEO.SAVE during a restore, which may use it.
     const { restoreHold } = this.connection
     if (restoreHold !== null) throw restoreHold
@@ -181,7 +169,7 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
     const sequence = this.sessions.take()
     try {
       const session = sequence && { ...sequence, ackedBelow: sequence.ackedBelow() }
-      return await service.execute({ ...call, session, ...(order === undefined ? {} : { order }) })
+      return await service.execute({ ...call, session, order: this.order })
     } finally {
       sequence?.settle()
     }

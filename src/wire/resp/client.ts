@@ -4,12 +4,14 @@ import { setMaxListeners } from 'node:events'
 import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
 import { hasCode } from '../../base/errors.ts'
 import { type Bytes, toName } from '../../base/lib/bytes.ts'
+import { commandUs, prices } from '../../base/lib/prices.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import { subjectOf } from '../../cluster/node/slow-log/subject.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { valueBytes } from '../../cluster/node/top/reply-bytes.ts'
 import type { Aggregate, RedisValue } from '../../core/commands/redis/value.ts'
+import { isScan } from '../../core/commands/shared/numeric-cursors.ts'
 import { isLongValue } from '../../core/commands/shared/pages.ts'
 import { unitsOf } from '../../core/commands/shared/work.ts'
 import type { Principal } from '../auth/principal.ts'
@@ -45,8 +47,6 @@ type Request =
   | { readonly kind: 'too-large'; readonly error: Error }
   | { readonly kind: 'malformed'; readonly reason: string }
 
-/** In milliseconds of thread time. Until a connection's first script has ended, nothing is known about their cost. */
-const prices = { call: 0.02, unit: 0.002, byte: 0.000_004, unknownScript: 0.8 } as const
 const noResponse = Buffer.alloc(0)
 
 export class RespClient implements PipelineProtocol<Request> {
@@ -245,11 +245,16 @@ export class RespClient implements PipelineProtocol<Request> {
     const units = isExec ? this.transaction!.units : unitsOf(known?.command, args)
     const isUnknown = !this.hasRunScript && known?.command?.keys === 'script'
     // A call without a bound, such as XREADGROUP without COUNT, usually finds little. Its cost shows if it does not.
-    const workMs = (Number.isFinite(units) ? units : 0) * prices.unit + bytes * prices.byte
-    return this.connection.costs.expectedMs(
-      (isUnknown ? prices.unknownScript : prices.call) + workMs,
-      request.name,
-    )
+    const us = commandUs(Number.isFinite(units) ? units : 0, bytes) + (isUnknown ? prices.unknownScript : 0)
+    return this.connection.costs.expectedMs(us / 1_000, request.name)
+  }
+
+  /** In these states, a command depends on the one before it. The databases other than 0 have only one shard. */
+  shardOf(request: Request): number | null {
+    if (this.transaction !== null || this.tracking !== null || this.replies === 'skip' || this.database !== 0)
+      return null
+    if (request.kind !== 'command' || request.known?.isOwn !== false || isScan(request.name)) return null
+    return this.dispatcher.shards.ofCall(request.known.command, request.args[0], request.args.length)
   }
 
   concurrencyOf(request: Request): ConcurrencyClass {
@@ -273,6 +278,7 @@ export class RespClient implements PipelineProtocol<Request> {
     const { tracking, blocks } = this
     const startedMs = this.dispatcher.options.clock.now()
     const trace = new Trace()
+    trace.shareWaitMs = this.connection.costs.takeShareWaitMs()
     this.trace = trace
     const isQueued = this.transaction !== null && request.kind === 'command' && request.name !== 'EXEC'
     this.lastCommandMs = startedMs
@@ -299,7 +305,7 @@ export class RespClient implements PipelineProtocol<Request> {
         respond(this.encode(value, isDropped))
       else this.encodeLong(value, respond)
       // Each further write could wait for a whole timeout too, and the last would take effect long after its client has gone.
-      if (this.pipeline.isGone && isOutage(request, value)) this.end()
+      if (this.pipeline.isGone && isOutage(request, value)) this.abandoned()
     }
     if (result instanceof KeyCall) result.onReply = reply
     else if (result instanceof Promise) result.then(reply, reply)
@@ -315,7 +321,7 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   abandoned(): void {
-    this.end()
+    this.pipeline.abandon()
   }
 
   /** For other clients it is gone at once, although its socket stays open until its client has read the last replies. */
@@ -408,7 +414,7 @@ export class RespClient implements PipelineProtocol<Request> {
     stat.addDuration(tookUs)
     if (known.subcommands !== undefined)
       stats.subcommandStatOf(dispatcher.fullNameOf(request)!).addDuration(tookUs)
-    if (!slowLog.isSlow(startedMs, nowMs)) return
+    if (!slowLog.isSlow(trace, startedMs, nowMs)) return
     const call = {
       protocol: 'redis',
       client: this.connection.from,

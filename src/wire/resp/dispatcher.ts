@@ -21,6 +21,7 @@ import { checkOneSlot } from '../../core/commands/shared/one-slot.ts'
 import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { commands } from '../../core/commands/table.ts'
 import type { Connections } from '../shared/connections.ts'
+import { ShardFinder } from '../shared/look-ahead.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { RespClient } from './client.ts'
@@ -50,6 +51,7 @@ const beforeLogin = ['AUTH', 'HELLO', 'QUIT', 'RESET']
 export class Dispatcher {
   readonly options: ProtocolOptions
   readonly map: ClusterMap
+  readonly shards: ShardFinder
   readonly sentinel: Sentinel
   /** Keyed by client ID. */
   readonly clients = new Map<number, RespClient>()
@@ -78,6 +80,7 @@ export class Dispatcher {
     this.options = options
     this.expiryCounts = new ExpiryCounts(options.clock)
     this.map = new ClusterMap(options.node, options.clock, options.sentinel?.isStopping)
+    this.shards = new ShardFinder(options.node)
     this.sentinel = new Sentinel(options, this.clients)
     this.own = new Map(ownCommands.map(command => [command.info.name.toUpperCase(), command]))
     for (const name of [...commands.keys(), ...this.own.keys()]) {

@@ -11,6 +11,7 @@ import type { redisCommand } from '../../core/commands/redis/call.ts'
 import type { RedisCommandInfo } from '../../core/commands/redis/facts.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import type { Connections } from '../shared/connections.ts'
+import type { ShardFinder } from '../shared/look-ahead.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { ClientTotals } from './client-totals.ts'
@@ -78,6 +79,7 @@ export interface LocalCommand<Client> {
 export interface DispatcherPort<Client> {
   readonly options: ProtocolOptions
   readonly map: ClusterMap
+  readonly shards: ShardFinder
   readonly sentinel: Sentinel
   readonly clients: Map<number, Client>
   readonly connections: Connections

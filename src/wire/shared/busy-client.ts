@@ -19,17 +19,13 @@ export interface Window {
   readonly clock: Clock
   /** A client is stalled after one to two such intervals without a turn. */
   stallMsOf(client: BusyClient): number
-  /** Whether the client may add to this much work in flight. */
-  admits(client: BusyClient, runningMs: number): boolean
+  /** Whether a client may add to this much work in flight. */
+  admits(runningMs: number): boolean
 }
 
 export class BusyClient {
   /** Whether it has been busy in this period. */
   isActive = true
-  /** The estimates of its requests that have finished in this period. */
-  finishedMs = 0
-  /** The factor of its part. */
-  boost = 1
   /** The estimates of the requests in flight that were admitted into its part. */
   runningMs = 0
   /** While it is stalled, the number of connections that were waiting. Otherwise 0. */
@@ -51,7 +47,7 @@ export class BusyClient {
   }
 
   get hasCapacity(): boolean {
-    return this.window.admits(this, this.runningMs)
+    return this.window.admits(this.runningMs)
   }
 
   /** Returns whether the connection may start a request. If not, its `onTurn` is called later. */

@@ -13,7 +13,15 @@ export const costLimits = {
 } as const
 
 export class CallCosts implements Payer {
+  /** How long the call that is starting has waited for its share. */
+  shareWaitMs = 0
   private byKind: Map<string, number> | null = null
+
+  takeShareWaitMs(): number {
+    const { shareWaitMs } = this
+    this.shareWaitMs = 0
+    return shareWaitMs
+  }
 
   /** `kind` must come from a small set, such as the names of known commands. */
   note(us: number, kind = ''): void {

@@ -273,6 +273,18 @@ export class CallMemory {
     return this.connection?.isThrottled === true
   }
 
+  get isCrowded(): boolean {
+    return this.connection?.isCrowded === true
+  }
+
+  /** Returns true if the node is waking from a pause, and then calls `resume` later. Other nodes' calls do not wait. */
+  holdIfWaking(resume: () => void): boolean {
+    const pauses = this.connection?.accepted.isNode === false ? this.connection.pauses : null
+    if (pauses?.isWaking !== true) return false
+    pauses.hold(resume)
+    return true
+  }
+
   /** What learns this call's cost. */
   get costs(): CallCosts | null {
     return this.ticket?.lane.costs ?? this.connection?.costs ?? null
@@ -573,6 +585,7 @@ export class Connections {
       slow_subscribers: this.slowSubscribers,
       calls_waited: this.waits + this.reads.waits,
       requests_delayed: this.budget.waits,
+      share_wait_ms: Math.round(this.shares.waitedMs),
       calls_bytes: this.allBytes,
     }
   }

@@ -2,31 +2,24 @@
  * Limits the work that busy clients have in flight, because every other call waits behind it: for the thread, and in the log
  * of its shard. The rest of their requests wait in their sockets, where no timeout runs.
  *
- * The limit is the node's *window*, in milliseconds of thread time. Busy clients get equal parts of it, and the connections of a
- * client take turns (busy-client.ts). A connection with little to do is *quiet* and never waits, not even for its own client.
+ * The limit is the node's *window*, in milliseconds of estimated thread time (base/lib/prices.ts). Busy clients get equal
+ * parts of it, and the connections of a client take turns (busy-client.ts). A connection with little to do is *quiet* and never waits,
+ * not even for its own client.
  *
- * - The window and the turns are short only while quiet connections send calls, to any node. Otherwise large batches cost less.
- * - While the thread is mostly idle, any connection may exceed its part, so that an occasional pipeline takes no more round trips
- *   than it would alone. That allowance is for the whole node.
- * - The window grows with the time that a call must wait for the disk and the network, so that a slow link keeps the thread busy too.
- *   It does not grow while the thread is saturated, because a longer wait is then caused by the window itself.
- * - Equal parts need not yield equal work, so a client that finishes less than the others gets a larger part, and they a smaller one.
- * - The cost of a request is an estimate from its size and from its predecessors (call-costs.ts). It is scaled until all estimates
- *   add up to the time that the thread was busy.
+ * A window of w delays each quiet call by about w, and costs the busy clients a part of their rate that is proportional to 1 / w.
+ * The sum of both is smallest if w falls with the square root of the rate of quiet calls. The window also covers the time that a call must
+ * wait for the disk and the network, or a slow link would leave the thread idle.
  */
 import type { Clock } from '../../base/lib/clock.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { BusyClient, type Waiter, type Window } from './busy-client.ts'
 
 export const shareLimits = {
-  /** The window while there are quiet calls, and without them. */
-  sharedMs: 6,
-  aloneMs: 100,
-  /** The window of several busy clients. With a larger one, a single connection could not fill its part (`requestsMax`). */
-  contendedMs: 36,
-  /** What an idle thread adds to the shared window, and how often its idle time is sampled. */
-  spareMs: 14,
-  sampleMs: 25,
+  /** The window beside one quiet call per second or fewer, and the smallest one, which 200 calls per second reach. */
+  windowMsMax: 85,
+  windowMsMin: 6,
+  /** From this many quiet calls per second, a node asks all others for their smallest window. */
+  gossipedRate: 20,
   /** A connection with less than this in flight may start a request, unless its pipeline is long. */
   quietMs: 0.4,
   /** A pipeline is long if this much is in flight or queued. A shorter one probably serves a user, and waits for no other connection. */
@@ -38,22 +31,12 @@ export const shareLimits = {
   /** A request that exceeds the window may take this many times the excess without being stalled, and at most this much longer. */
   slowdown: 20,
   heavyStallMsMax: 1_000,
-  /** The thread is saturated if it was busy for this part of a period. */
-  saturatedShare: 0.75,
-  /** A client stays busy, and a quiet call counts, for one to two periods. */
+  /** A client stays busy for one to two periods. */
   periodMs: 500,
 } as const
 
 /** A forwarded write waits for a round trip to its leader, and for the leader's commit. */
 const waitsPerCall = 2
-/** The thread also works for other nodes and in the background, so its time says only so much about the estimates. */
-const scaleBounds = { min: 0.4, max: 2.5 } as const
-
-/** Quiet calls wait behind a part that has grown, and a client that finishes little may just have little to send. */
-const boostBounds = { min: 0.5, max: 4 } as const
-
-const within = ({ min, max }: { min: number; max: number }, value: number) =>
-  Math.min(max, Math.max(min, value))
 
 /** What the node knows about its calls. */
 export interface NodeLoad {
@@ -68,38 +51,20 @@ const noLoad: NodeLoad = {
   hasQuietPeers: () => false,
 }
 
-/** Estimates a request of which only the size is known. Small requests consist of commands, and large ones of values. */
-export function costOfBytes(bytes: number): number {
-  return 0.03 + Math.min(bytes, 16 * 1024) * 0.000_1 + bytes * 0.000_01
-}
-
 export class FairShares implements Window {
   readonly clock: Clock
-  /** When a quiet connection last finished its requests. */
-  quietAtMs = Number.NEGATIVE_INFINITY
-  /** The estimates of the requests that have finished in this period. */
-  finishedMs = 0
-  /** The estimates of all requests in flight. */
-  runningMs = 0
-  /** The thread time that one millisecond of the estimates really takes. */
-  scale = 1
+  /** The total time that requests have waited for their share. */
+  waitedMs = 0
   /** A request that takes longer probably waits for a lock or a leader. */
   stallMs: number = shareLimits.stallMs
   private readonly load: NodeLoad
   private readonly clients = new Map<string, BusyClient>()
-  private startMs = Number.NEGATIVE_INFINITY
-  private idleMs = 0
-  private sampledMs = Number.NEGATIVE_INFINITY
-  private sampledIdleMs = 0
-  /** The part of the recent time in which the thread was idle. */
-  private idleShare = 1
+  private periodStartMs = Number.NEGATIVE_INFINITY
+  /** The quiet calls per second when the last one ended, and that time. */
+  private quietRate = 0
+  private quietAtMs = Number.NEGATIVE_INFINITY
   private hasQuietPeers = false
-  /** The node's wait at the start of this period, and at the start of the saturation, if the thread is saturated. */
-  private startWaitMs = 0
-  private waitMsMax = Number.POSITIVE_INFINITY
   private windowMs = 0
-  /** The window with what an idle thread adds. */
-  private idleWindowMs = 0
 
   constructor(clock: Clock, load = noLoad) {
     this.clock = clock
@@ -112,22 +77,22 @@ export class FairShares implements Window {
   }
 
   get hasQuietClients(): boolean {
-    return this.clock.now() - this.quietAtMs < 2 * shareLimits.periodMs
+    return this.quietRateAt(this.clock.now()) >= shareLimits.gossipedRate
+  }
+
+  noteQuietCall(nowMs: number): void {
+    this.quietRate = this.quietRateAt(nowMs) + 1
+    this.quietAtMs = nowMs
   }
 
   /** Counts the client as busy, and updates the window. */
   noteBusy(name: string, nowMs: number): BusyClient {
-    if (nowMs - this.startMs >= shareLimits.periodMs) this.startPeriod(nowMs)
-    if (nowMs - this.sampledMs >= shareLimits.sampleMs) this.sample(nowMs)
-    const isShared = this.hasQuietPeers || this.hasQuietClients
-    turnBudgetOf(this.clock).relaxedUntilMs = isShared ? nowMs : nowMs + shareLimits.periodMs
-    const { sharedMs, aloneMs, contendedMs, spareMs, stallMs } = shareLimits
-    const waitMs = waitsPerCall * Math.min(this.waitMsMax, this.load.waitMs())
-    // On several nodes, a high scale comes from the fixed costs of batches, which a smaller window would raise further.
-    const ownMs = aloneMs * Math.max(1, this.scale)
-    this.windowMs = waitMs + (isShared ? sharedMs : this.clients.size > 1 ? contendedMs : ownMs)
-    // A busy pipeline leaves some idle time between its rounds, which must add next to nothing.
-    this.idleWindowMs = waitMs + sharedMs + (isShared ? spareMs : aloneMs - sharedMs) * this.idleShare ** 4
+    const { windowMsMin, windowMsMax, stallMs, periodMs } = shareLimits
+    if (nowMs - this.periodStartMs >= periodMs) this.startPeriod(nowMs)
+    const rate = this.hasQuietPeers ? Number.POSITIVE_INFINITY : Math.max(1, this.quietRateAt(nowMs))
+    const workMs = Math.max(windowMsMin, windowMsMax / Math.sqrt(rate))
+    turnBudgetOf(this.clock).relaxedUntilMs = rate < shareLimits.gossipedRate ? nowMs + periodMs : nowMs
+    this.windowMs = workMs + waitsPerCall * this.load.waitMs()
     this.stallMs = this.windowMs + stallMs
     const client = this.clients.get(name) ?? new BusyClient(this)
     this.clients.set(name, client)
@@ -135,63 +100,29 @@ export class FairShares implements Window {
     return client
   }
 
-  admits({ boost }: BusyClient, runningMs: number): boolean {
-    const { scale } = this
-    const partMs = (boost * this.windowMs) / Math.max(1, this.clients.size)
-    return runningMs * scale < partMs || this.runningMs * scale < this.idleWindowMs
+  admits(runningMs: number): boolean {
+    return runningMs < this.windowMs / Math.max(1, this.clients.size)
   }
 
   stallMsOf({ runningMs }: BusyClient): number {
     const { slowdown, heavyStallMsMax } = shareLimits
-    return (
-      this.stallMs + Math.min(heavyStallMsMax, slowdown * Math.max(0, runningMs * this.scale - this.windowMs))
-    )
+    return this.stallMs + Math.min(heavyStallMsMax, slowdown * Math.max(0, runningMs - this.windowMs))
   }
 
-  private sample(nowMs: number): void {
-    const idleMs = this.clock.idleMs?.() ?? nowMs
-    if (Number.isFinite(this.sampledMs))
-      this.idleShare = Math.min(1, (idleMs - this.sampledIdleMs) / (nowMs - this.sampledMs))
-    this.hasQuietPeers = this.load.hasQuietPeers()
-    this.sampledMs = nowMs
-    this.sampledIdleMs = idleMs
+  /** Each call fades exponentially, and counts for one second in total. */
+  private quietRateAt(nowMs: number): number {
+    return this.quietRate * Math.exp((this.quietAtMs - nowMs) / 1_000)
   }
 
   private startPeriod(nowMs: number): void {
     // Periods start only while a connection is busy, so the last one may have begun long ago.
-    const isRecent = nowMs - this.startMs < 2 * shareLimits.periodMs
-    const idleMs = this.clock.idleMs?.()
-    const busyMs = idleMs === undefined ? 0 : nowMs - this.startMs - (idleMs - this.idleMs)
-    // A few requests say nothing about the estimates, unless the thread had no time for more.
-    const isTelling = this.finishedMs > shareLimits.periodMs / 10 || busyMs > 0.9 * (nowMs - this.startMs)
-    if (isRecent && idleMs !== undefined && isTelling) {
-      const measured = busyMs / this.finishedMs
-      this.scale = (this.scale + within(scaleBounds, measured)) / 2
-    }
-    // What made an earlier load cheaper than its estimates says nothing about a new one.
-    if (!isRecent) this.scale = Math.max(1, this.scale)
-    const isSaturated = isRecent && busyMs > shareLimits.saturatedShare * (nowMs - this.startMs)
-    this.waitMsMax = isSaturated ? Math.min(this.waitMsMax, this.startWaitMs) : Number.POSITIVE_INFINITY
-    this.startWaitMs = this.load.waitMs()
-    this.reviewClients(isRecent)
-    this.startMs = nowMs
-    this.idleMs = idleMs ?? 0
-    this.finishedMs = 0
-  }
-
-  private reviewClients(isRecent: boolean): void {
-    const { clients } = this
-    let totalMs = 0
-    for (const [name, { isActive, hasWaiters, finishedMs }] of clients)
-      if ((isRecent && isActive) || hasWaiters) totalMs += finishedMs
-      else clients.delete(name)
-    for (const client of clients.values()) {
-      // The root damps the correction, because one period is a noisy measure.
-      const correction = client.finishedMs === 0 ? 1 : Math.sqrt(totalMs / clients.size / client.finishedMs)
-      client.boost = clients.size === 1 ? 1 : within(boostBounds, client.boost * correction)
+    const isRecent = nowMs - this.periodStartMs < 2 * shareLimits.periodMs
+    for (const [name, client] of this.clients) {
+      if (!(isRecent && client.isActive) && !client.hasWaiters) this.clients.delete(name)
       client.isActive = false
-      client.finishedMs = 0
     }
+    this.hasQuietPeers = this.load.hasQuietPeers()
+    this.periodStartMs = nowMs
   }
 }
 
@@ -220,6 +151,9 @@ export class Flow implements Waiter {
   /** A heavy request before this time follows back to back: the pause since the last one, if any, is shorter than that one took. */
   private restedAtMs = Number.POSITIVE_INFINITY
   private hasPipelined = false
+  /** Since when it has been full, and for how long it was full before the next request. */
+  private fullSinceMs: number | null = null
+  private waitedMs = 0
 
   constructor(shares: FairShares, clientOf: () => string, onTurn: () => void) {
     this.shares = shares
@@ -234,32 +168,29 @@ export class Flow implements Waiter {
 
   /** Whether the next request must wait until a running one has ended, or for `onTurn`. `behindMs`: the requests after it. */
   isFull(costMs = 0, behindMs = 0): boolean {
-    const { shares, runningMs } = this
-    // The bound does not depend on the scale, or a pipeline would change sides with the load.
-    const isLong =
-      runningMs + behindMs >= shareLimits.longMs || (costMs >= shareLimits.heavyMs && this.isBackToBack())
-    const hasLittle = runningMs * shares.scale < shareLimits.quietMs
-    this.isCounted = false
-    this.hasPipelined ||= runningMs + behindMs > 0
-    if (hasLittle && !isLong) return false
-    const client = this.busyClient()
-    if (client.stalledCount > 0) return !hasLittle && !shares.admits(client, runningMs * client.stalledCount)
-    this.isCounted = isLong ? client.admits(this) : client.hasCapacity
-    return !this.isCounted
+    const isFull = !this.admits(costMs, behindMs)
+    if (isFull) this.fullSinceMs ??= this.shares.clock.now()
+    else if (this.fullSinceMs !== null) {
+      this.waitedMs = this.shares.clock.now() - this.fullSinceMs
+      this.fullSinceMs = null
+    }
+    return isFull
   }
 
-  started(costMs: number): void {
+  /** Returns how long the request has waited for its share, in whole milliseconds. By default, that is the time at the head of the line. */
+  started(costMs: number, waitedMs = this.waitedMs): number {
     this.running++
     this.runningMs += costMs
-    this.shares.runningMs += costMs
-    if (!this.isCounted) return
-    this.countedMs += costMs
-    this.client!.runningMs += costMs
+    if (this.isCounted) {
+      this.countedMs += costMs
+      this.client!.runningMs += costMs
+    }
+    this.waitedMs = 0
+    this.shares.waitedMs += waitedMs
+    return Math.round(waitedMs)
   }
 
   ended(costMs: number): void {
-    this.shares.finishedMs += costMs
-    if (this.client !== null) this.client.finishedMs += costMs
     this.forget(costMs, 1)
     if (this.running === 0) this.noteQuiet()
   }
@@ -267,7 +198,6 @@ export class Flow implements Waiter {
   /** Stops counting requests. They may still be running. */
   forget(costMs: number, count: number): void {
     const { shares } = this
-    shares.runningMs = Math.max(0, shares.runningMs - costMs)
     this.runningMs -= costMs
     this.running -= count
     // Rounding errors must not add up.
@@ -288,7 +218,21 @@ export class Flow implements Waiter {
   /** Called when its requests have finished. It is a quiet connection unless it has been busy lately. */
   noteQuiet(): void {
     const nowMs = this.shares.clock.now()
-    if (nowMs - this.busyAtMs >= 2 * shareLimits.periodMs) this.shares.quietAtMs = nowMs
+    if (nowMs - this.busyAtMs >= 2 * shareLimits.periodMs) this.shares.noteQuietCall(nowMs)
+  }
+
+  private admits(costMs: number, behindMs: number): boolean {
+    const { runningMs } = this
+    const isLong =
+      runningMs + behindMs >= shareLimits.longMs || (costMs >= shareLimits.heavyMs && this.isBackToBack())
+    const hasLittle = runningMs < shareLimits.quietMs
+    this.isCounted = false
+    this.hasPipelined ||= runningMs + behindMs > 0
+    if (hasLittle && !isLong) return true
+    const client = this.busyClient()
+    if (client.stalledCount > 0) return hasLittle || this.shares.admits(runningMs * client.stalledCount)
+    this.isCounted = isLong ? client.admits(this) : client.hasCapacity
+    return this.isCounted
   }
 
   private isBackToBack(): boolean {

@@ -10,16 +10,15 @@
 import { isBlockingPop } from '../../base/api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
+import { prices, requestUs } from '../../base/lib/prices.ts'
 import { CallCosts } from './call-costs.ts'
-import { costOfBytes, type FairShares, type Flow } from './fair-shares.ts'
+import type { FairShares, Flow } from './fair-shares.ts'
 
 export const laneLimits = {
   /** Further kinds share one lane. */
   lanesMax: 32,
   /** Calls that start within this time age together. */
   cohortMs: 10,
-  /** What the headers and the stream of a call add to its cost. */
-  callMs: 0.05,
 } as const
 
 /** Such a command takes no share and reserves no memory for its response, or a few of them would block the push that they wait for. */
@@ -43,12 +42,14 @@ export class Ticket {
   readonly start: () => void
   /** Runs instead of `start` if the caller leaves first. */
   readonly drop: (() => void) | undefined
+  /** When it had to wait, or null. */
+  waitingSinceMs: number | null = null
   /** Null until it starts. */
   cohort: Cohort | null = null
 
   constructor(lane: Lane, bytes: number, start: () => void, drop?: () => void) {
     this.lane = lane
-    this.costMs = lane.costs.expectedMs(laneLimits.callMs + costOfBytes(bytes))
+    this.costMs = lane.costs.expectedMs((prices.unaryCall + requestUs(bytes)) / 1_000)
     this.start = start
     this.drop = drop
   }
@@ -97,6 +98,7 @@ export class Lane {
   enter(ticket: Ticket): void {
     if (this.waiting.size === 0 && !this.flow.isFull(ticket.costMs)) this.start(ticket)
     else {
+      ticket.waitingSinceMs = this.shares.clock.now()
       this.waiting.add(ticket)
       this.reviewLater()
     }
@@ -143,7 +145,7 @@ export class Lane {
     ticket.cohort = this.newest
     this.newest.count++
     this.newest.costMs += ticket.costMs
-    this.flow.started(ticket.costMs)
+    this.costs.shareWaitMs = this.flow.started(ticket.costMs, nowMs - (ticket.waitingSinceMs ?? nowMs))
     ticket.start()
   }
 

@@ -2,7 +2,7 @@
  * A connection whose client sends requests without waiting and expects the responses in the same order: RESP and
  * Loggerhead. It owns the socket, so ordering, back-pressure and teardown are the same for both.
  *
- *   socket → input (unparsed) → backlog (parsed) → slots (started, in order) → socket
+ *   socket → input (unparsed) → backlog (parsed, look-ahead.ts) → slots (responses, in order) → socket
  *
  * Input is parsed only as the request budget allows (request-budget.ts), and unparsed input pauses the socket. Everything in
  * these queues also counts toward the hard limit of the connection (connections.ts).
@@ -14,20 +14,22 @@
 import type { Clock } from '../../base/lib/clock.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
+import { prices, requestUs } from '../../base/lib/prices.ts'
 import { appended } from '../../base/lib/short-list.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { type Departure, departureOf } from '../../base/net/departure.ts'
 import { writeAtOnce } from '../../base/net/socket-write.ts'
 import type { CallMemory, Connection } from './connections.ts'
-import { costOfBytes, type Flow } from './fair-shares.ts'
+import type { Flow } from './fair-shares.ts'
 import type { Session } from './listener.ts'
+import { LookAhead, lookAheadLimits } from './look-ahead.ts'
 import { Pace } from './pace.ts'
 import type { RequestSource } from './request-budget.ts'
 import { joinSmall, type ResponseParts, referencedBytesMin, sizeOf } from './response-parts.ts'
 import { sharedBytesMin } from './shared-messages.ts'
 
 export const pipelineLimits = {
-  /** Started requests whose responses are not written yet. Beyond it, no further input is parsed. */
+  /** Running requests. Beyond it, no further group starts. */
   requestsMax: 1_024,
   /** Responses that are buffered or expected. Beyond it, no further request starts. */
   responseBytesMax: 8 * 1024 * 1024,
@@ -45,7 +47,6 @@ const chunkOverheadBytes = 128
 const parsedBytesMax = 16 * 1024
 /** Starting a smaller request cannot stall the node. */
 const largeRequestBytes = 64 * 1024
-const msPerResponseByte = 0.000_01
 const noBytes = Buffer.alloc(0)
 /** The factor by which each smaller response reduces the expected size. */
 const fading = 7 / 8
@@ -78,8 +79,10 @@ export interface PipelineProtocol<Request> {
   parseEnd?(): void
   /** Names the request in the report of a stall. It must contain no user data. */
   nameOf?(request: Request): string
-  /** Estimates the request's thread time in milliseconds, without its response (fair-shares.ts). Defaults to `costOfBytes`. */
+  /** Estimates the request's thread time in milliseconds, without its response (fair-shares.ts). Defaults to `requestUs`. */
   costOf?(request: Request): number
+  /** The one shard of a request that may start before earlier requests of other shards, or else null. */
+  shardOf?(request: Request): number | null
   /** Called when the request is next in line, possibly more than once. */
   concurrencyOf(request: Request): ConcurrencyClass
   /** Calls `respond` exactly once, at once or later. Never throws. */
@@ -95,11 +98,6 @@ export interface PipelineProtocol<Request> {
   /** No further request starts, and nothing more may be pushed. */
   ending?(): void
   closed(): void
-}
-
-interface Queued<Request> {
-  readonly request: Request
-  readonly bytes: number
 }
 
 interface Slot {
@@ -130,7 +128,15 @@ export class Pipeline<Request> implements Session {
   private readonly memory: CallMemory
   private readonly source: RequestSource
   private readonly input = new Fifo<Buffer>()
-  private readonly backlog = new Fifo<Queued<Request>>()
+  private readonly backlog = new LookAhead<Request, Slot>({
+    // A running exclusive request may still change what the next ones mean, as SELECT does.
+    shardOf: request => (this.isExclusive ? null : (this.protocol.shardOf?.(request) ?? null)),
+    newSlot: requestBytes => {
+      const slot = { response: null, requestBytes, onWritten: null }
+      this.slots.push(slot)
+      return slot
+    },
+  })
   private readonly slots = new Fifo<Slot>()
   private incompleteBytes = 0
   /** The groups that all running requests belong to. Meaningless while `running` is 0. */
@@ -149,7 +155,7 @@ export class Pipeline<Request> implements Session {
   private waitingBytes = 0
   /** Written to the socket and not yet taken by the operating system. */
   private unsentBytes = 0
-  /** `open`: requests start. `ending`: only started requests get a response. `closed`: nothing runs. */
+  /** `open`: requests start. `ending`: only requests with a slot get a response. `closed`: nothing runs. */
   private state: 'open' | 'ending' | 'closed' = 'open'
   private inputState: 'open' | 'ended' | 'parsed' = 'open'
   private isDraining = false
@@ -227,7 +233,7 @@ export class Pipeline<Request> implements Session {
     if (this.state !== 'open') return
     this.connection.spoke()
     this.source.endRequest()
-    this.backlog.push({ request, bytes })
+    this.backlog.push(request, bytes)
     this.memory.add(bytes)
   }
 
@@ -333,13 +339,26 @@ export class Pipeline<Request> implements Session {
     this.advance()
   }
 
-  /** Responds to the requests that have started, drops all others, and closes. */
+  /** Responds to the requests up to the last one that has started, drops all others, and closes. */
   end(): void {
     if (this.state !== 'open') return
     this.state = 'ending'
     this.dropInput()
     this.interrupt()
     this.protocol.ending?.()
+    this.flushSoon()
+  }
+
+  /** Like `end`, but also drops the requests that later ones have passed, and the responses behind them. */
+  abandon(): void {
+    this.end()
+    this.backlog.endGroup()
+    const firstDropped = this.backlog.next?.slot
+    while (this.backlog.length > 0) this.backlog.take(0)
+    if (firstDropped == null) return
+    const slots = [...this.slots]
+    this.slots.clear()
+    for (const slot of slots.slice(0, slots.indexOf(firstDropped))) this.slots.push(slot)
     this.flushSoon()
   }
 
@@ -350,7 +369,7 @@ export class Pipeline<Request> implements Session {
   }
 
   private get isOpen(): boolean {
-    return this.state === 'open' && !this.connection.isForceClosed && !this.connection.socket.destroyed
+    return this.state !== 'closed' && !this.connection.isForceClosed && !this.connection.socket.destroyed
   }
 
   /** Whether anything follows the requests that have started. */
@@ -386,20 +405,27 @@ export class Pipeline<Request> implements Session {
       !this.isHeld && this.hasInput && this.isOpen;
       mustParse = false
     ) {
-      const next = this.backlog.first
-      if (next === undefined) {
+      const { next, isInGroup } = this.backlog
+      if (next === null) {
         // One turn can bring megabytes from a socket, and they need not complete a request.
         if (!mustParse && (this.input.first?.length ?? 0) >= parsedBytesMax && this.budget.isSpent) {
           this.defer()
           return
         }
         if (!this.parseNext()) return
-      } else if (started > 0 && this.budget.isSpent) {
+      } else if (started > 0 && !isInGroup && this.budget.isSpent) {
         this.defer()
         return
-      } else if (next.bytes < largeRequestBytes ? this.startNext() : this.startLarge(next.request)) started++
+      } else if (!isInGroup && this.parseAhead()) started++
+      else if (next.bytes < largeRequestBytes ? this.startNext() : this.startLarge(next.request)) started++
       else return
     }
+  }
+
+  /** Takes only the input that has arrived. A large request stays unparsed, and so does the input of a connection that holds much. */
+  private parseAhead(): boolean {
+    if (this.input.length === 0 || this.incompleteBytes >= lookAheadLimits.requestBytesMax) return false
+    return this.backlog.wantsMore && !this.connection.isCrowded && this.parseNext()
   }
 
   private startLarge(request: Request): boolean {
@@ -430,7 +456,9 @@ export class Pipeline<Request> implements Session {
   }
 
   private parseNext(): boolean {
-    if (this.slots.length > pipelineLimits.requestsMax) return false
+    const slotsMax =
+      this.protocol.shardOf === undefined ? pipelineLimits.requestsMax : lookAheadLimits.slotsMax
+    if (this.state !== 'open' || this.slots.length > slotsMax) return false
     // The end of a running request resumes parsing. A request with a reservation is read to its end, because others wait.
     if (this.running > 0 && this.source.state === 'idle' && this.connection.isThrottled) return false
     const first = this.input.first
@@ -467,21 +495,23 @@ export class Pipeline<Request> implements Session {
   }
 
   private startNext(): boolean {
-    const { request, bytes } = this.backlog.first!
+    const { backlog } = this
+    const { responseBytesMax } = pipelineLimits
+    const responseBytes = this.bufferedBytes + this.runningReads * this.expectedBytes
+    // The response of a request that passes others waits for theirs, so it must leave them space.
+    if (responseBytes >= responseBytesMax / 4) backlog.endGroup()
+    const { request, bytes, slot: ownSlot } = backlog.next!
     const { group, otherGroup, returnsData, isWork } = this.protocol.concurrencyOf(request)
     const isLocal = group === localClass.group
     const mayOverlap =
       isLocal || group === this.group || group === this.otherGroup || otherGroup === this.group
     if (this.running > 0 && (this.group === exclusiveClass.group || !mayOverlap)) return false
-    if (this.bufferedBytes + this.runningReads * this.expectedBytes >= pipelineLimits.responseBytesMax)
-      return false
+    // Nothing can be written before the response of the first slot, so its request must start even if later responses are large.
+    const isAwaited = ownSlot === this.slots.first && this.unsentBytes < responseBytesMax
+    if (responseBytes >= responseBytesMax && !isAwaited) return false
     // The end of a running request starts the next one, so these limits must leave at least one in flight.
-    if (
-      !isLocal &&
-      this.running > 0 &&
-      (this.runningLimit.isFull(this.running) || this.connection.isNodeFull)
-    )
-      return false
+    const isLimited = !isLocal && !backlog.isInGroup && this.running > 0
+    if (isLimited && (this.runningLimit.isFull(this.running) || this.connection.isNodeFull)) return false
     const isExclusive = group === exclusiveClass.group
     const costMs = isLocal || (isExclusive && isWork !== true) ? 0 : this.costOf(request, bytes, returnsData)
     const behindMs = isExclusive
@@ -489,10 +519,8 @@ export class Pipeline<Request> implements Session {
       : this.input.length > 0
         ? Number.POSITIVE_INFINITY
         : (this.backlog.length - 1) * costMs
-    if (costMs > 0 && this.flow.isFull(costMs, behindMs)) return false
-    this.backlog.shift()
-    const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
-    this.slots.push(slot)
+    if (costMs > 0 && !backlog.isInGroup && this.flow.isFull(costMs, behindMs)) return false
+    const slot = backlog.take(costMs)
     if (!isLocal) {
       if (this.running === 0 || otherGroup === undefined) {
         this.group = group
@@ -503,7 +531,7 @@ export class Pipeline<Request> implements Session {
     if (returnsData) this.runningReads++
     this.memory.addRunning(bytes)
     if (isExclusive) this.exclusiveBytes = bytes
-    if (costMs > 0) this.flow.started(costMs)
+    this.connection.costs.shareWaitMs = costMs > 0 ? this.flow.started(costMs) : 0
     this.protocol.start(request, response => {
       if (costMs > 0) this.flow.ended(costMs)
       if (isExclusive) this.noteWaiting()
@@ -524,9 +552,10 @@ export class Pipeline<Request> implements Session {
   }
 
   private costOf(request: Request, bytes: number, returnsData: boolean): number {
-    const responseMs = returnsData ? this.seenBytes * msPerResponseByte : 0
+    const responseMs = returnsData ? (this.seenBytes * prices.messageByte) / 1_000 : 0
     return (
-      responseMs + (this.protocol.costOf?.(request) ?? this.connection.costs.expectedMs(costOfBytes(bytes)))
+      responseMs +
+      (this.protocol.costOf?.(request) ?? this.connection.costs.expectedMs(requestUs(bytes) / 1_000))
     )
   }
 
@@ -704,9 +733,8 @@ export class Pipeline<Request> implements Session {
   private dropInput(): void {
     this.source.endRequest()
     for (const chunk of this.input) this.memory.add(-chunk.length - chunkOverheadBytes)
-    for (const { bytes } of this.backlog) this.memory.add(-bytes)
+    this.memory.add(-this.backlog.dropUnpassed())
     this.input.clear()
-    this.backlog.clear()
   }
 
   private cancelTimers(): void {

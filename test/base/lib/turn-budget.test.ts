@@ -106,9 +106,7 @@ describe('the budget of a turn', () => {
 
   for (const [isRelaxed, inputMs, quotaMs] of [
     [false, 30, turnLimits.ms],
-    [true, 2, turnLimits.relaxedMs],
-    [true, 30, 30],
-    [true, 500, turnLimits.overloadedMs],
+    [true, 30, turnLimits.relaxedMs],
   ] as const)
     it(`is ${quotaMs} ms after ${inputMs} ms of other work, ${isRelaxed ? 'without' : 'with'} quiet clients`, () => {
       const { clock, budget } = setUp()

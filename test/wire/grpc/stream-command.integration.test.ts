@@ -5,10 +5,12 @@ import { RoundhouseError } from '../../../src/base/errors.ts'
 import { CommandRequest, type CommandResponse } from '../../../src/base/gen/clusterpb/cluster.ts'
 import { crc32 } from '../../../src/base/lib/crc.ts'
 import { type Deferred, deferred } from '../../../src/base/lib/deferred.ts'
+import { requestUs } from '../../../src/base/lib/prices.ts'
 import type { CallResult } from '../../../src/cluster/node/ports.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
 import { firstResponseBytes } from '../../../src/wire/grpc/ordered-window.ts'
 import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
+import { lookAheadLimits } from '../../../src/wire/shared/look-ahead.ts'
 import { nothing, value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
@@ -17,7 +19,7 @@ type Stream = ClientDuplexStream<CommandRequest, CommandResponse>
 describe('StreamCommand', () => {
   // These tests fill the window of a stream, which the stream's share of the thread would otherwise limit.
   const defaults = { ...shareLimits }
-  before(() => void Object.assign(shareLimits, { sharedMs: 1e6, aloneMs: 1e6 }))
+  before(() => void Object.assign(shareLimits, { windowMsMin: 1e6 }))
   after(() => void Object.assign(shareLimits, defaults))
 
   let h: Harness
@@ -267,7 +269,9 @@ describe('StreamCommand', () => {
     for (let i = 0; i < 10; i++) await settle(long)
     assert.ok(max <= 4, `${max} run, each of which may bring 2 MiB`)
     for (let i = 0; i < 100; i++) await settle(nothing)
-    await until('the window is full', () => waiting.length - settled === grpcLimits.windowRequestsMax)
+    await until('the window is full', () => waiting.length - settled >= grpcLimits.windowRequestsMax)
+    const groupMax = Math.ceil((1_000 * lookAheadLimits.groupMsMax) / requestUs(0))
+    assert.ok(waiting.length - settled < grpcLimits.windowRequestsMax + groupMax)
     while (settled < total) await settle(nothing)
     await ended
   })

@@ -105,7 +105,7 @@ describe('Loggerhead’s ports', () => {
     )
   })
 
-  it('preserve the order of writes to the same geo object only', async () => {
+  it('give the writes of a connection one order, and let them overlap', async () => {
     const run = h.service.onExecute
     const running = new Set<{ readonly id: string; readonly order: unknown }>()
     const overlaps = new Set<string>()
@@ -125,7 +125,7 @@ describe('Loggerhead’s ports', () => {
     assert.equal(await call('write', moves.join('')), '1.0,saved\n'.repeat(40))
     h.service.onExecute = run
     assert.equal(await call('read', 'GET o x\n'), '1.0,o,x,19.000000,19.000000\n1.0,done\n')
-    assert.deepEqual(overlaps, new Set(['one object, one order', 'two objects, two orders']))
+    assert.deepEqual(overlaps, new Set(['one object, one order', 'two objects, one order']))
   })
 
   it('reject bad requests with Loggerhead’s error texts', async () => {

@@ -16,6 +16,7 @@ import { pauseLimits } from '../../../src/cluster/node/pauses.ts'
 import { shortRunLimits } from '../../../src/core/commands/scripts/supervision.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
+import { lookAheadLimits } from '../../../src/wire/shared/look-ahead.ts'
 import { scale } from '../../support/scale.ts'
 import { type Call, keyOf, Script, type Space, wordsOf } from './model.ts'
 import { longitudeOf, type Protocol, protocols } from './protocols.ts'
@@ -25,13 +26,15 @@ const patienceMs = 60_000
 
 const budgets = {
   always() {
-    Object.assign(turnLimits, { ms: 0, relaxedMs: 0, overloadedMs: 0, owedMsMax: 0 })
-    Object.assign(shareLimits, { sharedMs: 5, aloneMs: 5, contendedMs: 5, spareMs: 0 })
+    Object.assign(turnLimits, { ms: 0, relaxedMs: 0, owedMsMax: 0 })
+    Object.assign(shareLimits, { windowMsMin: 5, windowMsMax: 5 })
+    Object.assign(lookAheadLimits, { requestsMin: 0 })
     Object.assign(shortRunLimits, { steps: 0 })
   },
   never() {
-    Object.assign(turnLimits, { ms: 1e6, relaxedMs: 1e6, overloadedMs: 1e6 })
-    Object.assign(shareLimits, { sharedMs: 1e6, aloneMs: 1e6, contendedMs: 1e6 })
+    Object.assign(turnLimits, { ms: 1e6, relaxedMs: 1e6 })
+    Object.assign(shareLimits, { windowMsMin: 1e6 })
+    Object.assign(lookAheadLimits, { requestBytesMax: 0 })
     Object.assign(shortRunLimits, { ms: 1e6, fewStepsMs: 1e6, steps: 1e12 })
   },
 } as const

@@ -12,10 +12,6 @@ interface Sender {
   /** The most requests that each connection would have in flight. */
   readonly depth: number
   readonly costMs: number
-  /** The time that a request really takes. */
-  readonly workMs?: number
-  /** How often a request passes the queue, as a forwarded one does that waits for an earlier batch. */
-  readonly passes?: number
   /** The time from a response to the next request. */
   readonly pauseMs?: number
 }
@@ -34,11 +30,7 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
     waitMs: () => waitMs / 2,
     hasQuietPeers: () => hasQuietPeers,
   })
-  const queue = new Fifo<{
-    readonly connection: Connection
-    readonly startMs: number
-    readonly pass: number
-  }>()
+  const queue = new Fifo<{ readonly connection: Connection; readonly startMs: number }>()
   const results = new Map(senders.map(sender => [sender, { share: 0, worstMs: 0 }]))
   const connections = senders.flatMap(sender =>
     Array.from({ length: sender.connections ?? 1 }, () => {
@@ -56,7 +48,7 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
     for (; clock.now() >= connection.dueMs && connection.running < depth; connection.running++) {
       if (flow.isFull(costMs, (depth - connection.running - 1) * costMs)) return
       flow.started(costMs)
-      queue.push({ connection, startMs: clock.now(), pass: 1 })
+      queue.push({ connection, startMs: clock.now() })
     }
   }
   const pausing = connections.filter(({ sender }) => sender.pauseMs !== undefined)
@@ -71,27 +63,23 @@ async function serve(senders: readonly Sender[], waitMs = 0, hasQuietPeers = fal
       clock.idle(0.1)
       continue
     }
-    const { connection, startMs, pass } = queue.shift()!
-    const { costMs, workMs = costMs, pauseMs = 0, passes = 1 } = connection.sender
-    if (pass < passes) {
-      queue.push({ connection, startMs, pass: pass + 1 })
-      continue
-    }
-    clock.work(workMs)
+    const { connection, startMs } = queue.shift()!
+    const { costMs, pauseMs = 0 } = connection.sender
+    clock.work(costMs)
     connection.flow.ended(costMs)
     connection.running--
     connection.dueMs = clock.now() + pauseMs
     send(connection)
     if (clock.now() < 4_000) continue
     const result = results.get(connection.sender)!
-    result.share += workMs / 1_000
+    result.share += costMs / 1_000
     result.worstMs = Math.max(result.worstMs, clock.now() - startMs)
   }
   return senders.map(sender => results.get(sender)!)
 }
 
 const deep: Sender = { client: 'loader', depth: 1_024, costMs: 0.1 }
-const small: Sender = { client: 'shop', depth: 1, costMs: 0.1, pauseMs: 5 }
+const small: Sender = { client: 'shop', depth: 1, costMs: 0.1, pauseMs: 5, connections: 3 }
 
 const pool: Sender = { client: 'pool', connections: 50, depth: 100, costMs: 0.1 }
 
@@ -107,19 +95,19 @@ function fill(flow: Flow): number {
 describe('fair shares', () => {
   it('let a bulk client that is alone send large batches', async () => {
     const [bulk] = await serve([deep])
-    assert.ok(bulk!.share > 0.99 && bulk!.worstMs > 0.9 * shareLimits.aloneMs)
+    assert.ok(bulk!.share > 0.99 && bulk!.worstMs > 0.9 * shareLimits.windowMsMax)
   })
 
   for (const client of ['shop', 'loader'])
     it(`keep the wait of a quiet connection of the ${client} short`, async () => {
       const [bulk, quiet] = await serve([deep, { ...small, client }])
-      assert.ok(quiet!.worstMs < 1.2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
+      assert.ok(quiet!.worstMs < 1.2 * shareLimits.windowMsMin, `it waited ${quiet!.worstMs} ms`)
       assert.ok(bulk!.share > 0.95)
     })
 
   it('keep little in flight for the quiet clients of another node', async () => {
     const [bulk] = await serve([deep], 0, true)
-    assert.ok(bulk!.share > 0.95 && bulk!.worstMs < 1.2 * shareLimits.sharedMs)
+    assert.ok(bulk!.share > 0.95 && bulk!.worstMs < 1.2 * shareLimits.windowMsMin)
   })
 
   for (const hasQuietPeers of [true, false])
@@ -132,9 +120,26 @@ describe('fair shares', () => {
       assert.equal(quotaMs(), turnLimits.ms)
     })
 
-  it('correct an estimate that is too low', async () => {
-    const [, quiet] = await serve([{ ...deep, workMs: 0.2 }, small])
-    assert.ok(quiet!.worstMs < 1.2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
+  for (const [pauseMs, windowMs] of [
+    [1_000, 85],
+    [100, 30],
+    [10, 13],
+  ] as const)
+    it(`leave about ${windowMs} ms to a bulk client beside a call every ${pauseMs} ms`, async () => {
+      const [bulk] = await serve([deep, { client: 'shop', depth: 1, costMs: 0.1, pauseMs }])
+      assert.ok(Math.abs(bulk!.worstMs / windowMs - 1) < 0.2, `it had ${bulk!.worstMs} ms in flight`)
+    })
+
+  it('report how long a request was next in line, and add up those waits', async () => {
+    const clock = new ManualClock()
+    const shares = new FairShares(clock)
+    const flow = open(shares, 'loader')
+    const count = fill(flow)
+    await clock.pass(40)
+    flow.forget(0.1 * count, count)
+    assert.equal(flow.isFull(0.1, 100), false)
+    await clock.pass(500)
+    assert.deepEqual([flow.started(0.1), flow.started(0.1), shares.waitedMs], [40, 0, 40])
   })
 
   it('give a pool of connections, a deep pipeline and costly requests the same time', async () => {
@@ -142,36 +147,9 @@ describe('fair shares', () => {
       assert.ok(share > 0.3, `a client got ${share} of the time`)
   })
 
-  it('give as much time to one connection, with its limit on cheap requests in flight, as to a pool', async () => {
-    const cheap = { costMs: 0.03, workMs: 0.02 }
-    const [wide, single] = await serve([
-      { ...pool, ...cheap },
-      { ...deep, ...cheap },
-    ])
-    assert.ok(Math.min(wide!.share, single!.share) > 0.45, `they got ${wide!.share} and ${single!.share}`)
-  })
-
   it('give a deep pipeline as much time as a pool, also beside a quiet connection', async () => {
     const [wide, single] = await serve([pool, deep, small])
     assert.ok(Math.min(wide!.share, single!.share) > 0.4, `they got ${wide!.share} and ${single!.share}`)
-  })
-
-  it('give as much time to a client whose requests stay in flight for longer', async () => {
-    const [wide, slow] = await serve([pool, { ...deep, passes: 3 }, small])
-    assert.ok(Math.min(wide!.share, slow!.share) > 0.4, `they got ${wide!.share} and ${slow!.share}`)
-  })
-
-  it('admit an occasional pipeline at once while the thread is idle', () => {
-    const clock = new WorkClock()
-    const shares = new FairShares(clock, {
-      waitMs: () => 0,
-      hasQuietPeers: () => true,
-    })
-    const flow = open(shares, 'shop')
-    for (let started = 0; started < 190; started++) {
-      assert.equal(flow.isFull(), false)
-      flow.started(0.1)
-    }
   })
 
   for (const isShared of [true, false])
@@ -180,19 +158,16 @@ describe('fair shares', () => {
         waitMs: () => 0,
         hasQuietPeers: () => isShared,
       })
-      // An earlier load was cheaper than its estimates.
-      shares.scale = 0.4
-      const connections = 50
-      for (let i = 0; i < connections; i++) fill(open(shares, 'pool'))
-      const { sharedMs, spareMs, aloneMs } = shareLimits
-      const windowMs = isShared ? sharedMs + spareMs : aloneMs
-      assert.ok(shares.runningMs < windowMs + 1, `${shares.runningMs} ms are in flight`)
+      let runningMs = 0
+      for (let i = 0; i < 50; i++) runningMs += 0.1 * fill(open(shares, 'pool'))
+      const windowMs = isShared ? shareLimits.windowMsMin : shareLimits.windowMsMax
+      assert.ok(runningMs < windowMs + 1, `${runningMs} ms are in flight`)
     })
 
   for (const client of ['shop', 'pool'])
     it(`keep the wait of a quiet connection of the ${client} as short beside a pool`, async () => {
       const [bulk, quiet] = await serve([pool, { ...small, client }])
-      assert.ok(quiet!.worstMs < 1.2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
+      assert.ok(quiet!.worstMs < 1.2 * shareLimits.windowMsMin, `it waited ${quiet!.worstMs} ms`)
       assert.ok(bulk!.share > 0.95)
     })
 
@@ -205,7 +180,7 @@ describe('fair shares', () => {
     it(`keep the wait of a quiet connection of the ${client} short beside many heavy single calls`, async () => {
       const sorter = { client: 'sorter', connections: 50, depth: 1, costMs: 2 }
       const [heavy, quiet] = await serve([sorter, { ...small, client }])
-      assert.ok(quiet!.worstMs < 2 * shareLimits.sharedMs, `it waited ${quiet!.worstMs} ms`)
+      assert.ok(quiet!.worstMs < 2 * shareLimits.windowMsMin, `it waited ${quiet!.worstMs} ms`)
       assert.ok(heavy!.share > 0.95)
     })
 
@@ -223,7 +198,7 @@ describe('fair shares', () => {
       const flow = open(shares, 'shop')
       for (let i = 0; i < 100; i++) {
         if (!isPause) flow.noteInput()
-        await clock.pass(50)
+        await clock.pass(10)
         if (isPause) flow.noteInput()
         assert.equal(flow.isFull(2), false)
         flow.started(2)
@@ -241,6 +216,7 @@ describe('fair shares', () => {
     flow.started(1)
     await clock.pass(4 * shareLimits.periodMs)
     flow.ended(1)
+    for (let i = 0; i < 2 * shareLimits.gossipedRate; i++) flow.noteQuiet()
     assert.equal(shares.hasQuietClients, false)
   })
 
@@ -300,30 +276,9 @@ describe('fair shares', () => {
     assert.equal(fill(open(shares, 'shop')), 0)
   })
 
-  it('admit no more when the wait rises on a saturated thread, and more once the thread has time to spare', () => {
-    const clock = new WorkClock()
-    let waitMs = 1
-    const shares = new FairShares(clock, { waitMs: () => waitMs, hasQuietPeers: () => true })
-    const flow = open(shares, 'loader')
-    const admittedMs = (busyShare: number) => {
-      let count = 0
-      for (let step = 0; step < 12; step++) {
-        clock.work(busyShare * 100)
-        clock.idle((1 - busyShare) * 100)
-        count = fill(flow)
-        flow.forget(0.1 * count, count)
-      }
-      return count * 0.1 * shares.scale
-    }
-    admittedMs(1)
-    waitMs = 50
-    assert.ok(admittedMs(1) < 2 * shareLimits.sharedMs)
-    assert.ok(admittedMs(0.5) > 2 * waitMs)
-  })
-
   it('keep the thread busy behind a link with delay', async () => {
-    const [bulk, quiet] = await serve([deep, small], 60)
+    const [bulk, quiet] = await serve([deep, { ...small, connections: 15 }], 60)
     assert.ok(bulk!.share > 0.95)
-    assert.ok(quiet!.worstMs < 60 + 2 * shareLimits.sharedMs)
+    assert.ok(quiet!.worstMs < 60 + 2 * shareLimits.windowMsMin)
   })
 })

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
+import { prices, requestUs } from '../../../src/base/lib/prices.ts'
 import { RejectionReporter } from '../../../src/base/net/rejections.ts'
 import { type CallMemory, type Connection, Connections } from '../../../src/wire/shared/connections.ts'
 import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
@@ -13,7 +14,8 @@ import { ManualClock, settle } from '../../support/manual-clock.ts'
 import { openCredentials } from '../unauthenticated.ts'
 
 const timeoutMs = 5_000
-const { sharedMs, spareMs } = shareLimits
+const callMs = (prices.unaryCall + requestUs(0)) / 1_000
+const windowCalls = Math.ceil(shareLimits.windowMsMin / callMs)
 
 async function setUp(t: TestContext) {
   const clock = new ManualClock()
@@ -75,15 +77,16 @@ async function setUp(t: TestContext) {
       await each.finish()
     }
   bulk.started.length = 0
+  for (let i = 0; i < 1_000; i++) connections.shares.noteQuietCall(clock.now())
   return { clock, connections, quiet, bulk }
 }
 
 describe('concurrent unary calls', () => {
   it('start a window at a time and in order, while a single call starts at once', async t => {
-    const { quiet, bulk, connections } = await setUp(t)
+    const { quiet, bulk } = await setUp(t)
     bulk.send(900)
     while (bulk.started.length < 900) {
-      assert.ok(connections.shares.runningMs < sharedMs + spareMs + 1)
+      assert.ok(bulk.running.length <= windowCalls + 5)
       assert.ok(bulk.running.length > 0)
       quiet.send(1)
       assert.equal(quiet.running.length, 1)
@@ -98,7 +101,7 @@ describe('concurrent unary calls', () => {
     bulk.send(1)
     await bulk.finish(5_000)
     bulk.send(100)
-    assert.ok(bulk.running.length <= (sharedMs + spareMs) / 5 + 1, `${bulk.running.length} are running`)
+    assert.ok(bulk.running.length <= shareLimits.windowMsMin / 5 + 1, `${bulk.running.length} are running`)
   })
 
   it('do not wait long for earlier calls that wait for something else', async t => {
@@ -110,10 +113,22 @@ describe('concurrent unary calls', () => {
   })
 
   it('count no longer once their callers have left', async t => {
-    const { bulk, connections } = await setUp(t)
+    const { bulk } = await setUp(t)
     for (const call of bulk.send(900).reverse()) call.close()
-    assert.ok(connections.shares.runningMs < 1e-6)
-    assert.equal(bulk.started.length + bulk.dropped.length, 900)
+    const { length } = bulk.started
+    assert.equal(length + bulk.dropped.length, 900)
+    bulk.send(900)
+    assert.equal(bulk.started.length, 2 * length)
+  })
+
+  it('each report their own wait', async t => {
+    const { clock, connections, bulk } = await setUp(t)
+    const calls = bulk.send(2 * windowCalls)
+    const waiting = calls.length - bulk.started.length
+    await clock.pass(5)
+    await bulk.finish()
+    assert.ok(calls.at(-1)!.costs!.takeShareWaitMs() >= 5)
+    assert.ok(connections.shares.waitedMs >= 5 * waiting)
   })
 
   it('stay limited while they are slow because the thread is busy', async t => {

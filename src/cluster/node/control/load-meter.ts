@@ -7,10 +7,10 @@
  * changed in between, and a follower that catches up does not distort it.
  */
 import type { Clock } from '../../../base/lib/clock.ts'
+import { applyingUs, prices, replyingUs, sendingUs } from '../../../base/lib/prices.ts'
 import type { WorkReport } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { loadPercent, overheadFactor } from '../../../core/ring/loads.ts'
-import { applyingUs, prices, replyingUs, sendingUs } from '../../shard/replica/prices.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { Work } from '../../shard/replica/work.ts'
 import type { LoadReport, ShardRates } from './ports.ts'

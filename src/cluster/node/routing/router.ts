@@ -73,7 +73,7 @@ interface AdmittedCall {
  * Whether this is a Redis command that `Node.execute` would pass to the shard of its first argument, whatever the other
  * arguments are. Scripts and the commands that only a node may send need the checks in front of the router.
  */
-function isOnOneKey({ redis, isRouted, keys, destination, plan, operations }: Command): boolean {
+export function isOnOneKey({ redis, isRouted, keys, destination, plan, operations }: Command): boolean {
   if (redis === undefined || redis.group === 'scripting' || isRouted === true) return false
   return keys === 'first' && destination === undefined && plan === undefined && operations === undefined
 }

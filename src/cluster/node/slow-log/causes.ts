@@ -4,6 +4,7 @@ import type { Cause } from '../../shard/loop/delays.ts'
 /** The part that each cause counts toward, and what it means on a node. */
 export const causeFacts: Readonly<Record<Cause, readonly [SlowPart, (node: string) => string]>> = {
   earlier_calls: ['queue', node => `waited behind earlier calls on ${node}`],
+  share: ['queue', node => `waited for its client's share of ${node}`],
   busy_node: ['queue', node => `${node} was busy or paused`],
   long_write: ['queue', node => `waited behind a long script or write on ${node}`],
   backup: ['queue', node => `a backup held calls on ${node}`],

@@ -8,7 +8,7 @@ import { hasCode } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { type Outcome, withReport } from '../../../core/commands/machine/call-codec.ts'
-import { type Delays, floorMsMax } from '../../shard/loop/delays.ts'
+import { type Delays, floorMsMax, spanOf } from '../../shard/loop/delays.ts'
 import type { Call } from '../ports.ts'
 import { replyBytes } from '../top/reply-bytes.ts'
 import type { Sampler, StreamUse } from '../top/sampler.ts'
@@ -113,8 +113,8 @@ export class SlowLog {
     this.entries.splice(0, this.entries.length - count)
   }
 
-  isSlow(fromMs: number, toMs: number): boolean {
-    return (toMs - fromMs) * 1_000 >= this.limitUs && this.limitUs >= 0
+  isSlow({ shareWaitMs }: Trace, startedMs: number, toMs: number): boolean {
+    return (toMs - startedMs + shareWaitMs) * 1_000 >= this.limitUs && this.limitUs >= 0
   }
 
   /** Logs a client's call if it was slow. Returns its outcome, with a report if another node has forwarded it. */
@@ -137,7 +137,7 @@ export class SlowLog {
       const bytes = outcome instanceof Error ? 0 : replyBytes(outcome.reply)
       this.sampler.note(trace, trace, call.command, call.args, call.database ?? 0, bytes)
     }
-    if (!this.isSlow(fromMs, toMs)) return outcome
+    if (!this.isSlow(trace, fromMs, toMs)) return outcome
     const { protocol, client } = trace
     const command = call.command.toUpperCase()
     const subject = subjectOf(command, call.args, call.database)
@@ -172,7 +172,7 @@ export class SlowLog {
       trace.payer?.note(trace.delayingUs)
       if (this.sampler.isActive) this.sampler.noteStream(trace, command, name, useOf(result))
       const toMs = clock.now()
-      if (!this.isSlow(fromMs, toMs)) return
+      if (!this.isSlow(trace, fromMs, toMs)) return
       this.add({ protocol, client, command, subject: streamSubject(name), error }, trace, fromMs, toMs)
     }
     const running = run(new SharedTrace([trace]))
@@ -180,7 +180,9 @@ export class SlowLog {
     return running
   }
 
-  add(call: LoggedCall, trace: Trace, fromMs: number, toMs: number): void {
+  add(call: LoggedCall, trace: Trace, startedMs: number, toMs: number): void {
+    const fromMs = startedMs - trace.shareWaitMs
+    if (fromMs < startedMs) trace.add(spanOf('share', null, fromMs, startedMs))
     const timeMs = Math.floor(this.options.clock.wall())
     const durationUs = durationUsOf(fromMs, toMs)
     const error = call.error === null ? '' : hasCode(call.error) ? call.error.code : 'ERROR'

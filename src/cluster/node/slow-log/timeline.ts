@@ -20,7 +20,7 @@ export interface Segment extends Pick<Span, 'cause' | 'shard' | 'node'> {
 /** The lowest rank wins. */
 function rankOf({ cause, shard, node }: Span, isOwn: boolean): number {
   const isReported = node !== null && cause !== 'network'
-  if (isOwn) return isReported ? 0 : cause === 'execution' ? 2 : 4
+  if (isOwn) return isReported || cause === 'share' ? 0 : cause === 'execution' ? 2 : 4
   // An entry that is held back has not started to execute.
   if (node === null && (cause === 'checkpoint' || cause === 'cold_read')) return 1
   // A node that does not run cannot notice that a wait has ended.

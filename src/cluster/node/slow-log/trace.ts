@@ -11,6 +11,8 @@ const costUsMax = 2 ** 30 - 1
 /** The connection that a call has come from. It learns the call's `delayingUs`. */
 export interface Payer {
   note(us: number): void
+  /** How long the call that is starting has waited for its client's share, in whole milliseconds. Later calls of this return 0. */
+  takeShareWaitMs(): number
 }
 
 /** What one call has waited for (shard/loop/delays.ts), and what it has cost. It travels with the call, and has no span if the call is fast. */
@@ -23,6 +25,8 @@ export class Trace implements SpanSink {
   /** The name that the client has given itself, with one character per byte, or ''. */
   readonly clientName: string
   readonly payer: Payer | null
+  /** This wait precedes the start of the call. */
+  shareWaitMs: number
   private own: Span[] | null = null
   /** The call's only spans, until `own` is created from them. */
   private unread: Stages | null = null
@@ -44,6 +48,7 @@ export class Trace implements SpanSink {
     this.user = user
     this.clientName = clientName
     this.payer = payer
+    this.shareWaitMs = payer?.takeShareWaitMs() ?? 0
   }
 
   /** The array still grows after the call has ended, if a leader responds late. */

@@ -20,7 +20,7 @@ export interface Counts {
   writes: number
   /** The size of the arguments and the replies. */
   bytes: number
-  /** What the calls have cost (shard/replica/prices.ts). Releases up to 0.11.0 leave it out. */
+  /** What the calls have cost (base/lib/prices.ts). Releases up to 0.11.0 leave it out. */
   timeUs?: number
 }
 

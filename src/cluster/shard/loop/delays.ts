@@ -26,6 +26,7 @@ export const causes = [
   'throttle',
   'execution',
   'network',
+  'share',
 ] as const
 export type Cause = (typeof causes)[number]
 
@@ -51,7 +52,7 @@ export interface Stages {
 export interface SpanSink {
   add(span: Span): void
   addStages(stages: Stages): void
-  /** Adds work that was done for the call (replica/prices.ts). `isAside`: a read has run in a thread, where it delays no other call. */
+  /** Adds work that was done for the call (base/lib/prices.ts). `isAside`: a read has run in a thread, where it delays no other call. */
   charge(us: number, isAside?: boolean): void
 }
 

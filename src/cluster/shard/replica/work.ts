@@ -1,3 +1,4 @@
+import { prices, replyingUs } from '../../../base/lib/prices.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
 import { scriptRunSteps } from '../../../core/commands/scripts/engine.ts'
@@ -6,7 +7,6 @@ import { elementsOf } from '../../../core/commands/shared/replies.ts'
 import { SlicedList } from '../../../core/commands/shared/sliced-list.ts'
 import { localRecordsOf } from '../../../core/commands/streams/records-reply.ts'
 import type { SpanSink } from '../loop/delays.ts'
-import { prices, replyingUs } from './prices.ts'
 
 /** A read that has visited no more than its arguments and this many bytes is not worth measuring. */
 const plainReadBytes = 4_096

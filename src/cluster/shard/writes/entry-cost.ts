@@ -1,4 +1,4 @@
-import { applyingUs, sendingUs } from '../replica/prices.ts'
+import { applyingUs, sendingUs } from '../../../base/lib/prices.ts'
 import type { Write } from './proposal.ts'
 
 /** Divides what entries have cost their leader among their writes, by the number of their arguments. */

@@ -395,6 +395,11 @@ export const families: readonly Family[] = [
     'requests_delayed',
   ),
   counter(
+    'share_wait_seconds_total',
+    "Time that calls waited for their client's share of the node. In a pipeline, only the call that is next in line counts.",
+    ({ stats }) => (stats.share_wait_ms === undefined ? null : stats.share_wait_ms / 1_000),
+  ),
+  counter(
     'replies_delayed_total',
     'Reads that waited and ran again because the node had no memory for their large replies.',
     'replies_delayed',
