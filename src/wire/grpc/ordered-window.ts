@@ -32,6 +32,8 @@ export interface Sized {
 
 /** The default expected size of a response. A window of 8 MiB holds 32 of them. */
 export const firstResponseBytes = 256 * 1024
+/** The memory that a decoded request holds besides its bytes. It is charged while the request waits. */
+const waitingBytes = 512
 /** The factor by which each smaller response reduces the expected size. */
 const fading = 7 / 8
 
@@ -122,15 +124,16 @@ export class OrderedWindow<Request extends Sized> {
   }
 
   private dropUnpassed(): void {
+    const { length } = this.backlog
     const bytes = this.backlog.dropUnpassed()
-    this.memory.add(-bytes)
+    this.memory.add(-bytes - (length - this.backlog.length) * waitingBytes)
     this.memory.addRunning(-bytes)
   }
 
   private accept(request: Request): void {
     if (this.isEnding || this.isOver) return
     this.memory.handOver()
-    this.memory.add(request.bytes)
+    this.memory.add(request.bytes + waitingBytes)
     // It counts toward the request budget while it waits, because every stream may have read one large request ahead.
     this.memory.addRunning(request.bytes)
     this.backlog.push(request, request.bytes)
@@ -163,7 +166,7 @@ export class OrderedWindow<Request extends Sized> {
 
   private mayStartNext(): boolean {
     // The response of a request that passes others waits for theirs, so it must leave them space.
-    if (this.bytes >= this.limits.bytesMax / 4) this.backlog.endGroup()
+    if (this.bytes >= this.limits.bytesMax / 4 || this.memory.isThrottled) this.backlog.endGroup()
     return this.backlog.isInGroup || this.hasCapacity()
   }
 
@@ -171,7 +174,8 @@ export class OrderedWindow<Request extends Sized> {
     const { request, bytes } = this.backlog.next!
     const { costs } = this.memory
     const costMs = Math.max(requestUs(bytes) / 1_000, costs?.expectedMs(0) ?? 0)
-    const slot = this.backlog.take(costMs)
+    const slot = this.backlog.take(costMs, this.flow?.shareMs)
+    this.memory.add(-waitingBytes)
     slot.bytes = Math.max(bytes, this.expectedBytes)
     this.bytes += slot.bytes
     this.inFlight++
@@ -246,8 +250,10 @@ export class OrderedWindow<Request extends Sized> {
   }
 
   private hasCapacity(): boolean {
+    const isAwaited = this.backlog.next?.slot != null && this.head === this.next
+    const bytesMax = this.limits.bytesMax * (isAwaited ? lookAheadLimits.passedResponsesFactor : 1)
     // Only a request in flight leads to the next attempt. Without one, the responses that fill the window wait for the next request.
-    if (this.inFlight > 0 && (this.memory.isThrottled || this.bytes >= this.limits.bytesMax)) return false
+    if (this.inFlight > 0 && (this.memory.isThrottled || this.bytes >= bytesMax)) return false
     return !this.pace.isFull(this.inFlight) && this.flow?.isFull() !== true
   }
 }

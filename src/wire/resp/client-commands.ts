@@ -246,7 +246,7 @@ function kill(client: RespClient, args: readonly string[]): RedisValue {
   if (args.length === 1) {
     const found = others.find(({ connection }) => connection.from === args[0])
     if (found === undefined) throw new RespError('ERR No such client')
-    found.end()
+    found.pipeline.abandon()
     return ok
   }
   const filters = new Map<string, string>()
@@ -274,7 +274,7 @@ function kill(client: RespClient, args: readonly string[]): RedisValue {
     const isNamed = fits('ID', String(each.id)) && fits('ADDR', from) && fits('USER', each.user)
     return !isSpared && isLocal && isOfType && isNamed && isOld
   })
-  for (const each of found) each.end()
+  for (const each of found) each.pipeline.abandon()
   return integer(found.length)
 }
 

@@ -19,8 +19,8 @@ export interface Window {
   readonly clock: Clock
   /** A client is stalled after one to two such intervals without a turn. */
   stallMsOf(client: BusyClient): number
-  /** Whether a client may add to this much work in flight. */
-  admits(runningMs: number): boolean
+  /** The work that each busy client may have in flight. */
+  readonly partMs: number
 }
 
 export class BusyClient {
@@ -47,7 +47,7 @@ export class BusyClient {
   }
 
   get hasCapacity(): boolean {
-    return this.window.admits(this.runningMs)
+    return this.runningMs < this.window.partMs
   }
 
   /** Returns whether the connection may start a request. If not, its `onTurn` is called later. */

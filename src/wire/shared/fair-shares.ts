@@ -20,6 +20,8 @@ export const shareLimits = {
   windowMsMin: 6,
   /** From this many quiet calls per second, a node asks all others for their smallest window. */
   gossipedRate: 20,
+  /** A delayed call counts as at most this many. */
+  quietCallsMax: 20,
   /** A connection with less than this in flight may start a request, unless its pipeline is long. */
   quietMs: 0.4,
   /** A pipeline is long if this much is in flight or queued. A shorter one probably serves a user, and waits for no other connection. */
@@ -80,8 +82,8 @@ export class FairShares implements Window {
     return this.quietRateAt(this.clock.now()) >= shareLimits.gossipedRate
   }
 
-  noteQuietCall(nowMs: number): void {
-    this.quietRate = this.quietRateAt(nowMs) + 1
+  noteQuietCalls(count: number, nowMs: number): void {
+    this.quietRate = this.quietRateAt(nowMs) + count
     this.quietAtMs = nowMs
   }
 
@@ -100,8 +102,8 @@ export class FairShares implements Window {
     return client
   }
 
-  admits(runningMs: number): boolean {
-    return runningMs < this.windowMs / Math.max(1, this.clients.size)
+  get partMs(): number {
+    return this.windowMs / Math.max(1, this.clients.size)
   }
 
   stallMsOf({ runningMs }: BusyClient): number {
@@ -151,6 +153,9 @@ export class Flow implements Waiter {
   /** A heavy request before this time follows back to back: the pause since the last one, if any, is shorter than that one took. */
   private restedAtMs = Number.POSITIVE_INFINITY
   private hasPipelined = false
+  /** When it last went from idle to running, and back. */
+  private roundStartMs = 0
+  private roundEndMs = 0
   /** Since when it has been full, and for how long it was full before the next request. */
   private fullSinceMs: number | null = null
   private waitedMs = 0
@@ -159,6 +164,12 @@ export class Flow implements Waiter {
     this.shares = shares
     this.clientOf = clientOf
     this.onTurn = onTurn
+  }
+
+  /** The work that it may have in flight if its client has no other. */
+  get shareMs(): number {
+    if (this.client === null) return Number.POSITIVE_INFINITY
+    return this.shares.partMs / Math.max(1, this.client.stalledCount)
   }
 
   /** The time in which the node works through the input before a request, such as the commands before EXEC, is no pause of the client. */
@@ -179,7 +190,7 @@ export class Flow implements Waiter {
 
   /** Returns how long the request has waited for its share, in whole milliseconds. By default, that is the time at the head of the line. */
   started(costMs: number, waitedMs = this.waitedMs): number {
-    this.running++
+    if (this.running++ === 0) this.roundStartMs = this.shares.clock.now()
     this.runningMs += costMs
     if (this.isCounted) {
       this.countedMs += costMs
@@ -215,10 +226,17 @@ export class Flow implements Waiter {
     this.heavySinceMs = null
   }
 
-  /** Called when its requests have finished. It is a quiet connection unless it has been busy lately. */
+  /**
+   * Called when its requests have finished. It is a quiet connection unless it has been busy lately. A client that waits for each reply
+   * makes fewer calls when it is delayed, which must not widen the window. So it counts with the calls that the smallest window would allow.
+   */
   noteQuiet(): void {
+    const { periodMs, windowMsMin, quietCallsMax } = shareLimits
     const nowMs = this.shares.clock.now()
-    if (nowMs - this.busyAtMs >= 2 * shareLimits.periodMs) this.shares.noteQuietCall(nowMs)
+    const pauseMs = Math.max(0, this.roundStartMs - this.roundEndMs)
+    const count = Math.min(quietCallsMax, (nowMs - this.roundEndMs) / (pauseMs + windowMsMin))
+    this.roundEndMs = nowMs
+    if (nowMs - this.busyAtMs >= 2 * periodMs) this.shares.noteQuietCalls(Math.max(1, count), nowMs)
   }
 
   private admits(costMs: number, behindMs: number): boolean {
@@ -230,7 +248,7 @@ export class Flow implements Waiter {
     this.hasPipelined ||= runningMs + behindMs > 0
     if (hasLittle && !isLong) return true
     const client = this.busyClient()
-    if (client.stalledCount > 0) return hasLittle || this.shares.admits(runningMs * client.stalledCount)
+    if (client.stalledCount > 0) return hasLittle || runningMs < this.shareMs
     this.isCounted = isLong ? client.admits(this) : client.hasCapacity
     return this.isCounted
   }

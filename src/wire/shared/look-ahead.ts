@@ -24,8 +24,10 @@ export const lookAheadLimits = {
   bytesMax: 1024 * 1024,
   /** A larger request gains nothing from a group, and is a barrier. */
   requestBytesMax: 16 * 1024,
-  /** The estimated cost at which a group ends. A group starts whole, so it can exceed its client's share by this much. */
+  /** The estimated cost at which a group ends, unless its client's share is smaller. A group starts whole, and can exceed that share. */
   groupMsMax: 2,
+  /** Passed requests start until the responses exceed their limit by this factor, because later responses wait for theirs. */
+  passedResponsesFactor: 4,
   /** The responses that may wait for an earlier one. Beyond it, no further input is read. */
   slotsMax: 4_096,
 } as const
@@ -106,7 +108,7 @@ export class LookAhead<Request, Slot> {
   }
 
   /** Removes `next`, which the caller must start now, and returns its slot. */
-  take(costMs: number): Slot {
+  take(costMs: number, shareMs = Number.POSITIVE_INFINITY): Slot {
     const taken = this.next!
     if (this.follower === null) {
       this.groupMs = 0
@@ -118,7 +120,7 @@ export class LookAhead<Request, Slot> {
       this.firstWithoutSlot = passed.next
     }
     this.groupMs += costMs
-    this.follower = this.groupMs < lookAheadLimits.groupMsMax ? taken.nextOfShard : null
+    this.follower = this.groupMs < Math.min(shareMs, lookAheadLimits.groupMsMax) ? taken.nextOfShard : null
     if (taken === this.firstUnlinked) this.firstUnlinked = taken.next
     else if (taken.nextOfShard === null) this.lastByShard!.delete(taken.shard!)
     this.remove(taken)

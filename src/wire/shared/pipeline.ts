@@ -499,16 +499,16 @@ export class Pipeline<Request> implements Session {
     const { responseBytesMax } = pipelineLimits
     const responseBytes = this.bufferedBytes + this.runningReads * this.expectedBytes
     // The response of a request that passes others waits for theirs, so it must leave them space.
-    if (responseBytes >= responseBytesMax / 4) backlog.endGroup()
+    if (responseBytes >= responseBytesMax / 4 || (backlog.isInGroup && this.connection.isThrottled))
+      backlog.endGroup()
     const { request, bytes, slot: ownSlot } = backlog.next!
     const { group, otherGroup, returnsData, isWork } = this.protocol.concurrencyOf(request)
     const isLocal = group === localClass.group
     const mayOverlap =
       isLocal || group === this.group || group === this.otherGroup || otherGroup === this.group
     if (this.running > 0 && (this.group === exclusiveClass.group || !mayOverlap)) return false
-    // Nothing can be written before the response of the first slot, so its request must start even if later responses are large.
-    const isAwaited = ownSlot === this.slots.first && this.unsentBytes < responseBytesMax
-    if (responseBytes >= responseBytesMax && !isAwaited) return false
+    if (responseBytes >= responseBytesMax && !this.isAwaited(ownSlot, returnsData ? responseBytes : 0))
+      return false
     // The end of a running request starts the next one, so these limits must leave at least one in flight.
     const isLimited = !isLocal && !backlog.isInGroup && this.running > 0
     if (isLimited && (this.runningLimit.isFull(this.running) || this.connection.isNodeFull)) return false
@@ -520,7 +520,7 @@ export class Pipeline<Request> implements Session {
         ? Number.POSITIVE_INFINITY
         : (this.backlog.length - 1) * costMs
     if (costMs > 0 && !backlog.isInGroup && this.flow.isFull(costMs, behindMs)) return false
-    const slot = backlog.take(costMs)
+    const slot = backlog.take(costMs, this.flow.shareMs)
     if (!isLocal) {
       if (this.running === 0 || otherGroup === undefined) {
         this.group = group
@@ -549,6 +549,15 @@ export class Pipeline<Request> implements Session {
       this.fill(slot, response)
     })
     return true
+  }
+
+  /** Whether a request must start although the responses exceed their limit, because they cannot be written before its own. */
+  private isAwaited(slot: Slot | null, responseBytes: number): boolean {
+    const { responseBytesMax } = pipelineLimits
+    if (slot === null || this.unsentBytes >= responseBytesMax) return false
+    return (
+      slot === this.slots.first || responseBytes < lookAheadLimits.passedResponsesFactor * responseBytesMax
+    )
   }
 
   private costOf(request: Request, bytes: number, returnsData: boolean): number {

@@ -57,11 +57,11 @@ const protocols = [
 ] as const
 
 /** Holds the calls until `release`. A value starts with its key. */
-async function open(t: TestContext, port: string, valueBytesOf = (_: number) => 0) {
+async function open(t: TestContext, port: string, valueBytesOf = (_: number) => 0, isFull = () => false) {
   const slowLog = idleSlowLog()
   const held = deferred<void>()
   t.after(() => held.resolve())
-  const node = await startNode(t, endpointAt(port), {}, { slowLog })
+  const node = await startNode(t, endpointAt(port), {}, { slowLog, isFull })
   node.service.onExecute = async (call): Promise<CallResult> => {
     await held.promise
     await nextTurn()
@@ -75,7 +75,7 @@ for (const { name, port, send, replyOf } of protocols)
     it('starts shard by shard, and keeps the order of each shard and of the responses', async t => {
       const { node, calls, release } = await open(t, port)
       const responses = await send(node, numbers(count))
-      await until('input is waiting', async () => (await node.counters()).calls_bytes! > 30_000)
+      await until('input is waiting', async () => (await node.counters()).calls_bytes! > 300_000)
       release()
       await until('all responses have arrived', () => responses().length === count)
       assert.deepEqual(responses(), numbers(count).map(replyOf))
@@ -90,6 +90,16 @@ for (const { name, port, send, replyOf } of protocols)
       assert.ok(passes.length > 0, 'no call has passed an earlier one')
     })
 
+    it('starts one call at a time while the node is full', async t => {
+      const { node, calls } = await open(t, port, undefined, () => true)
+      await send(node, numbers(count))
+      await until(
+        'input is waiting',
+        async () => calls.length > 0 && (await node.counters()).calls_bytes! > 20_000,
+      )
+      assert.equal(calls.length, 1)
+    })
+
     if (name !== 'Loggerhead')
       it('ends although the responses that wait for an earlier call exceed their limit', async t => {
         const { node, release } = await open(t, port, key => (key >= 1_000 && key < 1_060 ? 1_000_000 : 0))
@@ -101,28 +111,28 @@ for (const { name, port, send, replyOf } of protocols)
   })
 
 describe('a Redis connection whose calls have passed others', () => {
-  it('runs a prefix of its commands if it is killed, and responds to all of them', async t => {
+  it('starts no further command once it is killed, and responds up to the first one that it has dropped', async t => {
     const { node, calls, release } = await open(t, 'redis')
     const socket = await node.socket()
     let received = ''
     socket.on('data', chunk => (received += chunk))
     socket.write(
       numbers(count)
-        .map(key => `SET ${nameOf(key)} v\r\n`)
+        .map(key => `HSET ${nameOf(key)} f v\r\n`)
         .join(''),
     )
     await until('a call has passed others', () => calls.some(call => numberOf(call) >= calls.length))
     const killer = await node.socket()
     killer.write('CLIENT KILL TYPE normal\r\n')
     await once(killer, 'data')
+    const started = new Set(calls.map(numberOf))
     release()
     await once(socket, 'end')
-    assert.ok(calls.length < count)
-    assert.deepEqual(
-      calls.map(numberOf).sort((a, b) => a - b),
-      numbers(calls.length),
+    assert.equal(calls.length, started.size)
+    assert.equal(
+      received.split('\n').length - 1,
+      numbers(count).find(key => !started.has(key)),
     )
-    assert.equal(received.split('\n').length - 1, calls.length)
   })
 })
 

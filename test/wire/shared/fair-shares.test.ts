@@ -123,12 +123,25 @@ describe('fair shares', () => {
   for (const [pauseMs, windowMs] of [
     [1_000, 85],
     [100, 30],
-    [10, 13],
+    [10, 11],
   ] as const)
     it(`leave about ${windowMs} ms to a bulk client beside a call every ${pauseMs} ms`, async () => {
       const [bulk] = await serve([deep, { client: 'shop', depth: 1, costMs: 0.1, pauseMs }])
       assert.ok(Math.abs(bulk!.worstMs / windowMs - 1) < 0.2, `it had ${bulk!.worstMs} ms in flight`)
     })
+
+  it('stay small for a client that waits for each reply, although its calls are delayed', async () => {
+    const clock = new ManualClock()
+    const shares = new FairShares(clock)
+    const flow = open(shares, 'shop')
+    for (let i = 0; i < 20; i++) {
+      flow.started(0.1)
+      await clock.pass(150)
+      flow.ended(0.1)
+      await clock.pass(5)
+    }
+    assert.ok(0.1 * fill(open(shares, 'loader')) < 2 * shareLimits.windowMsMin)
+  })
 
   it('report how long a request was next in line, and add up those waits', async () => {
     const clock = new ManualClock()

@@ -77,7 +77,7 @@ async function setUp(t: TestContext) {
       await each.finish()
     }
   bulk.started.length = 0
-  for (let i = 0; i < 1_000; i++) connections.shares.noteQuietCall(clock.now())
+  connections.shares.noteQuietCalls(1_000, clock.now())
   return { clock, connections, quiet, bulk }
 }
 

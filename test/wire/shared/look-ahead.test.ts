@@ -56,6 +56,14 @@ describe('the look-ahead', () => {
     assert.equal(open(alternating(40)).takeAll(lookAheadLimits.groupMsMax / 2), '0011'.repeat(10))
   })
 
+  it("ends a group at its client's share", () => {
+    const { backlog } = open(alternating(40))
+    backlog.take(0.1, 0.2)
+    assert.equal(backlog.isInGroup, true)
+    backlog.take(0.1, 0.2)
+    assert.equal(backlog.isInGroup, false)
+  })
+
   it('wants more input only while it is small and no barrier waits', () => {
     const { requestsMax, requestBytesMax, bytesMax } = lookAheadLimits
     assert.equal(open(alternating(requestsMax - 1)).backlog.wantsMore, true)
