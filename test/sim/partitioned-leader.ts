@@ -56,8 +56,10 @@ export async function partitionLeader(cluster: SimCluster, random: Prng): Promis
   }
   await world.run(startedMs + callMs, () => isElected() || inFlight.isOver)
   await world.run(world.nowMs + responseMsMax, () => inFlight.isOver)
+  // A voter whose disk was rolled back may have been quarantined only now, which leaves too few for an election.
+  const intact = others.filter(each => of(each)?.halted === null && voters.includes(of(each)!.id))
   // A process that was still stopping may have dropped the call.
-  if (!inFlight.isOver && requested.node === requestedNode)
+  if (!inFlight.isOver && requested.node === requestedNode && intact.length > voters.length / 2)
     return `a read at ${requested.nodeId} waits for ${old.nodeId}, which is cut off, though group ${group} has another leader`
 
   if (inFlight.code === 'answered') coverage.see('partitionedLeaderLeft')
