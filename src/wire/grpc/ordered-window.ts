@@ -233,6 +233,7 @@ export class OrderedWindow<Request extends Sized> {
     this.memory.add(-slot.requestBytes)
     this.memory.addResponse(slot.requestBytes - slot.bytes)
     dispose(slot.response as Buffer)
+    slot.response = null
     // Slots are removed in batches, because a shift per response would move the whole window each time.
     if (this.head === this.slots.length || this.head > this.limits.requestsMax) {
       this.slots.splice(0, this.head)
