@@ -233,6 +233,7 @@ export class OrderedWindow<Request extends Sized> {
     this.memory.add(-slot.requestBytes)
     this.memory.addResponse(slot.requestBytes - slot.bytes)
     dispose(slot.response as Buffer)
+    // Hundreds of sent slots can stay in the array, and their responses are no longer counted.
     slot.response = null
     // Slots are removed in batches, because a shift per response would move the whole window each time.
     if (this.head === this.slots.length || this.head > this.limits.requestsMax) {

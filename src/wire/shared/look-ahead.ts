@@ -44,7 +44,7 @@ export interface Waiting<Request, Slot> {
   readonly request: Request
   /** The memory that the request holds. */
   readonly bytes: number
-  /** Null unless it has been passed. */
+  /** Null unless it has started or has been passed. */
   slot: Slot | null
   hasStarted: boolean
   /** Null until `link` has found that it is no barrier. */
@@ -124,10 +124,7 @@ export class LookAhead<Request, Slot> {
     if (taken === this.firstUnlinked) this.firstUnlinked = taken.next
     else if (taken.nextOfShard === null) this.lastByShard!.delete(taken.shard!)
     this.remove(taken)
-    const { slot } = taken
-    // A request that has waited is in the old generation, and would keep its response alive until the next full collection.
-    taken.slot = null
-    return slot
+    return taken.slot
   }
 
   /** The oldest request is next again. */
@@ -176,7 +173,7 @@ export class ShardFinder {
     this.node = node
   }
 
-  /** Commands such as DEL take any number of keys. */
+  /** A routed command such as SPUBLISH is a barrier, because it must follow the earlier calls of all shards. DEL may have one key. */
   ofCall(
     command: Command | undefined,
     firstArgument: Bytes | undefined,
