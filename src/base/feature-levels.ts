@@ -211,4 +211,6 @@ export const featureLevels = {
   memberTallies: 13,
   /** The event `wrong_node`. */
   wrongNodeEvents: 13,
+  /** The event log recognizes the reports of one silence by their time, even if their keys differ. */
+  oneEventPerSilence: 13,
 } as const

@@ -85,6 +85,24 @@ describe('the event log', () => {
     assert.deepEqual(await times(), [11, 20, 30, 40, 50, 60])
   })
 
+  it('takes one report of a silence from level 13, even if the winners disagree on shards and terms', async () => {
+    const silence = (node: string, atMs: number, lead: string) =>
+      event('election', atMs, { nodes: [node], key: `election ${node} ${lead}` })
+    const reports = [
+      event('node_paused', 4_990, { nodes: ['a'] }),
+      silence('a', 5_000, '1 7'),
+      silence('b', 5_010, '2 3'),
+      silence('a', 5_000, '1 9'),
+      silence('a', 4_900, '4 4'),
+      silence('a', 8_000, '1 11'),
+      silence('a', 5_100, '5 3'),
+    ]
+    const [current, earlier] = [open(13), open(12)]
+    for (const { report } of [current, earlier]) report(...reports)
+    assert.deepEqual(await current.times(), [4_990, 5_000, 5_010, 8_000])
+    assert.equal((await earlier.times()).length, reports.length)
+  })
+
   it('rejects an invalid report', () => {
     const { meta } = open()
     for (const wrong of [{ kind: 'toString' }, { atMs: -1 }, { nodes: [1] }, { cause: 'x'.repeat(301) }])

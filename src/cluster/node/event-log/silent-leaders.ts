@@ -2,8 +2,9 @@
  * Records one event for all the elections that the silence of one node has caused, however short it was.
  *
  * Only the winner of an election knows that silence caused it, and the shards of one node have several winners. Each winner
- * therefore takes the shards from the silent node's last gossip record, and waits until it knows their new leaders. The reports
- * then have the same key, and the log keeps the first.
+ * therefore takes the shards from the silent node's last gossip record, and waits until it knows their new leaders. The log
+ * keeps the first report. It recognizes the others by their key, or by their time if the winners had different records
+ * (metadata/event-log/append.ts).
  */
 import type { Leadership } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'

@@ -32,6 +32,8 @@ export const reportsPerEntryMax = 100
 export const queuesMax = 512
 /** How far back a queue is searched for another node's report of the same change. */
 const neighborsMax = 32
+/** Reports that a node fell silent describe the same silence if their times are this close. */
+const sameSilenceMsMax = 1_000
 
 /** Records an event at the time of the current entry. Below feature level 6, it does nothing. */
 export function appendEvent(keyspace: Keyspace, event: (EventFacts & Pick<EventReport, 'key'>) | null): void {
@@ -54,6 +56,7 @@ function append(keyspace: Keyspace, index: EventIndex, { isObserved, ...event }:
   const queue = queues.find(each => each.name === name) ?? { name, first: 0, next: 0, lastId: 0 }
   if (event.key !== undefined && keyspace.has(uniqueKey(event.key))) return
   if (isObserved === true && isKnownChange(keyspace, queue, event)) return
+  if (event.kind === 'election' && isKnownSilence(keyspace, queue, event)) return
   queue.lastId = ++index.lastId
   store(keyspace, eventKey(name, queue.next++), { id: queue.lastId, ...event } satisfies EventRow)
   if (event.key !== undefined) store(keyspace, uniqueKey(event.key), queue.lastId)
@@ -66,15 +69,33 @@ function append(keyspace: Keyspace, index: EventIndex, { isObserved, ...event }:
  * A queue of observations has two kinds, such as down and up, which alternate in time. A report is therefore a duplicate if the
  * event before or after it has the same kind. Reports can arrive in any order, so their times decide what is before.
  */
-function isKnownChange(keyspace: Keyspace, { name, first, next }: Queue, report: EventReport): boolean {
-  const recent: EventRow[] = []
-  for (let position = Math.max(first, next - neighborsMax); position < next; position++)
-    recent.push(load<EventRow>(keyspace, eventKey(name, position))!)
-  recent.sort((a, b) => a.atMs - b.atMs)
+function isKnownChange(keyspace: Keyspace, queue: Queue, report: EventReport): boolean {
+  const recent = recentEvents(keyspace, queue).sort((a, b) => a.atMs - b.atMs)
   const before = recent.findLast(({ atMs }) => atMs <= report.atMs)
   const after = recent.find(({ atMs }) => atMs > report.atMs)
   const isTooOld = before === undefined && recent.length === neighborsMax
   return isTooOld || before?.kind === report.kind || after?.kind === report.kind
+}
+
+/**
+ * Every winner of an election reports the silence that caused it. The winners take the silent node's shards and terms from
+ * gossip, so their keys can differ, but each has observed for itself when the node fell silent.
+ */
+function isKnownSilence(keyspace: Keyspace, queue: Queue, report: EventReport): boolean {
+  if (keyspace.level < featureLevels.oneEventPerSilence) return false
+  return recentEvents(keyspace, queue).some(
+    ({ kind, nodes, atMs }) =>
+      kind === 'election' &&
+      nodes?.[0] === report.nodes?.[0] &&
+      Math.abs(atMs - report.atMs) <= sameSilenceMsMax,
+  )
+}
+
+function recentEvents(keyspace: Keyspace, { name, first, next }: Queue): EventRow[] {
+  const recent: EventRow[] = []
+  for (let position = Math.max(first, next - neighborsMax); position < next; position++)
+    recent.push(load<EventRow>(keyspace, eventKey(name, position))!)
+  return recent
 }
 
 function evict(keyspace: Keyspace, { queues }: EventIndex): void {
