@@ -46,6 +46,7 @@ export class ClusterMap {
   private stopStep: StopStep | null = null
   /** The nodes that clients should leave, and are never redirected to. */
   private avoided = new Set<string>()
+  private reachable: readonly string[] = []
   private readonly leads = new Map<number, Lead>()
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
@@ -76,7 +77,15 @@ export class ClusterMap {
     this.refresh(servedFreshMs)
     if (this.redirectOf(slot) === null) return null
     this.refresh()
-    return this.redirectOf(slot)
+    return this.stopStep === null && this.isStopInProgress() ? null : this.redirectOf(slot)
+  }
+
+  /**
+   * A redirect makes node-redis fetch the map, and close its connection to a node that has no slots left with all calls
+   * in flight. During a stop, only the stopping node therefore redirects, once that is safe (redirect-clients.ts).
+   */
+  private isStopInProgress(): boolean {
+    return this.reachable.some(nodeId => this.isStopping(nodeId))
   }
 
   private redirectOf(slot: number): MapNode | null {
@@ -126,6 +135,7 @@ export class ClusterMap {
         ? this.stopStep !== null
         : isUnreachable === true || this.isStopping(nodeId)
     this.avoided = new Set(speaking.filter(isAvoided).map(({ nodeId }) => nodeId))
+    this.reachable = speaking.filter(node => isUp(node) && !node.isUnreachable).map(({ nodeId }) => nodeId)
     const slots = new Map<string, [number, number][]>()
     const isBeyond = (node: NodeStatus) =>
       node.state !== 'left' && (!isUp(node) || node.isUnreachable === true)
