@@ -48,6 +48,8 @@ type Request =
   | { readonly kind: 'malformed'; readonly reason: string }
 
 const noResponse = Buffer.alloc(0)
+/** A client that has sent a command this recently probably sends another as soon. */
+const activeMs = 100
 
 export class RespClient implements PipelineProtocol<Request> {
   readonly connection: Connection
@@ -314,6 +316,11 @@ export class RespClient implements PipelineProtocol<Request> {
 
   interrupt(): void {
     this.blocked?.abort()
+  }
+
+  /** redis-py's Sentinel client notices a close before it sends a command, but does not retry one that it has sent. */
+  lastRequestWaitMs(): number {
+    return this.lastCommandMs + activeMs - this.dispatcher.options.clock.now()
   }
 
   gone(): void {
