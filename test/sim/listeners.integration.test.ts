@@ -1,6 +1,7 @@
-/** Watches and blocking pops on the leader, on the followers and on a node without a replica of their shard. */
+/** Watches, blocking pops and subscriptions on the leader, on the followers and on a node without a replica of their shard. */
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import type { RoundhouseError } from '../../src/base/errors.ts'
 import { fromLatin1 } from '../../src/base/lib/bytes.ts'
 import { sleep } from '../../src/base/lib/clock.ts'
 import { changeLimits } from '../../src/core/keyspace/watch/changes.ts'
@@ -65,6 +66,27 @@ for (const role of ['leader', 'follower', 'outsider'] as const) {
       watches.map(({ keys, error }) => error ?? keys[0]),
       ['NO_LEADER', 'jobs', 'jobs', 'jobs'],
     )
+  })
+
+  it(`the subscriptions on the ${role} end for as long as it is cut off, and no others do`, async () => {
+    const { cluster, [role]: victim } = await start()
+    const ended: string[] = []
+    const subscribe = ({ node, nodeId }: SimMachine) => {
+      const receive = () => {}
+      node!.channels.subscribe('pattern', '*', receive, error => {
+        ended.push(`${nodeId} ${(error as RoundhouseError).code}`)
+        node!.channels.unsubscribe('pattern', '*', receive)
+      })
+    }
+    for (const machine of cluster.machines) subscribe(machine)
+    cluster.network.isolate(victim.address)
+    assert.ok(await wait(cluster, 9_000, () => ended.length === 1))
+    subscribe(victim)
+    assert.ok(await wait(cluster, 5_500, () => ended.length === 2))
+    subscribe(victim)
+    cluster.network.heal()
+    await wait(cluster, 15_000)
+    assert.deepEqual(ended, [`${victim.nodeId} NO_LEADER`, `${victim.nodeId} NO_LEADER`])
   })
 
   it(`a watch on the ${role} gets every change of a load that outruns its delivery`, async t => {

@@ -73,6 +73,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     this.ticker.start()
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
     intervals.every(options.heartbeatIntervalMs, () => {
+      this.channels.review(this.heartbeats.isPartitioned)
       this.observer.check()
       this.silentLeaders.check()
     })

@@ -37,7 +37,7 @@ function errorOf(check: () => void): Error | null {
 
 export function guardedChannels(channels: ChannelService, { authorize, guard }: Checks): ChannelService {
   const subscribers = new WeakMap<Subscriber, Guarded>()
-  const guarded = (subscriber: Subscriber, onRevoked?: (error: Error) => void): Guarded => {
+  const guarded = (subscriber: Subscriber, onEnd?: (error: Error) => void): Guarded => {
     const objects = new Map<string, string>()
     const listener: Subscriber = deliveries => {
       let readable: readonly Delivery[] = []
@@ -57,18 +57,18 @@ export function guardedChannels(channels: ChannelService, { authorize, guard }: 
       const error = errorOf(() => {
         for (const object of objects.values()) authorize('read', object)
       })
-      if (error !== null) onRevoked?.(error)
+      if (error !== null) onEnd?.(error)
     })
     return { listener, objects, stop }
   }
   return {
-    subscribe(kind, name, subscriber, onRevoked) {
+    subscribe(kind, name, subscriber, onEnd) {
       const object = channelObject(kind, name)
       authorize('read', object)
-      const known = subscribers.get(subscriber) ?? guarded(subscriber, onRevoked)
+      const known = subscribers.get(subscriber) ?? guarded(subscriber, onEnd)
       subscribers.set(subscriber, known)
       known.objects.set(`${kind} ${name}`, object)
-      channels.subscribe(kind, name, known.listener)
+      channels.subscribe(kind, name, known.listener, onEnd)
     },
     unsubscribe(kind, name, subscriber) {
       const known = subscribers.get(subscriber)

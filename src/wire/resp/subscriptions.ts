@@ -1,6 +1,7 @@
 /** The channels and patterns that one connection subscribes to. */
 
 import { slotOf } from '../../base/api/slot.ts'
+import { hasCode } from '../../base/errors.ts'
 import { type Bytes, fromLatin1 } from '../../base/lib/bytes.ts'
 import { visitEach } from '../../base/lib/fan-out.ts'
 import type { TurnBudget } from '../../base/lib/turn-budget.ts'
@@ -10,6 +11,7 @@ import type { Principal } from '../auth/principal.ts'
 import { encodeOnce, type MessageFormat } from '../shared/shared-messages.ts'
 import type { ClusterMap } from './cluster-map.ts'
 import type { RedisMode } from './ports.ts'
+import { switchChannel } from './sentinel/events.ts'
 import type { Sentinel } from './sentinel/sentinel.ts'
 import { bulk } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
@@ -74,9 +76,7 @@ export class Subscriptions {
 
   /** Returns the new number of subscriptions. */
   add(kind: ChannelKind, name: string): number {
-    // The protocol cannot end a subscription with an error, so Redis also closes the connection.
-    const onRevoked = () => this.client.end()
-    this.channels.subscribe(kind, name, this.own.receivers[kind], onRevoked)
+    this.channels.subscribe(kind, name, this.own.receivers[kind], this.end)
     this.own.names[kind].add(name)
     return this.count(kind)
   }
@@ -101,6 +101,12 @@ export class Subscriptions {
   /** Sends a message to this connection alone. */
   deliver(channel: string, message: Bytes, pattern: string | null): void {
     this.push([{ channel, message, pattern, encodings: {} }], formats)
+  }
+
+  /** The protocol cannot end a subscription with an error, so Redis also closes the connection. */
+  private readonly end = (error: Error): void => {
+    // A sentinel's own announcements need no other node.
+    if (!hasCode(error, 'NO_LEADER') || !this.own.names.channel.has(switchChannel)) this.client.end()
   }
 
   private newGeneration(): Generation {

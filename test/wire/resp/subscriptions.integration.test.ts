@@ -1,5 +1,5 @@
-/** Commands with more channels than one increment handles, while messages arrive. */
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { it } from 'node:test'
 import { fromLatin1 } from '../../../src/base/lib/bytes.ts'
 import { endpoints } from '../conformance/endpoints.ts'
@@ -11,6 +11,7 @@ const names = Array.from({ length: 3_000 }, (_, i) => `c${i}`)
 const encoded = (...words: string[]) =>
   `*${words.length}\r\n${words.map(word => `$${word.length}\r\n${word}\r\n`).join('')}`
 
+// The commands have more channels than one increment handles, and messages arrive meanwhile.
 it('sends exactly the counted messages of a channel, between the confirmations of its subscription and of its end', async t => {
   const node = await startNode(t, redisPort)
   const socket = (await node.socket()).setEncoding('latin1')
@@ -51,4 +52,25 @@ it('sends exactly the counted messages of a channel, between the confirmations o
   assert.ok(received.endsWith(':0\r\n+RESET\r\n'))
   await send(encoded('SUBSCRIBE', ...names) + encoded('RESET'), '+RESET')
   await until('no channel is left', () => node.service.channels.stats().pubsub_channels === 0)
+})
+
+it('closes the connections of subscribers while the node is cut off, except those that listen to a sentinel', async t => {
+  const node = await startNode(t, redisPort)
+  const subscribe = async (...words: string[]) => {
+    const socket = await node.socket()
+    socket.write(encoded(...words))
+    await once(socket, 'data')
+    return socket.resume()
+  }
+  const kept = await subscribe('SUBSCRIBE', '+switch-master')
+  const closed = [await subscribe('SUBSCRIBE', 'news'), await subscribe('PSUBSCRIBE', 'n*')]
+  await until(
+    'they are closed',
+    () => {
+      node.service.channels.review(true)
+      return closed.every(socket => socket.destroyed)
+    },
+    10_000,
+  )
+  assert.deepEqual([kept.destroyed, node.service.channels.stats().pubsub_channels], [false, 1])
 })

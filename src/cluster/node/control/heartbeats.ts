@@ -67,8 +67,8 @@ export class Heartbeats {
   private probedAllTick = -1
   /** As of the last round. */
   private operations = 0
-  /** The state that was last logged. */
-  private isPartitioned = false
+  /** Whether this node reached no quorum of any shard in the last round. */
+  isPartitioned = false
 
   constructor(options: HeartbeatsOptions) {
     this.options = options

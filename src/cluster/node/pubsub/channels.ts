@@ -11,6 +11,7 @@ import type { Logger } from '../../../base/lib/logger.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
+import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Call, CallResult } from '../ports.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -40,6 +41,8 @@ export interface ChannelsOptions extends PeerOutboxOptions {
   readonly overloadBytes?: number | undefined
 }
 
+/** A node that is cut off ends its subscriptions at this interval. In between, it still delivers its own clients' messages. */
+const cutOffMsMax = 4_000
 const countTimeoutMs = 2_000
 /** Limits the names that one node reports. JSON may need six bytes for each, and the result must fit in a peer message. */
 const countBytesMax = 2 * 1024 * 1024
@@ -56,6 +59,9 @@ export class Channels implements ChannelService {
   private readonly outboxes = new Map<string, PeerOutbox>()
   /** The nodes that failed their last count. Each outage is logged once. */
   private readonly uncounted = new Set<string>()
+  private readonly ends = new WeakMap<Subscriber, (error: Error) => void>()
+  /** When to end the subscriptions, or null while this node reaches a quorum. */
+  private endAtMs: number | null = null
 
   constructor(options: ChannelsOptions) {
     this.options = options
@@ -64,7 +70,8 @@ export class Channels implements ChannelService {
     this.backlogBytesMax = options.backlogBytesMax ?? defaultWaitingBytesMax
   }
 
-  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void {
+  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void {
+    if (onEnd !== undefined) this.ends.set(subscriber, onEnd)
     const count = this.subscribers.add(kind, name, subscriber)
     this.options.directory?.set(kind, name, count)
   }
@@ -72,6 +79,22 @@ export class Channels implements ChannelService {
   unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void {
     const count = this.subscribers.remove(kind, name, subscriber)
     if (count !== null) this.options.directory?.set(kind, name, count)
+  }
+
+  /** Called with each round of gossip. To a subscriber, a node that is cut off looks like a channel without messages. */
+  review(isCutOff: boolean): void {
+    const nowMs = this.options.clock.now()
+    this.endAtMs = isCutOff ? (this.endAtMs ?? nowMs + cutOffMsMax) : null
+    if (this.endAtMs === null || nowMs < this.endAtMs) return
+    this.endAtMs = nowMs + cutOffMsMax
+    void this.budget.run('ending subscriptions', this.endAll())
+  }
+
+  private *endAll(): Pausable<void> {
+    const error = new RoundhouseError('NO_LEADER', { shard: metaGroup })
+    const all = new Set<Subscriber>()
+    yield* visitEach(this.subscribers.all(), subscriber => all.add(subscriber))
+    yield* visitEach(all, subscriber => this.ends.get(subscriber)?.(error))
   }
 
   stats(): Readonly<Record<string, number>> {

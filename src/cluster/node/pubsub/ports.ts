@@ -49,8 +49,11 @@ export interface Announcement {
 }
 
 export interface ChannelService {
-  /** Subscribing twice has no further effect. `onRevoked` runs if the subscriber loses its right to a subscription. */
-  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onRevoked?: (error: Error) => void): void
+  /**
+   * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER
+   * while this node is cut off. The subscriber must then unsubscribe.
+   */
+  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void
   unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
   /** Resolves when scripts on other nodes count the subscribers so far, or soon. Null if there is nothing to wait for. */
   announced(): Promise<void> | null

@@ -79,6 +79,12 @@ export class Subscribers {
     return this.audiences[kind]
   }
 
+  /** Yields a subscriber once for each of its subscriptions. */
+  *all(): Generator<Subscriber> {
+    for (const audiences of Object.values(this.audiences))
+      for (const audience of audiences.values()) yield* audience.keys()
+  }
+
   /** Returns the new number of subscribers of the name. */
   add(kind: ChannelKind, name: string, subscriber: Subscriber): number {
     const audience: Audience = this.audiences[kind].get(name) ?? new Map()
