@@ -98,6 +98,8 @@ export interface StreamsOptions extends NodeContext {
 const describedAtOnceMax = 32
 /** How long to wait for the local copy of the metadata to show a change. */
 const shownMsMax = 1_000
+/** A replica that lags more than this may be cut off, so only the leader can say that a partition has no new records. */
+const emptyLagMsMax = 5_000
 
 export class Streams implements StreamService {
   private readonly options: StreamsOptions
@@ -585,19 +587,20 @@ export class Streams implements StreamService {
     this.checkStreamExists(location)
     const { isLinearizable } = options
     try {
-      return await this.options.slowLog.onStream(
+      const result = await this.options.slowLog.onStream(
         'CONSUME',
         location.stream,
         options.trace,
         trace => this.readOnce(location, from, options, trace),
         found => ({ partition: location.partition, bytes: found?.stored.bytes ?? 0 }),
       )
+      if (isLinearizable || result.stored.length > 0 || result.lagMs <= emptyLagMsMax) return result
     } catch (error) {
       if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
-      // A lagging replica may not have the records that its leader has already served.
-      if (!isLinearizable) return this.read(location, from, { ...options, isLinearizable: true })
-      throw await this.withRange(error, location, from)
+      if (isLinearizable) throw await this.withRange(error, location, from)
     }
+    // A lagging replica may not have the records that its leader has already served.
+    return this.read(location, from, { ...options, isLinearizable: true })
   }
 
   private async readOnce(

@@ -245,6 +245,20 @@ describe('reading', () => {
     assert.deepEqual(reads, ['stale', 'linearizable'])
   })
 
+  it('lets the leader confirm that there are no new records if the nearest replica lags for long', async () => {
+    const bench = new Bench().know(stream('s', 7))
+    const readsAt = async (lagMs: number) => {
+      const reads: string[] = []
+      bench.onCall = call => {
+        reads.push(call.read)
+        return { reply: { kind: 'list', items: [], cursor: fromUtf8('2 9') }, revision: 1, lagMs }
+      }
+      await bench.node.read(await bench.node.find('s', 0), 9, reading)
+      return reads
+    }
+    assert.deepEqual([await readsAt(5_000), await readsAt(5_001)], [['stale'], ['stale', 'linearizable']])
+  })
+
   it('reports the range even if the leader is remote and its errors carry no details', async () => {
     const bench = new Bench().know(stream('s', 7))
     bench.onCall = (_, text) => {
