@@ -37,6 +37,22 @@ export const addressFaults = {
     )
   },
 
+  'all nodes restart, and each advertises the address of another': async (scene: Scene) => {
+    const { cluster, machines } = scene
+    const addresses = machines.map(({ address }) => address)
+    for (const each of machines) each.crash()
+    // Five nodes form two cycles, so that its own former address leads no node to all others.
+    const taken = machines.length === 5 ? [1, 0, 3, 4, 2] : [1, 2, 0]
+    for (const [i, each] of machines.entries()) each.moveTo(addresses[taken[i]!]!)
+    for (const each of machines) void each.start()
+    const startedMs = cluster.world.nowMs
+    const areFound = () =>
+      machines.every(({ node }) => machines.every(each => node?.addressOf(each.nodeId) === each.address))
+    await cluster.world.run(startedMs + faultMs, areFound)
+    const tookMs = Math.round(cluster.world.nowMs - startedMs)
+    return tookMs > 500 ? `they found each other after ${tookMs} ms` : await recovery(scene)
+  },
+
   'the name of a restarted node does not resolve': async (scene: Scene) => {
     const [observer, victim] = scene.machines
     misresolve(scene, victim, undefined)
@@ -81,6 +97,29 @@ export const addressFaults = {
     const wrong = await slowWrite(scene, victim, 100)
     await pass(scene, 4_500)
     return wrong ?? shownAlive(observer, victim) ?? (await recovery(scene))
+  },
+
+  'a node cannot connect to peers that still reach it': async (scene: Scene) => {
+    const [victim, ...others] = scene.machines
+    for (const { address } of others)
+      scene.cluster.network.misresolve(victim.address, address, undefined, faultMs + 3_000)
+    await pass(scene, faultMs - 2_000)
+    const worstMs = Math.max(...(await writeAll(scene, victim)).map(({ ms }) => ms))
+    await pass(scene, 5_000)
+    return worstMs > 2_600 ? `it held a call for ${worstMs} ms` : await recovery(scene)
+  },
+
+  'a node of another cluster gets the IP address of the only seed': async (scene: Scene) => {
+    const [restarted, seed] = scene.machines
+    const foreign = scene.cluster.add()
+    void foreign.start({ isBootstrap: true })
+    await pass(scene, 1_000)
+    misresolve(scene, seed, foreign)
+    restarted.crash()
+    void restarted.start({ seeds: [seed.address] })
+    await pass(scene, faultMs - 1_000)
+    if (restarted.node === null) return `${restarted.nodeId} has exited`
+    return shownAlive(restarted, seed) ?? (await recovery(scene))
   },
 
   'a node is cut off': async (scene: Scene) => {
@@ -151,7 +190,9 @@ async function slowWrite(scene: Scene, machine: SimMachine, msMax: number): Prom
 
 async function recovery(scene: Scene): Promise<string | null> {
   await pass(scene, 10_000)
+  const { clusterId } = scene.machines[0].endpoint.identity()
   for (const machine of scene.cluster.machines) {
+    if (machine.endpoint.identity().clusterId !== clusterId) continue
     const missing = machine.node!.status().nodes.find(({ state }) => state !== 'alive')
     if (missing !== undefined)
       return `afterward, ${machine.nodeId} shows ${missing.nodeId} as ${missing.state}`

@@ -426,8 +426,14 @@ class SimPeers implements Peers {
     )
   }
 
-  heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat> {
-    return this.exchange('heartbeat', address, timeoutMs, service => service.heartbeat(heartbeat), null)
+  heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number, node?: string): Promise<Heartbeat> {
+    return this.exchange(
+      'heartbeat',
+      address,
+      timeoutMs,
+      service => service.heartbeat(heartbeat),
+      node ?? null,
+    )
   }
 
   execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {

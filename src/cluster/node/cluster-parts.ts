@@ -356,7 +356,6 @@ export abstract class ClusterParts {
       pace: this.pace,
       reachability: this.reachability,
       onLeader: shard => this.leaderWaits.changed(shard),
-      onWrongNode: wrong => this.reachedWrongNode(wrong),
       operations: () => this.operations(),
       loadMeter: this.loadMeter,
       stored: () => this.sizes.stored(),

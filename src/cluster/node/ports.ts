@@ -180,7 +180,8 @@ export interface WrongNode {
 export interface Peers extends Outbox {
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
   request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
-  heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat>
+  /** Only `node` accepts it, or without `node`, any member of this cluster. */
+  heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number, node?: string): Promise<Heartbeat>
   /**
    * Forwards a call whose `hops` is already incremented. UNREACHABLE means that it was definitely not executed. Once it has
    * been sent, its response is awaited for `graceMs` beyond its timeout.

@@ -10,7 +10,7 @@
  */
 import { assert } from '../../base/lib/assert.ts'
 import type { Random } from '../../base/lib/prng.ts'
-import { compareVersions, isSuspected, type MemberDetails, type MemberRecord } from './member.ts'
+import { compareVersions, isMissing, isSuspected, type MemberDetails, type MemberRecord } from './member.ts'
 import { type Change, membersMax, type Registration, View } from './view.ts'
 
 export interface DetectorSettings {
@@ -149,10 +149,8 @@ export class Detector {
     return this.view.records()
   }
 
-  /** Whether any member is suspect or dead, or has never sent a heartbeat. */
   get isMemberMissing(): boolean {
-    for (const { state, incarnation, heartbeat } of this.view.otherMembers())
-      if (isSuspected(state) || incarnation + heartbeat === 0) return true
+    for (const member of this.view.otherMembers()) if (isMissing(member)) return true
     return false
   }
 

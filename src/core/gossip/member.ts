@@ -192,6 +192,11 @@ export function isSuspected(state: MemberState): boolean {
   return state === 'suspect' || state === 'dead'
 }
 
+/** Whether the member is suspect or dead, or has sent no heartbeat since this node started. */
+export function isMissing({ state, incarnation, heartbeat }: MemberRecord): boolean {
+  return isSuspected(state) || incarnation + heartbeat === 0
+}
+
 /** The last record of such a node says nothing about the present. */
 export function isGone(state: MemberState): boolean {
   return state === 'dead' || state === 'left'

@@ -3,7 +3,7 @@
  * member therefore names its addressee, and any other node rejects the request before it reads a message. Earlier releases
  * ignore the header, so the caller also checks who has responded to its heartbeats (transport.ts).
  *
- *   request    roundhouse-addressee: CLUSTER_ID/NODE_ID
+ *   request    roundhouse-addressee: CLUSTER_ID/NODE_ID, or CLUSTER_ID/* in the search for members that have moved
  *   rejection  grpc-status: UNAVAILABLE, roundhouse-reached: NODE_ID, or "?" outside the caller's cluster
  */
 import type { PeerCertificate } from 'node:tls'
@@ -12,10 +12,12 @@ import type { Identity } from '../../cluster/node/ports.ts'
 
 export const addresseeHeader = 'roundhouse-addressee'
 export const reachedHeader = 'roundhouse-reached'
-/** These requests find out who is at an address, so they have no addressee. Neither has a heartbeat. */
+/** These requests find out who is at an address, so they have no addressee. */
 export const unaddressedMethods: readonly string[] = ['cluster', 'join', 'process']
 /** A caller that does not know the cluster's ID is not told the node's. No node can have this ID. */
 const stranger = '?'
+/** Stands for every node of a cluster. No node can have this ID either. */
+export const anyMember = '*'
 
 type NodeName = Pick<Identity, 'clusterId' | 'nodeId'>
 
@@ -37,8 +39,10 @@ export function reachedInstead(addressee: string, node: NodeName): string | null
   const clusterId = addressee.slice(0, slash)
   // Either side may not have joined yet. The methods that need a member check that themselves.
   if (clusterId !== '' && node.clusterId !== '' && clusterId !== node.clusterId) return stranger
-  if (addressee.slice(slash + 1) === node.nodeId) return null
-  return clusterId === node.clusterId && clusterId !== '' ? node.nodeId : stranger
+  const nodeId = addressee.slice(slash + 1)
+  if (nodeId === node.nodeId) return null
+  if (clusterId !== node.clusterId || clusterId === '') return stranger
+  return nodeId === anyMember ? null : node.nodeId
 }
 
 export function describeReached(reached: string): string {

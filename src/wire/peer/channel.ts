@@ -67,6 +67,8 @@ export class Channel {
   /** Start of the current period with open calls and no response, or null if no call is open. */
   private waitingSinceMs: number | null = null
   private isSilent = false
+  /** Whether a call has failed on an open connection without a node's error. The address may have passed to another program. */
+  private isStrange = false
 
   constructor(address: string, credentials: ChannelCredentials, now: () => number) {
     this.address = address
@@ -82,8 +84,9 @@ export class Channel {
     return this.open > 0 ? 0 : this.now() - this.idleSinceMs
   }
 
-  /** True if a call found the connection unresponsive or the dial stalled. The next call then uses a new channel. */
+  /** True if a call found the connection unresponsive or strange, or the dial stalled. The next call then uses a new channel. */
   get isLost(): boolean {
+    if (this.isStrange) return true
     return this.isSilent && (this.isConnected || this.now() - this.createdAtMs >= dialMsMax)
   }
 
@@ -152,11 +155,12 @@ export class Channel {
         headers,
         { deadline },
         (error, response) => {
-          if (error === null || remoteErrorOf(error) !== null) this.recordResponse()
+          const [reached] = error?.metadata.get(reachedHeader).map(String) ?? []
+          if (error === null || reached !== undefined || remoteErrorOf(error) !== null) this.recordResponse()
           else if (error.code === status.DEADLINE_EXCEEDED) this.recordTimeout()
+          else this.isStrange ||= this.isConnected
           end()
           if (error === null) return resolve(response!)
-          const [reached] = error.metadata.get(reachedHeader).map(String)
           if (reached === undefined) return reject(this.failure(error, neverSent(), path, timeoutMs))
           addressee?.onWrongNode(reached)
           const why = `the address leads to ${describeReached(reached)}`

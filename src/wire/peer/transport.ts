@@ -32,6 +32,7 @@ import { isLargeWrite } from '../../core/commands/machine/large-writes.ts'
 import {
   type Addressee,
   addresseeText,
+  anyMember,
   describeReached,
   reachedInstead,
   unaddressedMethods,
@@ -139,18 +140,24 @@ export class GrpcPeers implements Peers {
     }
   }
 
-  async heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat> {
+  async heartbeat(
+    address: string,
+    heartbeat: Heartbeat,
+    timeoutMs: number,
+    node?: string,
+  ): Promise<Heartbeat> {
     const [self, ...peers] = heartbeat.view.map(writeMember)
     const { clusterId } = heartbeat
     const clocks = { wallMs: BigInt(heartbeat.wallMs), clusterMs: BigInt(heartbeat.clusterMs) }
     const request = encodeMessage(HeartbeatRequest, { self, peers, clusterId, ...clocks })
     // A link is the cheaper way. A channel also reaches a node that has no link, and tells why a call has failed.
-    const link = [...this.links.values()].find(each => each.address === address)
+    const link = node === undefined ? undefined : this.links.get(node)
+    const addressee = this.addressee(node ?? anyMember, address)
     let bytes: Buffer
     try {
       bytes =
-        (link && (await link.call(heartbeatPath, request, timeoutMs))) ??
-        (await this.callAsNode(address, heartbeatPath, request, timeoutMs))
+        (link?.address === address ? await link.call(heartbeatPath, request, timeoutMs) : null) ??
+        (await this.callAsNode(address, heartbeatPath, request, timeoutMs, addressee))
     } catch (error) {
       void this.verdictOf(address, error).then(verdict => this.options.onVerdict?.(address, verdict, error))
       throw error
@@ -165,17 +172,8 @@ export class GrpcPeers implements Peers {
         clusterMs: toSafeInteger(response.clusterMs, 'cluster_ms'),
       }
     })
-    this.checkSender(address, received)
+    checkSender(node === undefined ? this.addresseeAt(address) : addressee, received)
     return received
-  }
-
-  /** A response to a heartbeat identifies its sender, whatever its release. */
-  private checkSender(address: string, { clusterId, view: [sender] }: Heartbeat): void {
-    const addressee = this.addresseeAt(address)
-    if (addressee === undefined || sender === undefined) return
-    const reached = reachedInstead(addressee.header, { clusterId, nodeId: sender.nodeId })
-    // A process that has just started withholds its cluster's ID.
-    if (reached !== null) addressee.onWrongNode(clusterId === '' ? sender.nodeId : reached)
   }
 
   private addresseeAt(address: string): Addressee | undefined {
@@ -187,8 +185,9 @@ export class GrpcPeers implements Peers {
     return {
       header: addresseeText({ clusterId: this.options.identity().clusterId, nodeId: node }),
       onWrongNode: reached => {
+        if (node === anyMember) this.channels.disconnect(address)
         // A certificate can identify the right node and still lack its host name.
-        if (reached !== node) this.disconnect({ node, address, reached: describeReached(reached) })
+        else if (reached !== node) this.disconnect({ node, address, reached: describeReached(reached) })
       },
     }
   }
@@ -197,7 +196,8 @@ export class GrpcPeers implements Peers {
   private disconnect(wrong: WrongNode): void {
     const { node, address, reached } = wrong
     const reason = `the address leads to ${reached}`
-    this.links.get(node)?.disconnect(reason)
+    const link = this.links.get(node)
+    if (link?.address === address) link.disconnect(reason)
     // A node that has taken over the address itself is still reached on these.
     if (this.options.addressOf(reached) !== address) {
       this.channels.disconnect(address)
@@ -241,8 +241,9 @@ export class GrpcPeers implements Peers {
         return response
       } catch (error) {
         if (others.length > 0 && hasCode(error, 'NOT_A_PEER')) continue
-        // Nothing tells who has rejected the call, and the name may lead to a better node by the next attempt.
-        if (addressee === undefined && hasCode(error, 'NOT_READY', 'NOT_A_PEER'))
+        // Nothing tells who has rejected the call, and the name may lead to a better node by the next attempt. An earlier release
+        // checks no addressee, and neither does a node that is still opening its files.
+        if ((addressee === undefined || path === heartbeatPath) && hasCode(error, 'NOT_READY', 'NOT_A_PEER'))
           this.channels.disconnect(address)
         throw error
       }
@@ -391,6 +392,14 @@ export class GrpcPeers implements Peers {
       this.scheduleSweep()
     })
   }
+}
+
+/** A response to a heartbeat identifies its sender, whatever its release. */
+function checkSender(addressee: Addressee | undefined, { clusterId, view: [sender] }: Heartbeat): void {
+  if (addressee === undefined || sender === undefined) return
+  const reached = reachedInstead(addressee.header, { clusterId, nodeId: sender.nodeId })
+  // A process that has just started withholds its cluster's ID.
+  if (reached !== null) addressee.onWrongNode(clusterId === '' ? sender.nodeId : reached)
 }
 
 /** A client cannot fix an authentication failure between nodes or a reused address, so report the leader as unreachable. */

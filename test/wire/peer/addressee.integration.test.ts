@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createServer } from 'node:http2'
 import { afterEach, describe, it } from 'node:test'
+import { RoundhouseError } from '../../../src/base/errors.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { lookupInProcess, names } from '../../../src/base/net/names.ts'
@@ -16,8 +19,9 @@ const gossip = { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }
 const opened: { close(): Promise<void> }[] = []
 
 /** A node of an earlier release does not check the addressee. */
-async function startNode(identity: Identity, checks = true): Promise<Harness> {
-  const node = await startServer(5_000, {}, checks ? { identity: () => identity } : {})
+async function startNode(identity: Identity, checks = true): Promise<Harness & { heartbeats: number }> {
+  const server = await startServer(5_000, {}, checks ? { identity: () => identity } : {})
+  const node = Object.assign(server, { heartbeats: 0 })
   const { nodeId, storeId, clusterId } = identity
   const { self } = new View({
     nodeId,
@@ -27,7 +31,10 @@ async function startNode(identity: Identity, checks = true): Promise<Harness> {
     zone: '',
     incarnation: 1,
   })
-  node.service.heartbeat = () => ({ ...gossip, clusterId, view: [self] })
+  node.service.heartbeat = () => {
+    node.heartbeats++
+    return { ...gossip, clusterId, view: [self] }
+  }
   opened.push(node)
   return node
 }
@@ -54,7 +61,7 @@ async function misdirect(other: Identity, checks = true) {
       peers.send('n1', 'control', [heartbeat(1)])
       return right.peerService.received.length > 0
     })
-  return { right, wrong, address, peers, reports, reachesRight, fixDns: () => (ip = '127.0.0.1') }
+  return { right, wrong, address, peers, reports, reachesRight, fixDns: (to = '127.0.0.1') => (ip = to) }
 }
 
 describe('a connection that reaches the wrong node', () => {
@@ -79,7 +86,11 @@ describe('a connection that reaches the wrong node', () => {
       await assert.rejects(peers.request(address, 'sync', '{}', 5_000), { code: 'UNREACHABLE' })
       await assert.rejects(peers.execute(address, call()), { code: 'UNREACHABLE' })
       await assert.rejects(peers.fetchChunk(address, transfer, 5_000), { code: 'UNREACHABLE' })
-      assert.deepEqual([served, wrong.service.calls, wrong.peerService.admitted], [0, [], []])
+      await assert.rejects(peers.heartbeat(address, gossip, 5_000, 'n1'), { code: 'UNREACHABLE' })
+      assert.deepEqual(
+        [served, wrong.heartbeats, wrong.service.calls, wrong.peerService.admitted],
+        [0, 0, [], []],
+      )
       for (const each of reports) assert.deepEqual(each, { node: 'n1', address, reached })
 
       fixDns()
@@ -87,7 +98,50 @@ describe('a connection that reaches the wrong node', () => {
       assert.equal(await peers.request(address, 'sync', '{}', 5_000), 'right')
       assert.deepEqual([...(await peers.fetchChunk(address, transfer, 5_000))], [7])
       await peers.execute(address, call())
-      assert.equal(right.service.calls.length, 1)
+      await peers.heartbeat(address, gossip, 5_000, 'n1')
+      assert.deepEqual([right.service.calls.length, right.heartbeats], [1, 1])
+    })
+
+  it('carries a heartbeat of the search to any member, and is then closed', async () => {
+    const { right, wrong, address, peers, fixDns } = await misdirect({ ...me, nodeId: 'n3' })
+    await peers.heartbeat(address, gossip, 5_000)
+    fixDns()
+    await peers.heartbeat(address, gossip, 5_000, 'n1')
+    assert.deepEqual([wrong.heartbeats, right.heartbeats], [1, 1])
+  })
+
+  for (const clusterId of ['c2', ''])
+    it(`carries no heartbeat of the search to a node of ${clusterId === '' ? 'no' : 'another'} cluster`, async () => {
+      const { right, wrong, address, peers, fixDns } = await misdirect({ ...me, nodeId: 'n3', clusterId })
+      await assert.rejects(peers.heartbeat(address, gossip, 5_000), { code: 'UNREACHABLE' })
+      fixDns()
+      await peers.heartbeat(address, gossip, 5_000)
+      assert.deepEqual([wrong.heartbeats, right.heartbeats], [0, 1])
+    })
+
+  it('is closed if a node of an earlier release rejects the credentials of a heartbeat', async () => {
+    const { right, wrong, address, peers, fixDns } = await misdirect({ ...me, clusterId: 'c2' }, false)
+    wrong.service.heartbeat = () => {
+      throw new RoundhouseError('NOT_A_PEER', { who: 'n2', what: 'speak as a peer' })
+    }
+    await assert.rejects(peers.heartbeat(address, gossip, 5_000, 'n1'), { code: 'NOT_A_PEER' })
+    fixDns()
+    await peers.heartbeat(address, gossip, 5_000, 'n1')
+    assert.equal(right.heartbeats, 1)
+  })
+
+  for (const status of [404, 503])
+    it(`is closed if another HTTP/2 server responds with status ${status}`, async t => {
+      const { right, address, peers, fixDns } = await misdirect({ ...me, nodeId: 'n3' })
+      const server = createServer((_, response) => void response.writeHead(status).end())
+      server.on('session', session => t.after(() => session.destroy()))
+      t.after(() => void server.close())
+      await once(server.listen(right.port, '127.0.0.3'), 'listening')
+      right.peerService.onRequest = async () => 'right'
+      fixDns('127.0.0.3')
+      await assert.rejects(peers.request(address, 'sync', '{}', 5_000))
+      fixDns()
+      assert.equal(await peers.request(address, 'sync', '{}', 5_000), 'right')
     })
 
   it('is closed after a heartbeat if that node has an earlier release', async () => {
@@ -98,7 +152,7 @@ describe('a connection that reaches the wrong node', () => {
     peers.send('n1', 'control', [heartbeat(1)])
     await until('the wrong node accepts it', () => wrong.peerService.received.length > 0)
     fixDns()
-    await peers.heartbeat(address, gossip, 5_000)
+    await peers.heartbeat(address, gossip, 5_000, 'n1')
     assert.deepEqual(reports, [{ node: 'n1', address, reached: 'n3' }])
     await reachesRight()
   })

@@ -88,7 +88,7 @@ describe('frames between nodes', () => {
 
   it('share their connection with gossip, which uses a channel only to learn why it was rejected', async () => {
     const gossip = () =>
-      peers.heartbeat(h.address, { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }, 2_000)
+      peers.heartbeat(h.address, { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }, 2_000, 'n1')
     peers.send('n1', 'control', [heartbeat(1)])
     await until('it arrives', () => received().length === 1)
     const sentOverLink = async () => {
@@ -208,7 +208,7 @@ describe('frames between nodes', () => {
       const silentFromMs = performance.now()
       const gossip = { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }
       await Promise.all([
-        assert.rejects(partitioned.heartbeat(proxy.address, gossip, 100), { code: 'OUTCOME_UNKNOWN' }),
+        assert.rejects(partitioned.heartbeat(proxy.address, gossip, 100, 'n1'), { code: 'OUTCOME_UNKNOWN' }),
         assert.rejects(partitioned.request(proxy.address, 'cluster', '{}', 1_200), { code: 'DEADLINE' }),
       ])
       await partitioned.request(proxy.address, 'cluster', '{}', 2_000)

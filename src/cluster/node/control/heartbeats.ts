@@ -1,6 +1,6 @@
 import type { Detector } from '../../../core/gossip/detector.ts'
 import {
-  isSuspected,
+  isMissing,
   type Leadership,
   type Load,
   lagsMax,
@@ -12,7 +12,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
-import type { Heartbeat, WrongNode } from '../ports.ts'
+import type { Heartbeat } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { LoadMeter } from './load-meter.ts'
@@ -44,7 +44,6 @@ interface HeartbeatsOptions {
   readonly reachability: Reachability
   /** Called when gossip has named a new leader of a shard. */
   readonly onLeader: (shard: number) => void
-  readonly onWrongNode: (wrong: WrongNode) => void
   /** The calls and reads of records that this node has served since it started. */
   readonly operations: () => number
   readonly stored: () => Pick<Load, 'replicas' | 'storedBytes'>
@@ -134,8 +133,8 @@ export class Heartbeats {
     // The metadata also lists every former member, whose address may belong to anyone by now.
     for (const { peerAddress, state } of controller.metadata?.nodes ?? [])
       if (state !== 'left') addresses.add(peerAddress)
-    for (const { nodeId, state } of detector.view.otherMembers())
-      if (!isSuspected(state)) addresses.delete(nodes.addressOf(nodeId) ?? '')
+    for (const member of detector.view.otherMembers())
+      if (!isMissing(member)) addresses.delete(nodes.addressOf(member.nodeId) ?? '')
     addresses.delete(node.peerAddress)
     const left = [...addresses]
     for (let tried = 0; tried < searchAddressesMax && left.length > 0; tried++) {
@@ -144,10 +143,10 @@ export class Heartbeats {
     }
   }
 
-  /** Resolves with the member that has responded, or with null if none has. */
-  private exchange(address: string): Promise<string | null> {
+  /** Without `nodeId`, any member may respond. Resolves with the member that has responded, or with null if none has. */
+  private exchange(address: string, nodeId?: string): Promise<string | null> {
     const { node, detector, nodes, reachability } = this.options
-    return node.peers.heartbeat(address, this.heartbeat(), node.heartbeatIntervalMs * 2).then(
+    return node.peers.heartbeat(address, this.heartbeat(), node.heartbeatIntervalMs * 2, nodeId).then(
       response => {
         this.receive(response)
         const [sender] = response.view
@@ -165,10 +164,9 @@ export class Heartbeats {
   private send(nodeId: string, address: string): void {
     const { detector, reachability } = this.options
     reachability.called(nodeId)
-    void this.exchange(address).then(responder => {
+    void this.exchange(address, nodeId).then(responder => {
       detector.noteCall(nodeId, responder === nodeId)
-      if (responder === null) reachability.missed(nodeId)
-      else if (responder !== nodeId) this.options.onWrongNode({ node: nodeId, address, reached: responder })
+      if (responder !== nodeId) reachability.missed(nodeId)
     })
   }
 

@@ -99,23 +99,30 @@ export class Membership {
 
   /**
    * Stops the node if all of its seeds belong to another cluster, which means that it has the wrong data directory. One
-   * foreign seed is not enough if another is silent or belongs to this cluster, because addresses are reused.
+   * foreign seed is not enough if another is silent or belongs to this cluster, because addresses are reused. For the
+   * same reason, the other members count too if the seeds are members' addresses.
    */
   async checkSeeds(): Promise<void> {
-    const requests = this.seeds().map(seed =>
-      callPeer(this.options.peers, seed, 'cluster', {}, requestTimeoutMs),
-    )
-    const responses = await Promise.allSettled(requests)
+    const seeds = this.seeds()
+    let theirs = await this.otherClusterAt(seeds)
+    if (theirs !== null && seeds.every(seed => this.parent.addresses().includes(seed)))
+      theirs = await this.otherClusterAt(this.contacts())
     const ours = this.clusterId
+    if (ours !== null && theirs !== null)
+      this.parent.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs }))
+  }
+
+  /** The ID of another cluster, or null if any of the addresses is silent or belongs to this one. */
+  private async otherClusterAt(addresses: readonly string[]): Promise<string | null> {
+    const requests = addresses.map(address =>
+      callPeer(this.options.peers, address, 'cluster', {}, requestTimeoutMs),
+    )
     let foreign: string | null = null
-    for (const response of responses) {
-      if (response.status === 'rejected') return
-      const theirs = response.value.clusterId
-      if (theirs === ours) return
-      foreign ??= theirs
+    for (const response of await Promise.allSettled(requests)) {
+      if (response.status === 'rejected' || response.value.clusterId === this.clusterId) return null
+      foreign ??= response.value.clusterId
     }
-    if (ours !== null && foreign !== null)
-      this.parent.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs: foreign }))
+    return foreign
   }
 
   /** The seeds and the current addresses behind the cluster's DNS name. */

@@ -114,16 +114,20 @@ export class ClusterView {
   /**
    * Whether this node can reach a majority of a group's voters. A voter without a leader has already waited for an election
    * timeout, so a short silence of the others is conclusive. So it is for any other node that seems to be cut off.
-   * Otherwise the gossip timeout applies.
+   * Otherwise the gossip timeout applies. A voter whose messages only arrive does not count, even if it leads.
    */
   hasQuorum(group: number): boolean {
     const replica = this.host.group(group)
     const isVoter = replica?.halted === null && isVoterOf(replica)
-    if (isVoter && replica.leaderNode !== null) return true
+    const { detector, reachability } = this
+    if (isVoter && replica.leaderNode !== null && !reachability.isOneWay(replica.leaderNode)) return true
     const voters = this.votersOf(group)
     const isConclusive = isVoter || this.isCutOffFrom(group)
     const responsive = voters.filter(
-      node => this.detector.isResponsive(node) && !(isConclusive && this.reachability.isTimedOut(node)),
+      node =>
+        detector.isResponsive(node) &&
+        !reachability.isOneWay(node) &&
+        !(isConclusive && reachability.isTimedOut(node)),
     )
     return voters.length === 0 || responsive.length > voters.length / 2
   }
