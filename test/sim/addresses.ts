@@ -96,7 +96,7 @@ export const addressFaults = {
     await pass(scene, 5_000)
     const wrong = await slowWrite(scene, victim, 100)
     await pass(scene, 4_500)
-    return wrong ?? shownAlive(observer, victim) ?? (await recovery(scene))
+    return wrong ?? shownAlive(observer, victim) ?? shownAlive(victim, victim) ?? (await recovery(scene))
   },
 
   'a node cannot connect to peers that still reach it': async (scene: Scene) => {

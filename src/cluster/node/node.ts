@@ -240,6 +240,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
 
   heartbeat(heartbeat: Heartbeat): Heartbeat {
     this.heartbeats.receive(heartbeat)
+    this.reachability.reached()
     return this.heartbeats.heartbeat()
   }
 
@@ -308,11 +309,13 @@ export class Node extends FeatureParts implements NodeService, PeerService {
 
   receive(from: string, messages: readonly PeerMessage[]): void {
     this.reachability.heard(from)
+    this.reachability.reached()
     this.host.receive(from, messages)
   }
 
   receiveRound(from: string, frame: RoundFrame): void {
     this.reachability.heard(from)
+    this.reachability.reached()
     this.host.receiveRound(from, frame)
   }
 

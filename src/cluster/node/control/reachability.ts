@@ -23,10 +23,15 @@ interface Peer {
 
 /** A peer that keeps sending is one-way once it has left this many heartbeats without a response. */
 const oneWayMisses = 5
+/** This node is unreached once peers have only responded to it for this many election timeouts. */
+const unreachedTimeouts = 5
 
 export class Reachability {
   private readonly options: ReachabilityOptions
   private readonly peers = new Map<string, Peer>()
+  /** The first and the latest response to a heartbeat since a peer last reached this node by itself. -1 if there is none. */
+  private firstResponseTick = -1
+  private lastResponseTick = -1
 
   constructor(options: ReachabilityOptions) {
     this.options = options
@@ -40,9 +45,21 @@ export class Reachability {
     peer.isHeardSinceMiss = true
   }
 
+  /** A frame or a heartbeat has arrived on a connection that a peer has opened. */
+  reached(): void {
+    this.firstResponseTick = this.lastResponseTick = -1
+  }
+
+  /** Whether peers respond to this node, but none can connect to it. */
+  get isUnreached(): boolean {
+    return this.lastResponseTick - this.firstResponseTick >= unreachedTimeouts * this.options.electionTicks
+  }
+
   /** The peer itself has responded to a heartbeat, or has restarted, so that earlier failures say nothing about it. */
   responded(node: string): void {
     this.peerOf(node).misses = 0
+    this.lastResponseTick = this.options.ticks()
+    if (this.firstResponseTick < 0) this.firstResponseTick = this.lastResponseTick
   }
 
   missed(node: string): void {

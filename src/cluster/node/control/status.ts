@@ -256,7 +256,9 @@ export class ClusterView {
       // Gossip reports a new address sooner than the cluster metadata, which needs a quorum.
       const { peerAddress, clientAddress, zone } = member ?? node
       const gossiped = member?.state ?? 'joining'
-      const responsive = gossiped === 'alive' && this.reachability.isOneWay(nodeId) ? 'suspect' : gossiped
+      const isSelf = member === this.detector.view.self
+      const isOneWay = isSelf ? this.reachability.isUnreached : this.reachability.isOneWay(nodeId)
+      const responsive = gossiped === 'alive' && isOneWay ? 'suspect' : gossiped
       const seen = storeId === storeExpected ? 'dead' : responsive
       const replicas = [...(metadata?.shards ?? [])].filter(
         ([group, record]) => group !== metaGroup && membersOf(record).some(member => member.node === nodeId),
