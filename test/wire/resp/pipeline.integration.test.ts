@@ -342,6 +342,8 @@ describe('a connection that ends', () => {
 })
 
 describe('a node that stops between two commands of a client', () => {
+  const reply = '$1\r\nv\r\n'
+
   async function drainAfter(t: TestContext, idleMs: number) {
     const clock = new ManualClock()
     const node = await startNode(t, redisPort, {}, { clock })
@@ -358,17 +360,17 @@ describe('a node that stops between two commands of a client', () => {
   it('serves the next one, and closes right after its reply', async t => {
     const { socket, closed } = await drainAfter(t, 10)
     socket.write('GET b\r\n')
-    assert.equal(await closed, '$-1\r\n$-1\r\n')
+    assert.equal(await closed, reply.repeat(2))
   })
 
   it('waits for it until 100 ms after the previous one', async t => {
     const { clock, closed } = await drainAfter(t, 10)
     await clock.pass(90)
-    assert.equal(await closed, '$-1\r\n')
+    assert.equal(await closed, reply)
   })
 
   it('closes at once if the client has been idle for longer', async t => {
     const { closed } = await drainAfter(t, 100)
-    assert.equal(await closed, '$-1\r\n')
+    assert.equal(await closed, reply)
   })
 })
