@@ -297,6 +297,7 @@ export abstract class ClusterParts {
       isStopping: node => this.detector.view.member(node)?.isStopping === true,
       isDiskUnusable: node => ['full', 'hung'].includes(nodes.diskOf(node)),
       movesMax: options.rebalanceMovesMax,
+      yieldsToClients: () => this.pace.yieldsToClients,
       quarantine: options.quarantine,
       members: () => nodes.known,
       delaysRemoval: (leader, operation) => this.archives.delaysRemoval(leader, operation),

@@ -39,6 +39,7 @@ import {
   targetPlacement,
 } from './rebalancer.ts'
 import { reliefOf, type Target } from './sized-target.ts'
+import { SlowStart } from './slow-start.ts'
 
 /**
  * Carries out the decisions of the meta shard. The controller has three roles. Each is evaluated from scratch in every
@@ -54,6 +55,8 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   readonly isDiskUnusable: (node: string) => boolean
   /** Whether the node has announced that it is stopping. */
   readonly isStopping: (node: string) => boolean
+  /** Whether moves must leave time for clients (move-pace.ts). */
+  readonly yieldsToClients: () => boolean
   /** The nodes whose addresses are known. */
   readonly members: () => readonly string[]
   /** Whether a leader should not remove a member yet. */
@@ -80,6 +83,7 @@ const saveRetryMs = 30_000
 
 export class Controller {
   private readonly options: ControllerOptions
+  private readonly slowStart: SlowStart
   private reader = new MetadataReader()
   private known: ClusterMetadata | null = null
   /** Whether that metadata has an open operation, or a node that is joining or leaving. */
@@ -111,6 +115,8 @@ export class Controller {
 
   constructor(options: ControllerOptions) {
     this.options = options
+    const { clock, yieldsToClients, host } = options
+    this.slowStart = new SlowStart({ clock, yieldsToClients, onDue: () => host.isStopped || this.runRound() })
   }
 
   get metadata(): ClusterMetadata | null {
@@ -477,7 +483,7 @@ export class Controller {
     // The next round finds the record, and opens the operations.
     if (plan.target.unrecorded !== undefined) return this.recordTarget(plan.target)
     await Promise.all(
-      plan.operations.map(request => {
+      this.slowStart.admit(metadata, plan).map(request => {
         const cause = clipped(request.cause ?? causeOfMove(metadata, request, this.options))
         return this.execute('META.OPEN', { ...request, cause })
       }),
@@ -531,6 +537,8 @@ export class Controller {
       this.nextTransfer = shard + 1
       if (!transfers.has(shard)) continue
       const { from, to } = transfers.get(shard)!
+      const isPinned = this.lastSpread?.target.shards[shard]?.isLeaderPinned === true
+      if (this.slowStart.applies(to) && !isPinned) continue
       requested++
       if (from === nodeId) this.balanceLeader(shard, to)
       else {

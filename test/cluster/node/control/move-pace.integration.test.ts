@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { shareMin } from '../../../../src/base/transfer/bulk-share.ts'
+import { slowStart } from '../../../../src/cluster/node/control/slow-start.ts'
 import { plainCall } from '../../../../src/cluster/node/ports.ts'
 import { SimCluster, type SimSettings } from '../../../sim/sim-cluster.ts'
 
@@ -51,6 +52,20 @@ describe('the pace of moves', () => {
     assert.deepEqual([node.pace.shareOf(), node.pace.shareOf('node3')], [1, 1])
     slowDown(1, 1)
     await until(() => node.pace.shareOf('node2') === 1)
+  })
+
+  it('gives a new node its replicas at intervals, and its leaders afterward', async () => {
+    const { cluster, node, until, join } = await busyCluster({ shardCount: 32 })
+    await join()
+    const startedMs = cluster.world.nowMs
+    const joined = () => node.status().nodes.find(({ nodeId }) => nodeId === 'node4')!
+    await until(() => joined().leaders > 0)
+    assert.equal(node.status().rebalance.state, 'idle')
+    const paceMs = (joined().replicas - 1) * slowStart.moveEveryMs
+    const tookMs = cluster.world.nowMs - startedMs
+    assert.ok(tookMs >= paceMs && tookMs < paceMs + 3_000, `the moves took ${tookMs} ms`)
+    await until(() => node.status().rebalance.leadersToMove === 0)
+    assert.ok(joined().leaders >= 7)
   })
 
   it('names the bandwidth as the limit', async () => {
