@@ -69,6 +69,11 @@ async function warmUp(cluster: OwnCluster, ms: number): Promise<void> {
   await cluster.ready()
 }
 
+async function prepare(cluster: OwnCluster): Promise<void> {
+  await load(cluster)
+  await warmUp(cluster, warmUpMs.cluster)
+}
+
 /** The rows, by name. etcd's victim is always its leader. */
 const events: Readonly<Record<string, { readonly fault: Fault; readonly isOfMetaLeader?: true }>> = {
   stop: { fault: 'stop' },
@@ -85,8 +90,7 @@ async function measureOurs(context: Context, cluster: OwnCluster): Promise<Map<s
     cluster.restart(id)
     return cluster.ready()
   }
-  await load(cluster)
-  await warmUp(cluster, warmUpMs.cluster)
+  await prepare(cluster)
   for (const [name, { fault, isOfMetaLeader = false }] of Object.entries(events)) {
     if (fault === 'freeze' && !isSmall) continue
     runs.set(name, [])
@@ -104,8 +108,20 @@ async function measureOurs(context: Context, cluster: OwnCluster): Promise<Map<s
     }
   }
   runs.set('return', returns)
-  const join = () => cluster.addNode().then(() => cluster.ready())
-  if (isSmall) runs.set('join', [await observeAt(cluster.nodes[0]!.address, join)])
+  return runs
+}
+
+/** Each run has its own cluster, because a second join would find the code for moves already optimized. */
+async function measureJoins(context: Context): Promise<Run[]> {
+  const runs: Run[] = []
+  for (let round = 0; round < context.options.kills; round++) {
+    const run = await withCluster(context, { nodes: 3 }, async cluster => {
+      await prepare(cluster)
+      return observeAt(cluster.nodes[0]!.address, () => cluster.addNode().then(() => cluster.ready()))
+    })
+    context.print(`join: ${Math.round(run.worstMs)} ms, ${run.failed} failed`)
+    runs.push(run)
+  }
   return runs
 }
 
@@ -156,13 +172,14 @@ export const interruptions: Suite = {
     const side = await EtcdSide.start(3, context.signal)
     const theirs = await measureEtcd(context, side).finally(() => side.stop())
     const rows: Cell[][] = []
-    const measure = (nodes: number) =>
-      withCluster(context, { nodes }, async cluster => {
-        for (const [name, runs] of await measureOurs(context, cluster)) {
-          const etcd = waitCells(nodes === 3 ? theirs.get(name) : [])
-          rows.push([name, nodes, runs.length, ...waitCells(runs), sum(runs.map(run => run.failed)), ...etcd])
-        }
-      })
+    const measure = async (nodes: number) => {
+      const ours = await withCluster(context, { nodes }, cluster => measureOurs(context, cluster))
+      if (nodes === 3) ours.set('join', await measureJoins(context))
+      for (const [name, runs] of ours) {
+        const etcd = waitCells(nodes === 3 ? theirs.get(name) : [])
+        rows.push([name, nodes, runs.length, ...waitCells(runs), sum(runs.map(run => run.failed)), ...etcd])
+      }
+    }
     // A smaller cluster has no quorum without the victim.
     const sizes = context.options.nodes.filter(nodes => nodes >= 3)
     const missing = await eachOf(context, sizes, nodes => `${nodes} nodes`, measure)
