@@ -116,3 +116,18 @@ for (const role of ['follower', 'outsider'] as const)
     await wait(cluster, 7_000)
     assert.deepEqual(seen, { keys: ['a'], error: null })
   })
+
+it('the subscriptions on a node end if no peer can connect to it', async () => {
+  const { cluster, follower } = await start()
+  let code: string | null = null
+  follower.node!.channels.subscribe(
+    'channel',
+    'news',
+    () => {},
+    error => (code = (error as RoundhouseError).code),
+  )
+  for (const { address } of cluster.machines)
+    cluster.network.misresolve(address, follower.address, undefined, 20_000)
+  await wait(cluster, 13_000, () => code !== null)
+  assert.equal(code, 'NO_LEADER')
+})

@@ -73,7 +73,7 @@ export class Node extends FeatureParts implements NodeService, PeerService {
     this.ticker.start()
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
     intervals.every(options.heartbeatIntervalMs, () => {
-      this.channels.review(this.heartbeats.isPartitioned)
+      this.channels.review(this.heartbeats.isPartitioned || this.reachability.isUnreached)
       this.observer.check()
       this.silentLeaders.check()
     })
