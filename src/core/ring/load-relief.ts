@@ -97,7 +97,8 @@ export class LoadRelief {
         hasMoved = false
         continue
       }
-      const steps = this.bestSteps(node, mayCopy, false) ?? this.bestSteps(node, mayCopy, true)
+      const copies = mayCopy && this.loads.hasCostlyReplicas(node)
+      const steps = this.bestSteps(node, copies, false) ?? this.bestSteps(node, copies, true)
       if (steps === null) stuck.add(node)
       else hasMoved = true
       const overload = { node, fill: byNode[node]! / this.loads.mean, isLoad: true } as const

@@ -49,6 +49,8 @@ export class NodeLoads {
   readonly pinnedLeaders: ReadonlyMap<number, number>
   readonly mayCopy: boolean
   readonly mean: number
+  /** By node: how far its fixed load is above the mean of the fixed loads. */
+  private readonly fixedExcess: readonly number[]
   /** By shard and node: the forwarding that the node saves as the leader. */
   private readonly savings: ReadonlyMap<number, ReadonlyMap<number | undefined, number>>
 
@@ -60,6 +62,8 @@ export class NodeLoads {
   ) {
     this.byNode = new Array<number>(indexOf.size).fill(0)
     for (const { nodeId, load } of fixed) if (indexOf.has(nodeId)) this.byNode[indexOf.get(nodeId)!] = load
+    const fixedMean = sum(this.byNode) / indexOf.size
+    this.fixedExcess = this.byNode.map(load => load - fixedMean)
     this.busy = new Map(shards.map(each => [each.shard, each]))
     this.leaders = new Map(
       shards.map(({ shard, leader }) => [shard, pinnedLeaders.get(shard) ?? indexOf.get(leader) ?? -1]),
@@ -89,6 +93,14 @@ export class NodeLoads {
   /** What a busy shard would cost the node as its leader. */
   asLeader(shard: number, node: number): number {
     return this.busy.get(shard)!.leaderLoad - (this.savings.get(shard)!.get(node) ?? 0)
+  }
+
+  /**
+   * Whether the node's replicas cost it more than those of the average node. Otherwise only its own clients overload it, and it
+   * could lose every replica in vain: it would then have to forward their reads too, which the fixed load does not foresee.
+   */
+  hasCostlyReplicas(node: number): boolean {
+    return this.byNode[node]! - this.fixedExcess[node]! > this.mean
   }
 
   appoint(shard: number, leader: number, replicas: readonly number[]): void {

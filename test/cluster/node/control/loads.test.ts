@@ -33,6 +33,18 @@ describe('balancing by load', () => {
     }
   })
 
+  it('takes only its share of replicas from a node that its own clients overload', () => {
+    for (const fixed of [400_000, 800_000, 3_000_000]) {
+      const cluster = new LoadedCluster(3)
+      const [called] = cluster.nodes as [string]
+      cluster.demand = shard => (shard % 2 === 0 ? 8_000 : 24_000)
+      cluster.fixed.set(called, fixed)
+      cluster.add(1)
+      const held = cluster.run(30).shards.filter(({ replicas }) => replicas.includes(called)).length
+      assert.ok(held >= 40 && cluster.moved.copies <= 56, `${fixed}: ${held}, ${cluster.moved.copies}`)
+    }
+  })
+
   it('moves only leaders if that is enough, after a minute, and then stands still', () => {
     const { cluster } = lopsided(3)
     assert.deepEqual(cluster.run(0.75).moved, still)
