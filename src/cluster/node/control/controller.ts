@@ -537,8 +537,7 @@ export class Controller {
       this.nextTransfer = shard + 1
       if (!transfers.has(shard)) continue
       const { from, to } = transfers.get(shard)!
-      const isPinned = this.lastSpread?.target.shards[shard]?.isLeaderPinned === true
-      if (this.slowStart.applies(to) && !isPinned) continue
+      if (this.slowStart.isActive && !metadata.pins?.some(pin => pin.shard === shard)) continue
       requested++
       if (from === nodeId) this.balanceLeader(shard, to)
       else {

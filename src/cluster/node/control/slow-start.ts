@@ -37,13 +37,9 @@ export class SlowStart {
     this.options = options
   }
 
-  /** Whether the node receives its replicas at intervals now. It should not take over leaders meanwhile. */
-  applies(node: string): boolean {
-    const { clock, yieldsToClients } = this.options
-    const receiver = this.receivers.get(node)
-    return (
-      receiver !== undefined && clock.now() < receiver.sinceMs + slowStart.durationMs && yieldsToClients()
-    )
+  /** Whether any node receives its replicas at intervals now. The balancing of leaders waits meanwhile. */
+  get isActive(): boolean {
+    return [...this.receivers.keys()].some(node => this.applies(node))
   }
 
   /** Returns the operations of the plan that may be opened now, and counts them as opened. */
@@ -61,6 +57,14 @@ export class SlowStart {
       admitted.push(request)
     }
     return admitted
+  }
+
+  private applies(node: string): boolean {
+    const { clock, yieldsToClients } = this.options
+    const receiver = this.receivers.get(node)
+    return (
+      receiver !== undefined && clock.now() < receiver.sinceMs + slowStart.durationMs && yieldsToClients()
+    )
   }
 
   private noteOpened(node: string): void {

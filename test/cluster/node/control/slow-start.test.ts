@@ -47,20 +47,20 @@ describe('the slow start of moves', () => {
   it('ends after its time, and starts again only after the node has received everything', async () => {
     const { clock, start, admit } = setUp()
     admit(move(0, 'd'))
-    assert.deepEqual([start.applies('d'), start.applies('e')], [true, false])
+    assert.equal(start.isActive, true)
     await clock.pass(slowStart.durationMs)
-    assert.deepEqual([admit(move(1, 'd'), move(2, 'd')), start.applies('d')], [[1, 2], false])
+    assert.deepEqual([admit(move(1, 'd'), move(2, 'd')), start.isActive], [[1, 2], false])
     admit()
     assert.deepEqual(admit(move(1, 'd'), move(2, 'd')), [1])
     admit()
-    assert.equal(start.applies('d'), false)
+    assert.equal(start.isActive, false)
   })
 
   it('holds nothing back once moves no longer yield to clients', () => {
     const { facts, start, admit } = setUp()
     admit(move(0, 'd'))
     facts.hasClients = false
-    assert.deepEqual([admit(move(1, 'd'), move(2, 'd')), start.applies('d')], [[1, 2], false])
+    assert.deepEqual([admit(move(1, 'd'), move(2, 'd')), start.isActive], [[1, 2], false])
   })
 
   it('never delays an added copy, the replacement of an operation, or the meta shard', () => {
