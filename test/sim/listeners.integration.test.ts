@@ -68,7 +68,7 @@ for (const role of ['leader', 'follower', 'outsider'] as const) {
     )
   })
 
-  it(`the subscriptions on the ${role} end for as long as it is cut off, and no others do`, async () => {
+  it(`the subscriptions on the ${role} end once each time that it is cut off, and no others do`, async () => {
     const { cluster, [role]: victim } = await start()
     const ended: string[] = []
     const subscribe = ({ node, nodeId }: SimMachine) => {
@@ -82,10 +82,12 @@ for (const role of ['leader', 'follower', 'outsider'] as const) {
     cluster.network.isolate(victim.address)
     assert.ok(await wait(cluster, 9_000, () => ended.length === 1))
     subscribe(victim)
-    assert.ok(await wait(cluster, 5_500, () => ended.length === 2))
-    subscribe(victim)
+    await wait(cluster, 12_000)
     cluster.network.heal()
-    await wait(cluster, 15_000)
+    await wait(cluster, 10_000)
+    assert.equal(ended.length, 1)
+    cluster.network.isolate(victim.address)
+    await wait(cluster, 9_000)
     assert.deepEqual(ended, [`${victim.nodeId} NO_LEADER`, `${victim.nodeId} NO_LEADER`])
   })
 

@@ -41,7 +41,7 @@ export interface ChannelsOptions extends PeerOutboxOptions {
   readonly overloadBytes?: number | undefined
 }
 
-/** A node that is cut off ends its subscriptions at this interval. In between, it still delivers its own clients' messages. */
+/** A node that has been cut off for this long ends its subscriptions. */
 const cutOffMsMax = 4_000
 const countTimeoutMs = 2_000
 /** Limits the names that one node reports. JSON may need six bytes for each, and the result must fit in a peer message. */
@@ -86,7 +86,8 @@ export class Channels implements ChannelService {
     const nowMs = this.options.clock.now()
     this.endAtMs = isCutOff ? (this.endAtMs ?? nowMs + cutOffMsMax) : null
     if (this.endAtMs === null || nowMs < this.endAtMs) return
-    this.endAtMs = nowMs + cutOffMsMax
+    // A client that returns has no better node. Messages between this node's own clients need no quorum, so it is not interrupted again.
+    this.endAtMs = Number.POSITIVE_INFINITY
     void this.budget.run('ending subscriptions', this.endAll())
   }
 

@@ -51,7 +51,7 @@ export interface Announcement {
 export interface ChannelService {
   /**
    * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER
-   * while this node is cut off. The subscriber must then unsubscribe.
+   * when this node has been cut off. The subscriber must then unsubscribe.
    */
   subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void
   unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
