@@ -14,7 +14,7 @@ import type { OpenRequest } from '../../../core/metadata/commands.ts'
 import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
 import type { RebalancePlan } from './rebalancer.ts'
 
-export const slowStart = { durationMs: 10_000, moveEveryMs: 100 } as const
+export const slowStart = { durationMs: 10_000, moveEveryMs: 160 } as const
 
 export interface SlowStartOptions {
   readonly clock: Clock
