@@ -69,11 +69,6 @@ async function warmUp(cluster: OwnCluster, ms: number): Promise<void> {
   await cluster.ready()
 }
 
-async function prepare(cluster: OwnCluster): Promise<void> {
-  await load(cluster)
-  await warmUp(cluster, warmUpMs.cluster)
-}
-
 /** The rows, by name. etcd's victim is always its leader. */
 const events: Readonly<Record<string, { readonly fault: Fault; readonly isOfMetaLeader?: true }>> = {
   stop: { fault: 'stop' },
@@ -82,7 +77,11 @@ const events: Readonly<Record<string, { readonly fault: Fault; readonly isOfMeta
   freeze: { fault: 'freeze' },
 }
 
-async function measureOurs(context: Context, cluster: OwnCluster): Promise<Map<string, Run[]>> {
+async function measureOurs(
+  context: Context,
+  cluster: OwnCluster,
+  rounds: number,
+): Promise<Map<string, Run[]>> {
   const runs = new Map<string, Run[]>()
   const returns: Run[] = []
   const isSmall = cluster.nodes.length === 3
@@ -90,11 +89,12 @@ async function measureOurs(context: Context, cluster: OwnCluster): Promise<Map<s
     cluster.restart(id)
     return cluster.ready()
   }
-  await prepare(cluster)
+  await load(cluster)
+  await warmUp(cluster, warmUpMs.cluster)
   for (const [name, { fault, isOfMetaLeader = false }] of Object.entries(events)) {
     if (fault === 'freeze' && !isSmall) continue
     runs.set(name, [])
-    for (let round = 0; round < context.options.kills; round++) {
+    for (let round = 0; round < rounds; round++) {
       const { meta } = await cluster.status()
       const victim = cluster.nodes.findLast(({ id }) => (id === meta?.leader) === isOfMetaLeader)!
       const { address } = cluster.nodes.find(each => each !== victim)!
@@ -108,21 +108,10 @@ async function measureOurs(context: Context, cluster: OwnCluster): Promise<Map<s
     }
   }
   runs.set('return', returns)
-  return runs
-}
-
-/** Each run has its own cluster, because a second join would find the code for moves already optimized. */
-async function measureJoins(context: Context): Promise<Run[]> {
-  const runs: Run[] = []
-  for (let round = 0; round < context.options.kills; round++) {
-    const run = await withCluster(context, { nodes: 3 }, async cluster => {
-      await prepare(cluster)
-      return observeAt(cluster.nodes[0]!.address, () => cluster.addNode().then(() => cluster.ready()))
-    })
-    context.print(`join: ${Math.round(run.worstMs)} ms, ${run.failed} failed`)
-    runs.push(run)
-  }
-  return runs
+  if (!isSmall) return runs
+  const join = await observeAt(cluster.nodes[0]!.address, () => cluster.addNode().then(() => cluster.ready()))
+  context.print(`join: ${Math.round(join.worstMs)} ms, ${join.failed} failed`)
+  return runs.set('join', [join])
 }
 
 function etcdCall(side: EtcdSide, nodeId: string): Call {
@@ -173,9 +162,14 @@ export const interruptions: Suite = {
     const theirs = await measureEtcd(context, side).finally(() => side.stop())
     const rows: Cell[][] = []
     const measure = async (nodes: number) => {
-      const ours = await withCluster(context, { nodes }, cluster => measureOurs(context, cluster))
-      if (nodes === 3) ours.set('join', await measureJoins(context))
-      for (const [name, runs] of ours) {
+      const { kills } = context.options
+      // A round on three nodes ends with a join. A second join would find the code for moves already optimized.
+      const [clusters, rounds] = nodes === 3 ? [kills, 1] : [1, kills]
+      const ours: Map<string, Run[]>[] = []
+      while (ours.length < clusters)
+        ours.push(await withCluster(context, { nodes }, cluster => measureOurs(context, cluster, rounds)))
+      for (const name of ours[0]?.keys() ?? []) {
+        const runs = ours.flatMap(each => each.get(name)!)
         const etcd = waitCells(nodes === 3 ? theirs.get(name) : [])
         rows.push([name, nodes, runs.length, ...waitCells(runs), sum(runs.map(run => run.failed)), ...etcd])
       }
