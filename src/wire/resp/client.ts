@@ -48,8 +48,6 @@ type Request =
   | { readonly kind: 'malformed'; readonly reason: string }
 
 const noResponse = Buffer.alloc(0)
-/** A client that has sent a command this recently probably sends another as soon. */
-const activeMs = 100
 
 export class RespClient implements PipelineProtocol<Request> {
   readonly connection: Connection
@@ -316,11 +314,6 @@ export class RespClient implements PipelineProtocol<Request> {
 
   interrupt(): void {
     this.blocked?.abort()
-  }
-
-  /** redis-py's Sentinel client notices a close before it sends a command, but does not retry one that it has sent. */
-  lastRequestWaitMs(): number {
-    return this.lastCommandMs + activeMs - this.dispatcher.options.clock.now()
   }
 
   gone(): void {

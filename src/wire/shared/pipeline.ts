@@ -95,8 +95,6 @@ export interface PipelineProtocol<Request> {
   isListening?(): boolean
   /** The client has ended its input while this node was paused, so it has probably given up the requests that have not started. */
   abandoned?(): void
-  /** How long a drain of the idle connection waits for one more request, because the client is about to send one. */
-  lastRequestWaitMs?(): number
   /** No further request starts, and nothing more may be pushed. */
   ending?(): void
   closed(): void
@@ -173,8 +171,6 @@ export class Pipeline<Request> implements Session {
   private isStalled = false
   private cancelStall: (() => void) | null = null
   private cancelLinger: (() => void) | null = null
-  /** Set while a drain waits for one more request. */
-  private cancelLastWait: (() => void) | null = null
 
   constructor(
     connection: Connection,
@@ -335,20 +331,8 @@ export class Pipeline<Request> implements Session {
     this.pace()
   }
 
-  /**
-   * Runs the requests that have been read from the socket, and closes. A request that crosses the close is lost, which is
-   * least likely right after a response, so a connection that is between two requests may wait for the next.
-   */
+  /** Runs the requests that have been read from the socket, and closes. */
   drain(): void {
-    const isIdle = this.slots.length === 0 && !this.hasInput
-    const waitMs = isIdle ? (this.protocol.lastRequestWaitMs?.() ?? 0) : 0
-    if (waitMs > 0) this.cancelLastWait ??= this.clock.after(waitMs, () => this.drainNow())
-    else this.drainNow()
-  }
-
-  private drainNow(): void {
-    this.cancelLastWait?.()
-    this.cancelLastWait = null
     if (this.state !== 'open') return
     this.isDraining = true
     this.interrupt()
@@ -400,8 +384,7 @@ export class Pipeline<Request> implements Session {
     this.flow.noteInput()
     this.input.push(chunk)
     this.memory.add(chunk.length + chunkOverheadBytes)
-    if (this.cancelLastWait === null) this.advance()
-    else this.drainNow()
+    this.advance()
   }
 
   /** Starts every request that may start, and parses more input when none is left. `isDue`: its deferred turn has come. */

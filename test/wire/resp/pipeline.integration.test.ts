@@ -340,37 +340,3 @@ describe('a connection that ends', () => {
     assert.equal((await node.counters()).slow_subscribers, 0)
   })
 })
-
-describe('a node that stops between two commands of a client', () => {
-  const reply = '$1\r\nv\r\n'
-
-  async function drainAfter(t: TestContext, idleMs: number) {
-    const clock = new ManualClock()
-    const node = await startNode(t, redisPort, {}, { clock })
-    const socket = await node.socket()
-    let received = ''
-    socket.on('data', chunk => (received += chunk))
-    socket.write('GET a\r\n')
-    await until('it has replied', () => received !== '')
-    await clock.pass(idleMs)
-    const closed = Promise.all([once(socket, 'close'), node.server.drain(30_000)]).then(() => received)
-    return { clock, socket, closed }
-  }
-
-  it('serves the next one, and closes right after its reply', async t => {
-    const { socket, closed } = await drainAfter(t, 10)
-    socket.write('GET b\r\n')
-    assert.equal(await closed, reply.repeat(2))
-  })
-
-  it('waits for it until 100 ms after the previous one', async t => {
-    const { clock, closed } = await drainAfter(t, 10)
-    await clock.pass(90)
-    assert.equal(await closed, reply)
-  })
-
-  it('closes at once if the client has been idle for longer', async t => {
-    const { closed } = await drainAfter(t, 100)
-    assert.equal(await closed, reply)
-  })
-})
