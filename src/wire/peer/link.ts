@@ -19,7 +19,7 @@ import { dial } from '../../base/net/dial.ts'
 import { writeMessage, writeParts } from '../../base/net/grpc/frame.ts'
 import { ClientConnection } from '../../base/net/http2/client-connection.ts'
 import { errorCodes } from '../../base/net/http2/frame.ts'
-import { requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
+import { isGrpcResponse, requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
 import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
@@ -269,7 +269,8 @@ export class Link {
         const reached = headerOf(list, reachedHeader)
         if (this.open?.connection !== connection) return
         // The peer sends its response headers once it has admitted this node.
-        if (status === null) this.admitted(this.open)
+        if (status === null && isGrpcResponse(list)) this.admitted(this.open)
+        else if (status === null) this.lose('the address leads to a server that is not a node')
         else if (reached === undefined) reason = status.text || status.name
         else this.options.addressee().onWrongNode(reached)
       },

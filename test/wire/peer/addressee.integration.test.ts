@@ -144,6 +144,32 @@ describe('a connection that reaches the wrong node', () => {
       assert.equal(await peers.request(address, 'sync', '{}', 5_000), 'right')
     })
 
+  for (const status of [200, 404])
+    it(`carries no frame to another HTTP/2 server that responds with status ${status}`, async t => {
+      const { right, peers, fixDns, reachesRight } = await misdirect({ ...me, nodeId: 'n3' })
+      const received: Buffer[] = []
+      let closed = 0
+      const server = createServer((request, response) => {
+        request.on('data', chunk => received.push(chunk as Buffer))
+        response.writeHead(status).write('')
+      })
+      server.on('session', session => {
+        session.on('close', () => closed++).on('error', () => {})
+        t.after(() => session.destroy())
+      })
+      t.after(() => void server.close())
+      await once(server.listen(right.port, '127.0.0.3'), 'listening')
+      fixDns('127.0.0.3')
+      await until('the link has left twice', () => {
+        const { group, message } = heartbeat(1)
+        peers.send('n1', 'control', [{ group, message: { ...message, context: Buffer.from('private') } }])
+        return closed >= 2
+      })
+      assert.equal(Buffer.concat(received).includes('private'), false)
+      fixDns()
+      await reachesRight()
+    })
+
   it('is closed after a heartbeat if that node has an earlier release', async () => {
     const { wrong, address, peers, reports, reachesRight, fixDns } = await misdirect(
       { ...me, nodeId: 'n3' },

@@ -27,6 +27,14 @@ export function statusIn(list: HeaderList): { readonly name: string; readonly te
   return { name: status[Number(code)] ?? code, text: decoded(headerOf(list, 'grpc-message') ?? '') }
 }
 
+/** Whether these are the response headers of a gRPC server that has accepted the call. */
+export function isGrpcResponse(list: HeaderList): boolean {
+  return (
+    headerOf(list, ':status') === '200' &&
+    headerOf(list, 'content-type')?.startsWith('application/grpc') === true
+  )
+}
+
 function decoded(text: string): string {
   try {
     return decodeURIComponent(text)
