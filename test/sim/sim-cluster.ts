@@ -70,6 +70,7 @@ export interface SimSettings {
   readonly sizedBytesMin: number | null
   /** Balances any load, and surveys this many times as often as in production. Null balances no load. */
   readonly surveySpeedup: number | null
+  readonly heartbeatIntervalMs?: number
   /** The mean time to load data that is not in memory, and the number of pages that are. Null means that all data is. */
   readonly coldStore: { readonly loadMs: number; readonly pages: number } | null
   /** Whether the invariants are checked after each event. */
@@ -330,7 +331,7 @@ export class SimMachine {
         memtablesBytes: settings.hostLimits.memtableBytesMax === 5_000 ? 5_000 : Number.POSITIVE_INFINITY,
       },
       tickMs: 50,
-      heartbeatIntervalMs: 1000,
+      heartbeatIntervalMs: settings.heartbeatIntervalMs ?? 1000,
       gossipPeerCount: 2,
       cleanupIntervalMs: settings.cleanupIntervalMs,
       messageTimeoutMs: 5000,

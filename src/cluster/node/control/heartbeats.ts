@@ -146,7 +146,9 @@ export class Heartbeats {
   /** Without `nodeId`, any member may respond. Resolves with the member that has responded, or with null if none has. */
   private exchange(address: string, nodeId?: string): Promise<string | null> {
     const { node, detector, nodes, reachability } = this.options
-    return node.peers.heartbeat(address, this.heartbeat(), node.heartbeatIntervalMs * 2, nodeId).then(
+    // Missed heartbeats count against a quorum (status.ts), so one may take as long as Raft tolerates, however short the interval is.
+    const timeoutMs = 2 * Math.max(node.heartbeatIntervalMs, node.raft.electionTicks * node.tickMs)
+    return node.peers.heartbeat(address, this.heartbeat(), timeoutMs, nodeId).then(
       response => {
         this.receive(response)
         const [sender] = response.view
