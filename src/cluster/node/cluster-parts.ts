@@ -281,6 +281,7 @@ export abstract class ClusterParts {
     this.sizes = new SizeSurvey({
       ...context,
       bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
+      isSlowStart: () => this.controller.slowStart.isActive,
       isLost: node => nodes.isLost(node),
       spareBytes: () => options.spareBytes?.() ?? null,
       fullestBytes: () => Math.max(...this.detector.view.records().map(({ load }) => load.storedBytes)),

@@ -83,7 +83,7 @@ const saveRetryMs = 30_000
 
 export class Controller {
   private readonly options: ControllerOptions
-  private readonly slowStart: SlowStart
+  readonly slowStart: SlowStart
   private reader = new MetadataReader()
   private known: ClusterMetadata | null = null
   /** Whether that metadata has an open operation, or a node that is joining or leaving. */

@@ -34,6 +34,8 @@ export interface SizeSurveyOptions
   readonly bytesPerSecondMax: number
   readonly loadMeter: LoadMeter
   readonly isLost: (node: string) => boolean
+  /** Whether moves are in their slow start, during which no operation may be open for a moment. */
+  readonly isSlowStart: () => boolean
   /** The space into which replicas can grow, or null if it is unknown. */
   readonly spareBytes: () => number | null
   /** The most that any node holds, according to gossip. */
@@ -164,7 +166,7 @@ export class SizeSurvey {
     const { host, log, metadata } = this.options
     if (host.group(metaGroup)?.isLeader !== true) this.history = new LoadHistory()
     else if (!this.needsSizes && !this.needsLoads) this.history.addIdle(metadata()?.settings.shardCount ?? 0)
-    else
+    else if (!this.options.isSlowStart())
       this.update('survey').catch((error: Error) =>
         log.debug('survey not recorded', { error: error.message }),
       )

@@ -68,6 +68,17 @@ describe('the pace of moves', () => {
     assert.ok(joined().leaders >= 7)
   })
 
+  it('takes no survey between the first moves', async t => {
+    const { node, until, join } = await busyCluster({ shardCount: 32, surveySpeedup: 60 })
+    const { mock } = t.mock.method(node.sizes, 'collect')
+    await join()
+    await until(() => node.controller.slowStart.isActive)
+    const surveys = mock.callCount()
+    await until(() => !node.controller.slowStart.isActive)
+    assert.equal(mock.callCount(), surveys)
+    await until(() => mock.callCount() > surveys)
+  })
+
   it('names the bandwidth as the limit', async () => {
     const { node, until, join } = await busyCluster({ hostLimits, rebalanceBytesPerSecond: 4_096 })
     await join()
