@@ -189,13 +189,13 @@ const definitions = {
         : `the leader is ${f.leader}${f.address === null ? '' : ` at ${f.address}`}`),
   ),
   /** `waitedMs` is absent if the node did not wait, because it cannot reach enough voters. */
-  NO_LEADER: define<{ shard: number; waitedMs?: number }>(
-    'unavailable',
-    f =>
-      `CLUSTERDOWN shard ${f.shard} has no leader` +
-      (f.waitedMs === undefined
-        ? ' that this node can reach: most of its voters are down or unreachable; try another node'
-        : `: waited ${f.waitedMs} ms, try again`),
+  NO_LEADER: define<{ shard?: number; waitedMs?: number }>('unavailable', f =>
+    f.shard === undefined
+      ? 'CLUSTERDOWN this node is cut off from the other nodes; try another node'
+      : `CLUSTERDOWN shard ${f.shard} has no leader` +
+        (f.waitedMs === undefined
+          ? ' that this node can reach: most of its voters are down or unreachable; try another node'
+          : `: waited ${f.waitedMs} ms, try again`),
   ),
   NO_META_LEADER: define<{ waitedMs: number }>(
     'unavailable',

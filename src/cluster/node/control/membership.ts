@@ -105,8 +105,13 @@ export class Membership {
   async checkSeeds(): Promise<void> {
     const seeds = this.seeds()
     let theirs = await this.otherClusterAt(seeds)
-    if (theirs !== null && seeds.every(seed => this.parent.addresses().includes(seed)))
+    if (theirs !== null && seeds.every(seed => this.parent.addresses().includes(seed))) {
+      this.options.log.warn('the seeds belong to another cluster; check --data-dir, --seed and DNS', {
+        seeds,
+        theirs,
+      })
       theirs = await this.otherClusterAt(this.contacts())
+    }
     const ours = this.clusterId
     if (ours !== null && theirs !== null)
       this.parent.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs }))

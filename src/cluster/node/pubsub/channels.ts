@@ -11,7 +11,6 @@ import type { Logger } from '../../../base/lib/logger.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
-import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Call, CallResult } from '../ports.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -92,7 +91,7 @@ export class Channels implements ChannelService {
   }
 
   private *endAll(): Pausable<void> {
-    const error = new RoundhouseError('NO_LEADER', { shard: metaGroup })
+    const error = new RoundhouseError('NO_LEADER', {})
     const all = new Set<Subscriber>()
     yield* visitEach(this.subscribers.all(), subscriber => all.add(subscriber))
     yield* visitEach(all, subscriber => this.ends.get(subscriber)?.(error))
