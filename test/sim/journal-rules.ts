@@ -203,7 +203,10 @@ export class JournalRules {
       const ledger = this.ledgers.ledger(replica, node)
       ledger.forgetProcess()
       ledger.damagedTo = damaged?.to ?? 0
-      if (configuration !== null) ledger.group ??= decodeConfiguration(configuration).group
+      const noted = configuration === null ? null : decodeConfiguration(configuration)
+      ledger.group ??= noted?.group ?? null
+      // The note of a quarantine can survive a crash although its write was never confirmed.
+      if (noted?.quarantined !== undefined) ledger.isQuarantineNoted = true
       if (damaged !== null) {
         ledger.isLost = true
         // If its checkpoint covers the damage, the replica continues with what survived of the write in flight.
