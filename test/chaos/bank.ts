@@ -72,8 +72,16 @@ export class Bank {
   /** Writes to every account, which waits for its lock. Call it when every shard has a quorum. */
   async awaitUnlocked(after: string, sinceMs = performance.now()): Promise<void> {
     const patient = this.client.with({ timeout: unlockTimeoutMs })
+    const write = (account: string): Promise<unknown> =>
+      patient.incrby(account, 0).catch(async error => {
+        // Gossip can report a full disk only after the fault has ended, and the shard then rejects writes until the next report.
+        const isFull = error instanceof CallError && error.code === 'DISK_FULL'
+        if (!isFull || performance.now() - sinceMs > this.lockMsMax) throw error
+        await sleep(transferPauseMs)
+        return write(account)
+      })
     try {
-      await Promise.all(accounts.map(account => patient.incrby(account, 0)))
+      await Promise.all(accounts.map(write))
     } catch (error) {
       this.error(`an account cannot be written after ${after}: ${(error as Error).message}`)
     }
