@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { freePort, RedisConnection } from '../../core/commands/redis/real-redis.ts'
+import { ownPort } from '../../../src/tools/bench/own-process.ts'
+import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
 
 const names = Array.from({ length: 400 }, (_, i) => `user:${i}`).sort()
@@ -33,7 +34,7 @@ describe('Redis clients of three nodes', () => {
   const openNode = (i: number) => open(Number(cluster.addresses[i]!.split(':')[1]))
 
   before(async () => {
-    for (let i = 0; i < 3; i++) clusterPorts.push(await freePort())
+    for (let i = 0; i < 3; i++) clusterPorts.push(await ownPort())
     // Each node reads its settings when it is added, and needs its own cluster port.
     const settings = {
       redis_cluster_port: `${clusterPorts[0]}`,
