@@ -188,7 +188,7 @@ const definitions = {
         ? 'no leader is known'
         : `the leader is ${f.leader}${f.address === null ? '' : ` at ${f.address}`}`),
   ),
-  /** `waitedMs` is absent if the node did not wait, because it cannot reach enough voters. */
+  /** `waitedMs` is absent if the node did not wait, because it cannot reach enough voters. `shard` is absent for a subscription. */
   NO_LEADER: define<{ shard?: number; waitedMs?: number }>('unavailable', f =>
     f.shard === undefined
       ? 'CLUSTERDOWN this node is cut off from the other nodes; try another node'
