@@ -1,4 +1,4 @@
-import { writeFileSync, writeSync } from 'node:fs'
+import { existsSync, writeFileSync, writeSync } from 'node:fs'
 import { isError } from '../../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
@@ -8,13 +8,18 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
  *
  *     write DIR           checkpoints forever, printing each acknowledged index
  *     install DIR         installs snapshots of replica 1 into replica 2 forever, printing each index
- *     fail DIR FLAG       checkpoints, creates FLAG so that the preloaded library fails one sync, and continues
+ *     fail DIR FLAG WHEN  checkpoints, creates FLAG so that the preloaded library disturbs one call, and continues;
+ *                         the disk counts as full `before` that call, `after` it or `never`
+ *     grow DIR            checkpoints 4 MB, and then deletes the rows
  *     read DIR COUNT      reads all rows of replica 1 by get and then by range, and prints the results
  */
-const [mode, directory, argument] = process.argv.slice(2) as [string, string, string]
+const [mode, directory, argument, when] = process.argv.slice(2) as [string, string, string, string?]
 const print = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)
 const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('voters') })
-const options = { directory, replicasMax: 64, snapshotPartBytes: 20_000 }
+/** The library deletes the flag when it disturbs a call. */
+const isDiskFull = () =>
+  when === 'before' ? existsSync(argument) : when === 'after' && !existsSync(argument)
+const options = { directory, replicasMax: 64, snapshotPartBytes: 20_000, isDiskFull }
 
 /** The value of a row at `index`. The index alone determines which rows exist and what they hold. */
 export function rowAt(index: number, row: number): string | null {
@@ -56,15 +61,25 @@ async function install(store: LmdbStateStore): Promise<void> {
   })
 }
 
-async function fail(store: LmdbStateStore): Promise<void> {
-  const attempt = async (name: string, work: () => Promise<unknown>) => {
-    try {
-      await work()
-      print(`${name}: done`)
-    } catch (error) {
-      print(`${name}: ${isError(error) ? error.code : String(error)}`)
-    }
+async function attempt(name: string, work: () => Promise<unknown>): Promise<void> {
+  try {
+    await work()
+    print(`${name}: done`)
+  } catch (error) {
+    print(`${name}: ${isError(error) ? error.code : String(error)}`)
   }
+}
+
+async function grow(store: LmdbStateStore): Promise<void> {
+  const state = store.open(1)
+  const keys = Array.from({ length: 1_000 }, (_, row) => rowKey(row))
+  for (const key of keys) state.put(key, new Uint8Array(4_000))
+  await attempt('growing', () => state.checkpoint(meta(1)))
+  for (const key of keys) state.delete(key)
+  await attempt('emptied', () => state.checkpoint(meta(2)))
+}
+
+async function fail(store: LmdbStateStore): Promise<void> {
   const state = store.open(1)
   state.put('a', fromUtf8('1'))
   await attempt('first', () => state.checkpoint(meta(1)))
@@ -84,7 +99,7 @@ function read(store: LmdbStateStore): void {
   const wrong: string[] = []
   let corrupt = 0
   let missing = 0
-  const attempt = (work: () => void) => {
+  const tryRead = (work: () => void) => {
     try {
       work()
     } catch (error) {
@@ -92,15 +107,15 @@ function read(store: LmdbStateStore): void {
       else wrong.push(String(error))
     }
   }
-  attempt(() => void store.open(1))
+  tryRead(() => void store.open(1))
   for (let row = 0; row < count; row++) {
-    attempt(() => {
+    tryRead(() => {
       const value = store.open(1).get(rowKey(row))
       if (value === undefined) missing++
       else if (toUtf8(value) !== fixedValue(row)) wrong.push(`${rowKey(row)}: ${toUtf8(value)}`)
     })
   }
-  attempt(() => {
+  tryRead(() => {
     for (const [key, value] of store.open(1).range('', '\xff')) {
       const row = Number(key.slice(4))
       if (key !== rowKey(row) || toUtf8(value) !== fixedValue(row))
@@ -115,6 +130,7 @@ if (directory !== undefined) {
   if (mode === 'write') await write(store, print)
   else if (mode === 'install') await install(store)
   else if (mode === 'fail') await fail(store)
+  else if (mode === 'grow') await grow(store)
   else if (mode === 'read') read(store)
   process.exit(0)
 }

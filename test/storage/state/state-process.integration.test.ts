@@ -166,7 +166,7 @@ describe('LMDB state in a process that dies', () => {
   })
 })
 
-describe('LMDB state on a disk that fails a sync', () => {
+describe('LMDB state on a disk that fails a write or a sync', () => {
   let library: string | null = null
   const directory = mkdtempSync(join(tmpdir(), 'state-refused-'))
   before(() => {
@@ -177,10 +177,17 @@ describe('LMDB state on a disk that fails a sync', () => {
        #include <stdlib.h>
        #include <unistd.h>
        #include <sys/syscall.h>
+       #include <sys/uio.h>
+       static int takes(const char *name) {
+         const char *flag = getenv(name);
+         return flag && unlink(flag) == 0;
+       }
        int fdatasync(int fd) {
-         const char *flag = getenv("FAIL_SYNC_FLAG");
-         if (flag && unlink(flag) == 0) { errno = EIO; return -1; }
+         if (takes("FAIL_SYNC_FLAG")) { errno = EIO; return -1; }
          return syscall(SYS_fdatasync, fd);
+       }
+       ssize_t writev(int fd, const struct iovec *parts, int count) {
+         return syscall(SYS_writev, fd, parts, count > 1 && takes("SHORT_WRITE_FLAG") ? 1 : count);
        }`,
     )
     try {
@@ -196,7 +203,7 @@ describe('LMDB state on a disk that fails a sync', () => {
     if (library === null) return t.skip('no C compiler here')
     const data = join(directory, 'data')
     const flag = join(directory, 'flag')
-    const child = start(['fail', data, flag], { LD_PRELOAD: library, FAIL_SYNC_FLAG: flag })
+    const child = start(['fail', data, flag, 'never'], { LD_PRELOAD: library, FAIL_SYNC_FLAG: flag })
     assert.equal(await child.ended, 0)
     assert.deepEqual(child.lines, [
       'first: done',
@@ -212,6 +219,43 @@ describe('LMDB state on a disk that fails a sync', () => {
     assert.equal(store.open(1).checkpointed?.index, 1)
     assert.equal(toUtf8(store.open(1).get('a')!), '1')
     await store.close()
+  })
+
+  for (const when of ['before', 'after'])
+    it(`survives a short write if the disk was full ${when} it, even if there is space by then`, async t => {
+      if (library === null) return t.skip('no C compiler here')
+      const data = join(directory, when)
+      const flag = join(directory, 'flag')
+      const child = start(['fail', data, flag, when], { LD_PRELOAD: library, SHORT_WRITE_FLAG: flag })
+      assert.equal(await child.ended, 0)
+      assert.deepEqual(child.lines, [
+        'first: done',
+        'failing: NO_SPACE',
+        'same replica: done',
+        'other replica: done',
+        'snapshot: done',
+        'destroy: done',
+        'reads: 2',
+        'failure: false',
+      ])
+      const store = new LmdbStateStore({ directory: data, replicasMax: 64 })
+      assert.equal(toUtf8(store.open(1).get('a')!), '2')
+      await store.close()
+      assert.deepEqual(await scrubState({ directory: data, replicas: [1], replicasMax: 64 }), [
+        { replica: 1, failure: null },
+      ])
+    })
+
+  it('survives a short write at a limit that the free space does not show', async () => {
+    const data = join(directory, 'limited')
+    // In blocks of 512 bytes. A limit inside a page shortens a write instead of rejecting it.
+    const child = start(['grow', data], {}, 'ulimit -f 4097')
+    assert.equal(await child.ended, 0)
+    assert.deepEqual(child.lines, ['growing: NO_SPACE', 'emptied: done'])
+    assert.deepEqual(
+      readdirSync(join(data, 'state')).filter(name => name.startsWith('probe')),
+      [],
+    )
   })
 })
 

@@ -12,7 +12,6 @@ import {
   statSync,
   writeSync,
 } from 'node:fs'
-import { constants } from 'node:os'
 import { dirname, join } from 'node:path'
 import { parentPort, workerData } from 'node:worker_threads'
 import { crc32 } from '@node-rs/crc32'
@@ -31,7 +30,6 @@ import { heapMapper } from '../../log/mapped-file.ts'
 import type { File } from '../../log/ports.ts'
 import { indexSuffix, segmentName, storeSuffix } from '../../log/segment-context.ts'
 import { WarmSegments } from '../../log/warm-segments.ts'
-import { isNoSpace } from '../../no-space.ts'
 import { editionDirectory, logsOutside, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
 import { filesOfLog, reuseRecords } from '../../records/record-reuse.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
@@ -66,8 +64,15 @@ import {
 } from './lmdb-env.ts'
 import { BlockAppender } from './row-blocks.ts'
 import { RowUpdate } from './row-update.ts'
-import type { StagedFile, WorkerData, WorkerReply, WorkerRequest } from './state-worker-port.ts'
+import type {
+  StagedFile,
+  WorkerData,
+  WorkerFailure,
+  WorkerReply,
+  WorkerRequest,
+} from './state-worker-port.ts'
 import { Throttle } from './throttle.ts'
+import { lackedSpace } from './write-failure.ts'
 
 /**
  * The worker thread for slow state operations: write transactions and their syncs, copying checkpoints to snapshot
@@ -616,27 +621,22 @@ function isFatal(request: WorkerRequest, error: unknown): boolean {
   // The part is downloaded instead.
   if (request.kind === 'reuse') return false
   const isRead = ['snapshot', 'retain', 'section', 'link', 'sum'].includes(request.kind)
-  return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
+  return !isRead && !isError(error, 'CORRUPT')
 }
 
-/**
- * Whether a request failed for lack of space. Such a transaction has changed nothing, because LMDB writes new pages
- * beside the live ones and switches to them last. Even if it was the sync that failed, a retry rewrites every page that
- * may have been lost, so this is the one failed sync that is safe to retry. `verify` is excluded, because its failed
- * sync of staged parts is indistinguishable from a lost write.
- */
-function isOutOfSpace(request: WorkerRequest, error: unknown): boolean {
-  if (request.kind === 'verify' || request.kind === 'close' || !(error instanceof Error)) return false
-  const { code } = error as { code?: unknown }
-  if (isNoSpace(error) || code === mapFull) return true
-  // LMDB reports a short write on a full disk as EIO, so check the free space to tell the two apart.
-  return code === constants.errno.EIO && freeBytes((workerData as WorkerData).path) < fullBytes
+function failureOf(request: WorkerRequest, error: unknown, path: string): WorkerFailure {
+  const text = error instanceof Error ? error.message : String(error)
+  const corrupt = isError(error, 'CORRUPT') ? error.facts : null
+  // A failed sync of staged parts is indistinguishable from a lost write.
+  const mayRetry = request.kind !== 'verify' && request.kind !== 'close'
+  return {
+    // Add the file name, which LMDB's errors omit.
+    text: corrupt === null ? `${join(path, 'data.mdb')}: ${text}` : text,
+    corrupt,
+    lackedSpace: mayRetry ? lackedSpace(error, path) : 'no',
+    fatal: isFatal(request, error),
+  }
 }
-
-/** MDB_MAP_FULL from lmdb.h. LMDB errors carry either its own codes or errno values. */
-const mapFull = -30_792
-/** A disk with less free space counts as full. A short write leaves practically none. */
-const fullBytes = 1024 * 1024
 
 if (parentPort !== null) {
   const port = parentPort
@@ -653,12 +653,7 @@ if (parentPort !== null) {
       try {
         reply = { id, result: await perform(writer, request, rests) }
       } catch (error) {
-        const text = error instanceof Error ? error.message : String(error)
-        const facts = isError(error, 'CORRUPT') ? error.facts : null
-        const noSpace = facts === null && isOutOfSpace(request, error)
-        // Add the file name, which LMDB's errors omit.
-        const named = facts === null ? `${join(path, 'data.mdb')}: ${text}` : text
-        reply = { id, failure: { text: named, corrupt: facts, noSpace, fatal: isFatal(request, error) } }
+        reply = { id, failure: failureOf(request, error, path) }
       }
       mark(reading.nothing)
       port.postMessage(reply)
