@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { type Cluster, startCluster } from '../../src/testing.ts'
-import { freePort } from '../core/commands/redis/real-redis.ts'
+import { freePort } from '../support/cluster-node.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/guides/redis.md'), 'utf8')

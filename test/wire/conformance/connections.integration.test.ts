@@ -6,9 +6,9 @@ import type { Socket } from 'node:net'
 import { describe, it } from 'node:test'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
-import { freePort } from '../../../src/base/net/free-port.ts'
 import { callBytes } from '../../../src/wire/shared/connections.ts'
 import { openStartupPort } from '../../../src/wire/shared/startup.ts'
+import { freePort } from '../../support/cluster-node.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { startServer, until } from '../grpc/harness.ts'
 import { assertOutcome, endpoints, openSocket } from './endpoints.ts'
@@ -233,7 +233,7 @@ for (const endpoint of endpoints)
     // The other ports stay closed until the node has opened its data.
     if (endpoint.port === undefined)
       it('sends clients elsewhere while the node starts', async t => {
-        const port = (await freePort())!
+        const port = await freePort()
         const close = openStartupPort({
           host: '127.0.0.1',
           port,

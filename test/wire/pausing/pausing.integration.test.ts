@@ -10,13 +10,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { turnLimits } from '../../../src/base/lib/turn-budget.ts'
-import { freePort } from '../../../src/base/net/free-port.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { pauseLimits } from '../../../src/cluster/node/pauses.ts'
 import { shortRunLimits } from '../../../src/core/commands/scripts/supervision.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
 import { lookAheadLimits } from '../../../src/wire/shared/look-ahead.ts'
+import { freePort } from '../../support/cluster-node.ts'
 import { scale } from '../../support/scale.ts'
 import { type Call, keyOf, Script, type Space, wordsOf } from './model.ts'
 import { longitudeOf, type Protocol, protocols } from './protocols.ts'
@@ -80,7 +80,7 @@ describe('impolite clients', () => {
   before(async () => {
     // The nodes share this thread with their clients, and must not take its stalls for a pause of their own.
     Object.assign(pauseLimits, { pauseMsMin: Number.POSITIVE_INFINITY })
-    loggerheadPort = (await freePort())!
+    loggerheadPort = await freePort()
     const settings: Record<string, string> = {
       loggerhead_write_port: `${loggerheadPort}`,
       message_timeout: '30s',

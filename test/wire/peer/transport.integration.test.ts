@@ -17,6 +17,7 @@ import { GrpcPeers, idleMs } from '../../../src/wire/peer/transport.ts'
 import { createServer } from '../../../src/wire/server.ts'
 import { Network } from '../../chaos/network.ts'
 import { idleSlowLog } from '../../cluster/node/idle-slow-log.ts'
+import { freePort } from '../../support/cluster-node.ts'
 import { FakePeerService, FakeService } from '../grpc/fake-service.ts'
 import { type Harness, startServer, until } from '../grpc/harness.ts'
 import { call, failing, heartbeat, me, peersContract } from './peers-contract.ts'
@@ -37,15 +38,6 @@ const append = (index: number, bytes: number): PeerMessage => ({
     entries: [{ term: 1, index: index + 1, kind: 'normal', data: new Uint8Array(bytes).fill(index) }],
   },
 })
-
-/** Returns a port with no listener. */
-const freePort = async (): Promise<number> => {
-  const server = createTcpServer()
-  await new Promise<void>(resolve => server.listen(0, '127.0.0.1', resolve))
-  const { port } = server.address() as AddressInfo
-  await new Promise(resolve => server.close(resolve))
-  return port
-}
 
 /** Accepts connections and never responds. */
 const startSilent = async () => {

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { redisCases, runCase, wordsOf } from '../../core/commands/redis/cases.ts'
-import { freePort, RedisConnection } from '../../core/commands/redis/real-redis.ts'
+import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
+import { freePort } from '../../support/cluster-node.ts'
 
 /** Commands that are not implemented. They get Redis's reply to an unknown command. */
 const missing = /^(FUNCTION|FCALL(_RO)?|RESTORE|DUMP)$/

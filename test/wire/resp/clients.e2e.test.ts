@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { Cluster as IoCluster, Redis } from 'ioredis'
 import { createClient, createCluster, WatchError } from 'redis'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { freePort } from '../../core/commands/redis/real-redis.ts'
+import { freePort } from '../../support/cluster-node.ts'
 
 let cluster: Cluster
 let port = 0

@@ -6,7 +6,8 @@ import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { importSubcommand } from '../../../../src/tools/cli/backup/import.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
-import { freePort, RealRedis, RedisConnection } from '../../../core/commands/redis/real-redis.ts'
+import { RealRedis, RedisConnection } from '../../../core/commands/redis/real-redis.ts'
+import { freePort } from '../../../support/cluster-node.ts'
 import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
 
 const laterMs = 4_000_000_000_123

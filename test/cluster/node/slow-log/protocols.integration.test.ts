@@ -9,7 +9,6 @@ import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
 import type { SlowLogJson } from '../../../../src/base/api/json/slow-calls.ts'
 import { viewHeader } from '../../../../src/base/api/slow-calls.ts'
-import { freePort } from '../../../../src/base/net/free-port.ts'
 import { type Client, connect } from '../../../../src/client/client.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { slowlogSubcommand } from '../../../../src/tools/cli/cluster/slowlog.ts'
@@ -17,6 +16,7 @@ import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { lineFor } from '../../../../src/tools/cli/server/user-add.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
 import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
+import { freePort } from '../../../support/cluster-node.ts'
 import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
 import { RawKafkaClient } from '../../../wire/kafka/raw-client.ts'
 import { batchOf } from '../../../wire/kafka/records/batches.ts'
@@ -64,7 +64,7 @@ describe('the slow log of a node that logs every call', () => {
     }
     for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
     const paths = Object.fromEntries(Object.keys(files).map(name => [name, join(directory, name)]))
-    const loggerheadPort = (await freePort())!
+    const loggerheadPort = await freePort()
     const settings = { ...paths, loggerhead_write_port: String(loggerheadPort) }
     cluster = await startCluster({ nodes: 1, shardCount: 2, settings })
     address = cluster.addresses[0]!

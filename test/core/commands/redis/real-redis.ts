@@ -1,11 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { connect, createServer, type Socket } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { ErrorReply, type RedisReply, ReplyParser } from '../../../../src/backup/import/redis/replies.ts'
+import { freePort } from '../../../support/cluster-node.ts'
 import type { RedisTarget, Seen } from './target.ts'
 
 /** A RESP2 connection. Replies arrive in request order. */
@@ -144,15 +145,6 @@ export class RealRedis {
     await gone
     rmSync(this.directory, { recursive: true })
   }
-}
-
-export async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = server.address() as { port: number }
-  server.close()
-  await once(server, 'close')
-  return port
 }
 
 /** Returns the RDB file that redis-server saves after these commands. */

@@ -1,7 +1,8 @@
 /** Sends the same load alternately to three nodes and to a Redis Cluster of three masters that sync every write. */
 import { median } from '../../../../src/tools/bench/against/ratio.ts'
 import { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
-import { freePort, RealRedis } from '../../../core/commands/redis/real-redis.ts'
+import { RealRedis } from '../../../core/commands/redis/real-redis.ts'
+import { freePort } from '../../../support/cluster-node.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { type Calls, loadText, SpreadLoad, shardCount, type Target } from './spread-load.ts'
 import type { Cell, Context, Suite } from './suite.ts'

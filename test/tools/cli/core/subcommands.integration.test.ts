@@ -21,6 +21,7 @@ import { versionSubcommand } from '../../../../src/tools/cli/core/version.ts'
 import { getSubcommand } from '../../../../src/tools/cli/keys/get.ts'
 import { runSubcommand } from '../../../../src/tools/cli/keys/run.ts'
 import { setSubcommand } from '../../../../src/tools/cli/keys/set.ts'
+import { freePort } from '../../../support/cluster-node.ts'
 import {
   count,
   type FakeNode,
@@ -81,12 +82,7 @@ async function roundhouse(
 
 /** Returns an address on which nothing listens. */
 async function nowhere(): Promise<{ address: string }> {
-  const server = createServer()
-  const port = await new Promise<number>(resolve => {
-    server.listen(0, '127.0.0.1', () => resolve((server.address() as { port: number }).port))
-  })
-  await new Promise(resolve => server.close(resolve))
-  return { address: `127.0.0.1:${port}` }
+  return { address: `127.0.0.1:${await freePort()}` }
 }
 
 describe('a list of nodes', () => {

@@ -6,7 +6,7 @@ import { createSentinel } from 'redis'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { lineFor } from '../../../../src/tools/cli/server/user-add.ts'
 import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
-import { freePort } from '../../../core/commands/redis/real-redis.ts'
+import { freePort } from '../../../support/cluster-node.ts'
 import { portOfAddress } from '../../../support/redis-failover.ts'
 
 const host = '127.0.0.1'

@@ -4,8 +4,8 @@ import { Redis } from 'ioredis'
 import { createSentinel } from 'redis'
 import { connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
-import { freePort } from '../../../core/commands/redis/real-redis.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
+import { freePort } from '../../../support/cluster-node.ts'
 import { portOfAddress } from '../../../support/redis-failover.ts'
 
 function open(t: TestContext, port: number): Redis {
