@@ -245,7 +245,6 @@ async function bind(
     lost: lost.map(({ replica }) => replica),
     keyIndexBytesMax: plan.keyIndexBytes,
     spareBytes: () => space.spareBytes,
-    isDiskFull: () => space.isFull,
     loader,
     log,
   })

@@ -96,11 +96,6 @@ export class DiskSpace {
     return this.real !== 'ok'
   }
 
-  /** Whether the file system is full, not counting reusable pages. It stays so when the reserve is released. */
-  get isFull(): boolean {
-    return this.real === 'full'
-  }
-
   /** As of the last check. */
   get freeBytes(): number {
     return this.free

@@ -90,7 +90,6 @@ describe('disk space', () => {
     }
     assert.deepEqual(seen, ['ok true', 'nearly_full true', 'nearly_full true', 'full false'])
     assert.ok(disk.freeBytes() >= reserveBytes, 'what was held is there for those who need it')
-    assert.equal(space.isFull, true)
     const back: string[] = []
     for (const leftMebibytes of [11, 12, 17, 18]) {
       disk.fill(leftMebibytes * mebibyte)
@@ -98,7 +97,6 @@ describe('disk space', () => {
       back.push(space.state)
     }
     assert.deepEqual(back, ['full', 'nearly_full', 'nearly_full', 'ok'])
-    assert.equal(space.isFull, false)
     disk.capacityBytes = 100 * mebibyte
     assert.ok(await run(120_000, () => space.reservedBytes === reserveBytes), 'the reserve is made again')
   })

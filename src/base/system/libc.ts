@@ -38,6 +38,8 @@ export interface Libc {
   dlsym(library: null, name: string): Address
   /** The error number of this thread's last call. */
   errno(): number
+  /** This thread's `errno` itself, which also shows the failures of calls that native modules make. */
+  errnoCell(): Int32Array
   /** Wraps the address range in an ArrayBuffer. */
   view(address: Address, length: number): ArrayBuffer
 }
@@ -66,6 +68,7 @@ function load(): Libc | null {
   } catch {
     // musl has no such function.
   }
+  let errnoCell: Int32Array | undefined
   return {
     mallocTrim,
     mmap: own.func(
@@ -89,6 +92,12 @@ function load(): Libc | null {
     signal: own.func('intptr_t signal(int signal, intptr_t handler)'),
     dlsym: own.func('intptr_t dlsym(void *library, const char *name)'),
     errno: () => koffi.errno(),
+    errnoCell: () => {
+      errnoCell ??= new Int32Array(
+        koffi.view(own.func('void *__errno_location()')(), Int32Array.BYTES_PER_ELEMENT),
+      )
+      return errnoCell
+    },
     view: (address, length) => koffi.view(address, length),
   }
 }

@@ -1,4 +1,4 @@
-import { existsSync, writeFileSync, writeSync } from 'node:fs'
+import { writeFileSync, writeSync } from 'node:fs'
 import { isError } from '../../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
@@ -8,18 +8,14 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
  *
  *     write DIR           checkpoints forever, printing each acknowledged index
  *     install DIR         installs snapshots of replica 1 into replica 2 forever, printing each index
- *     fail DIR FLAG WHEN  checkpoints, creates FLAG so that the preloaded library disturbs one call, and continues;
- *                         the disk counts as full `before` that call, `after` it or `never`
+ *     fail DIR FLAG       checkpoints, creates FLAG so that the preloaded library disturbs one call, and continues
  *     grow DIR            checkpoints 4 MB, and then deletes the rows
  *     read DIR COUNT      reads all rows of replica 1 by get and then by range, and prints the results
  */
-const [mode, directory, argument, when] = process.argv.slice(2) as [string, string, string, string?]
+const [mode, directory, argument] = process.argv.slice(2) as [string, string, string]
 const print = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)
 const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('voters') })
-/** The library deletes the flag when it disturbs a call. */
-const isDiskFull = () =>
-  when === 'before' ? existsSync(argument) : when === 'after' && !existsSync(argument)
-const options = { directory, replicasMax: 64, snapshotPartBytes: 20_000, isDiskFull }
+const options = { directory, replicasMax: 64, snapshotPartBytes: 20_000 }
 
 /** The value of a row at `index`. The index alone determines which rows exist and what they hold. */
 export function rowAt(index: number, row: number): string | null {

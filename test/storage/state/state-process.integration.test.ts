@@ -203,7 +203,7 @@ describe('LMDB state on a disk that fails a write or a sync', () => {
     if (library === null) return t.skip('no C compiler here')
     const data = join(directory, 'data')
     const flag = join(directory, 'flag')
-    const child = start(['fail', data, flag, 'never'], { LD_PRELOAD: library, FAIL_SYNC_FLAG: flag })
+    const child = start(['fail', data, flag], { LD_PRELOAD: library, FAIL_SYNC_FLAG: flag })
     assert.equal(await child.ended, 0)
     assert.deepEqual(child.lines, [
       'first: done',
@@ -221,41 +221,38 @@ describe('LMDB state on a disk that fails a write or a sync', () => {
     await store.close()
   })
 
-  for (const when of ['before', 'after'])
-    it(`survives a short write if the disk was full ${when} it, even if there is space by then`, async t => {
-      if (library === null) return t.skip('no C compiler here')
-      const data = join(directory, when)
-      const flag = join(directory, 'flag')
-      const child = start(['fail', data, flag, when], { LD_PRELOAD: library, SHORT_WRITE_FLAG: flag })
-      assert.equal(await child.ended, 0)
-      assert.deepEqual(child.lines, [
-        'first: done',
-        'failing: NO_SPACE',
-        'same replica: done',
-        'other replica: done',
-        'snapshot: done',
-        'destroy: done',
-        'reads: 2',
-        'failure: false',
-      ])
-      const store = new LmdbStateStore({ directory: data, replicasMax: 64 })
-      assert.equal(toUtf8(store.open(1).get('a')!), '2')
-      await store.close()
-      assert.deepEqual(await scrubState({ directory: data, replicas: [1], replicasMax: 64 }), [
-        { replica: 1, failure: null },
-      ])
-    })
+  it('survives a short write, even if the disk has space again when it is reported', async t => {
+    if (library === null) return t.skip('no C compiler here')
+    const data = join(directory, 'short')
+    const flag = join(directory, 'flag')
+    const child = start(['fail', data, flag], { LD_PRELOAD: library, SHORT_WRITE_FLAG: flag })
+    assert.equal(await child.ended, 0)
+    assert.deepEqual(child.lines, [
+      'first: done',
+      'failing: NO_SPACE',
+      'same replica: done',
+      'other replica: done',
+      'snapshot: done',
+      'destroy: done',
+      'reads: 2',
+      'failure: false',
+    ])
+    const store = new LmdbStateStore({ directory: data, replicasMax: 64 })
+    assert.equal(toUtf8(store.open(1).get('a')!), '2')
+    await store.close()
+    assert.deepEqual(await scrubState({ directory: data, replicas: [1], replicasMax: 64 }), [
+      { replica: 1, failure: null },
+    ])
+  })
 
-  it('survives a short write at a limit that the free space does not show', async () => {
+  it('survives a short write at a limit that the free space does not show', {
+    skip: process.platform !== 'linux',
+  }, async () => {
     const data = join(directory, 'limited')
     // In blocks of 512 bytes. A limit inside a page shortens a write instead of rejecting it.
     const child = start(['grow', data], {}, 'ulimit -f 4097')
     assert.equal(await child.ended, 0)
     assert.deepEqual(child.lines, ['growing: NO_SPACE', 'emptied: done'])
-    assert.deepEqual(
-      readdirSync(join(data, 'state')).filter(name => name.startsWith('probe')),
-      [],
-    )
   })
 })
 

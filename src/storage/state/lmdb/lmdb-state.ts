@@ -47,8 +47,6 @@ export interface LmdbStateOptions extends ReaderOptions {
   readonly snapshotPartBytes?: number
   /** What can be written before the disk is nearly full. If absent, a snapshot always tries to copy its rows. */
   readonly spareBytes?: () => number
-  /** Whether the node counts its disk as full. It helps to tell a short write from a failed sync (write-failure.ts). */
-  readonly isDiskFull?: () => boolean
   /** Disables syncing, for state that is never read after this process exits. */
   readonly isTemporary?: boolean
   /** The size at which a stream partition's segment is sealed. */
@@ -96,7 +94,7 @@ class LmdbBase extends LmdbReader implements StateBase {
       warm: new WarmSegments(),
       ...(options.streamSegmentBytes === undefined ? {} : { segmentBytesMax: options.streamSegmentBytes }),
     }
-    this.work = new StateWork(environment, options.isDiskFull ?? (() => false))
+    this.work = new StateWork(environment)
     if (this.hasLeftovers) this.work.swept = this.sweep(null)
     const partBytes = options.snapshotPartBytes ?? partBytesDefault
     this.snapshots = new SnapshotStore(this, this.work, { directory, isTemporary })

@@ -16,10 +16,10 @@ export class StateWork {
   /** File deletions that `close` waits for. */
   private readonly tasks = new Set<Promise<unknown>>()
 
-  constructor(environment: Environment, isDiskFull: () => boolean) {
-    const owner = { fail: (reason: string) => this.fail(reason), isDiskFull }
-    this.writer = new StateWorker(environment, false, owner)
-    this.bulk = new StateWorker(environment, true, owner)
+  constructor(environment: Environment) {
+    const onFatal = (reason: string) => this.fail(reason)
+    this.writer = new StateWorker(environment, false, onFatal)
+    this.bulk = new StateWorker(environment, true, onFatal)
     // A temporary store needs no throttle, because its caller paces the downloads.
     if (environment.isTemporary) this.bulk.stopThrottling()
   }

@@ -67,25 +67,18 @@ export interface StagedFile {
   readonly path: string
 }
 
-export interface WorkerFailure {
-  readonly text: string
-  readonly corrupt: { readonly where: string; readonly what: string } | null
-  /** See write-failure.ts. A request that lacked space had no effect and may be retried. */
-  readonly lackedSpace: 'yes' | 'maybe' | 'no'
-  /** Whether the failure ends the state, unless the request lacked space. */
-  readonly fatal: boolean
-}
-
 export type WorkerReply =
   | { readonly id: number; readonly result: unknown }
-  | { readonly id: number; readonly failure: WorkerFailure }
-
-export interface WorkerOwner {
-  /** Marks the state as failed and returns the error for all pending and later requests. */
-  fail(reason: string): Error
-  /** Whether the node counts its disk as full (disk-space.ts). */
-  isDiskFull(): boolean
-}
+  | {
+      readonly id: number
+      readonly failure: {
+        readonly text: string
+        readonly corrupt: { readonly where: string; readonly what: string } | null
+        /** True if the disk was full. The request had no effect and may be retried. */
+        readonly noSpace: boolean
+        readonly fatal: boolean
+      }
+    }
 
 // The first buffer transfer makes V8 discard all compiled code that reads bytes. Trigger that at load time. Otherwise
 // the first checkpoint would trigger it under load.
@@ -101,24 +94,25 @@ export class StateWorker {
   /** A bulk worker throttles itself (throttle.ts) until the store closes. */
   private readonly isBulk: boolean
   private readonly shareCell = newShareCell()
-  private readonly owner: WorkerOwner
+  private readonly onFatal: (reason: string) => Error
   private worker: Worker | null = null
   private closed = false
   private mayThrottle = true
   private nextId = 0
-  private readonly waiting = new Map<number, { response: Deferred<unknown>; wasDiskFull: boolean }>()
+  private readonly waiting = new Map<number, Deferred<unknown>>()
 
-  constructor(environment: Environment, isBulk: boolean, owner: WorkerOwner) {
+  /** `onFatal` marks the state as failed and returns the error for all pending and later requests. */
+  constructor(environment: Environment, isBulk: boolean, onFatal: (reason: string) => Error) {
     this.environment = environment
     this.isBulk = isBulk
-    this.owner = owner
+    this.onFatal = onFatal
   }
 
   request<T>(request: WorkerRequest, transfer: readonly ArrayBuffer[] = []): Promise<T> {
     this.worker ??= this.start()
     const id = this.nextId++
     const response = deferred<unknown>()
-    this.waiting.set(id, { response, wasDiskFull: this.owner.isDiskFull() })
+    this.waiting.set(id, response)
     this.worker.ref()
     this.worker.postMessage({ id, request }, [...transfer])
     return response.promise as Promise<T>
@@ -157,26 +151,22 @@ export class StateWorker {
   }
 
   private settle(reply: WorkerReply): void {
-    const { response, wasDiskFull } = this.waiting.get(reply.id)!
+    const response = this.waiting.get(reply.id)!
     this.waiting.delete(reply.id)
     if (this.waiting.size === 0) this.worker?.unref()
-    if ('failure' in reply) response.reject(this.errorOf(reply.failure, wasDiskFull))
-    else response.resolve(reply.result)
-  }
-
-  private errorOf({ text, corrupt, lackedSpace, fatal }: WorkerFailure, wasDiskFull: boolean): Error {
-    // The node frees space because its disk is full, so the worker's probe can succeed right after a short write.
-    if (lackedSpace === 'yes' || (lackedSpace === 'maybe' && (wasDiskFull || this.owner.isDiskFull())))
-      return new RoundhouseError('NO_SPACE', { what: 'state', why: text })
-    if (fatal) return this.owner.fail(text)
-    if (corrupt !== null) return new RoundhouseError('CORRUPT', corrupt)
-    return new RoundhouseError('STORAGE_FAILED', { what: 'snapshot', why: text })
+    if (!('failure' in reply)) response.resolve(reply.result)
+    else if (reply.failure.fatal) response.reject(this.onFatal(reply.failure.text))
+    else if (reply.failure.noSpace)
+      response.reject(new RoundhouseError('NO_SPACE', { what: 'state', why: reply.failure.text }))
+    else if (reply.failure.corrupt !== null)
+      response.reject(new RoundhouseError('CORRUPT', reply.failure.corrupt))
+    else response.reject(new RoundhouseError('STORAGE_FAILED', { what: 'snapshot', why: reply.failure.text }))
   }
 
   private died(reason: string): void {
     if (this.closed && this.waiting.size === 0) return
-    const error = this.owner.fail(reason)
-    for (const { response } of this.waiting.values()) response.reject(error)
+    const error = this.onFatal(reason)
+    for (const response of this.waiting.values()) response.reject(error)
     this.waiting.clear()
   }
 }

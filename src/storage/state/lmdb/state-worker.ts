@@ -12,6 +12,7 @@ import {
   statSync,
   writeSync,
 } from 'node:fs'
+import { constants } from 'node:os'
 import { dirname, join } from 'node:path'
 import { parentPort, workerData } from 'node:worker_threads'
 import { crc32 } from '@node-rs/crc32'
@@ -30,6 +31,7 @@ import { heapMapper } from '../../log/mapped-file.ts'
 import type { File } from '../../log/ports.ts'
 import { indexSuffix, segmentName, storeSuffix } from '../../log/segment-context.ts'
 import { WarmSegments } from '../../log/warm-segments.ts'
+import { isNoSpace } from '../../no-space.ts'
 import { editionDirectory, logsOutside, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
 import { filesOfLog, reuseRecords } from '../../records/record-reuse.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
@@ -64,15 +66,9 @@ import {
 } from './lmdb-env.ts'
 import { BlockAppender } from './row-blocks.ts'
 import { RowUpdate } from './row-update.ts'
-import type {
-  StagedFile,
-  WorkerData,
-  WorkerFailure,
-  WorkerReply,
-  WorkerRequest,
-} from './state-worker-port.ts'
+import type { StagedFile, WorkerData, WorkerReply, WorkerRequest } from './state-worker-port.ts'
 import { Throttle } from './throttle.ts'
-import { lackedSpace } from './write-failure.ts'
+import { transact } from './transaction.ts'
 
 /**
  * The worker thread for slow state operations: write transactions and their syncs, copying checkpoints to snapshot
@@ -102,7 +98,7 @@ class Writer {
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
     const update = new RowUpdate(packed, description => new Error(`packed rows: ${description}`))
-    this.root.transactionSync(() => {
+    transact(this.root, () => {
       const before = this.record(replica)
       const edition = before?.edition ?? 1
       const digest = new RowDigest(before)
@@ -141,11 +137,11 @@ class Writer {
   drop(replica: number, broken: boolean): void {
     this.retained.abandon(replica)
     if (broken) {
-      this.root.transactionSync(() => void this.directory.put(directoryKey(replica), abandoned))
+      transact(this.root, () => void this.directory.put(directoryKey(replica), abandoned))
       return
     }
     const names = databaseNames(this.root).filter(name => parseRowsName(name)?.replica === replica)
-    this.root.transactionSync(() => {
+    transact(this.root, () => {
       void this.directory.remove(directoryKey(replica))
       for (const name of names) this.dropDatabase(name)
     })
@@ -163,7 +159,7 @@ class Writer {
       if (rows === null || (replica !== null && rows.replica !== replica)) continue
       this.root.resetReadTxn()
       if (!this.isLeftover(rows.replica, rows.edition)) continue
-      this.root.transactionSync(() => this.dropDatabase(name))
+      transact(this.root, () => this.dropDatabase(name))
     }
   }
 
@@ -206,7 +202,7 @@ class Writer {
     let blocks: Uint8Array[] = []
     let bytes = 0
     const load = () =>
-      this.root.transactionSync(() => {
+      transact(this.root, () => {
         const rows = new BlockAppender(this.root, rowsName(replica, edition))
         for (const block of blocks) rows.append(block, salt, digest, fail)
         blocks = []
@@ -228,7 +224,7 @@ class Writer {
     load()
     if (!digest.equals(totals)) throw fail('rows are missing')
     installRecords(request.dataDir, request.records, files, this.partitions(replica, edition, salt))
-    this.root.transactionSync(() => this.flip(replica, meta, edition, digest))
+    transact(this.root, () => this.flip(replica, meta, edition, digest))
   }
 
   /** Nothing refers to the edition until the last transaction, so a damaged image can be noticed late. */
@@ -239,14 +235,14 @@ class Writer {
     const salt = rowSalt(replica, edition)
     const digest = new RowDigest()
     for (const blocks of inBatches(readRows(disk, image, request.revision))) {
-      this.root.transactionSync(() => {
+      transact(this.root, () => {
         const rows = new BlockAppender(this.root, rowsName(replica, edition))
         for (const block of blocks) rows.append(block, salt, digest, fail, false)
       })
       for (const block of blocks) dispose(block)
     }
     const update = (packed: readonly Uint8Array[]) =>
-      this.root.transactionSync(() =>
+      transact(this.root, () =>
         new RowUpdate(packed, fail).write(this.root, rowsName(replica, edition), salt, digest),
       )
     for (const blocks of inBatches(readPatch(disk, image))) update(blocks)
@@ -259,7 +255,7 @@ class Writer {
     }))
     const partitions = this.partitions(replica, edition, salt)
     installRecords(dataDir, editionDirectory(replica, edition), filesOf(image, dataDir), partitions, image)
-    this.root.transactionSync(() => this.flip(replica, meta, edition, digest))
+    transact(this.root, () => this.flip(replica, meta, edition, digest))
   }
 
   private partitions(replica: number, edition: number, salt: number): [row: string, value: Uint8Array][] {
@@ -624,19 +620,24 @@ function isFatal(request: WorkerRequest, error: unknown): boolean {
   return !isRead && !isError(error, 'CORRUPT')
 }
 
-function failureOf(request: WorkerRequest, error: unknown, path: string): WorkerFailure {
-  const text = error instanceof Error ? error.message : String(error)
-  const corrupt = isError(error, 'CORRUPT') ? error.facts : null
-  // A failed sync of staged parts is indistinguishable from a lost write.
-  const mayRetry = request.kind !== 'verify' && request.kind !== 'close'
-  return {
-    // Add the file name, which LMDB's errors omit.
-    text: corrupt === null ? `${join(path, 'data.mdb')}: ${text}` : text,
-    corrupt,
-    lackedSpace: mayRetry ? lackedSpace(error, path) : 'no',
-    fatal: isFatal(request, error),
-  }
+/**
+ * Whether a request failed for lack of space. Such a transaction has changed nothing, because LMDB writes new pages
+ * beside the live ones and switches to them last. Even if it was the sync that failed, a retry rewrites every page that
+ * may have been lost, so this is the one failed sync that is safe to retry. `verify` is excluded, because its failed
+ * sync of staged parts is indistinguishable from a lost write.
+ */
+function isOutOfSpace(request: WorkerRequest, error: unknown): boolean {
+  if (request.kind === 'verify' || request.kind === 'close' || !(error instanceof Error)) return false
+  const { code } = error as { code?: unknown }
+  if (isNoSpace(error) || code === mapFull) return true
+  // LMDB reports a short write as EIO. `transact` recognizes it only on Linux, and only in a commit.
+  return code === constants.errno.EIO && freeBytes((workerData as WorkerData).path) < fullBytes
 }
+
+/** MDB_MAP_FULL from lmdb.h. LMDB errors carry either its own codes or errno values. */
+const mapFull = -30_792
+/** A disk with less free space counts as full. A short write leaves practically none. */
+const fullBytes = 1024 * 1024
 
 if (parentPort !== null) {
   const port = parentPort
@@ -653,7 +654,13 @@ if (parentPort !== null) {
       try {
         reply = { id, result: await perform(writer, request, rests) }
       } catch (error) {
-        reply = { id, failure: failureOf(request, error, path) }
+        const text = error instanceof Error ? error.message : String(error)
+        const facts = isError(error, 'CORRUPT') ? error.facts : null
+        const noSpace = facts === null && isOutOfSpace(request, error)
+        // Add the file name, which LMDB's errors omit.
+        const named = facts === null ? `${join(path, 'data.mdb')}: ${text}` : text
+        const fatal = !noSpace && isFatal(request, error)
+        reply = { id, failure: { text: named, corrupt: facts, noSpace, fatal } }
       }
       mark(reading.nothing)
       port.postMessage(reply)

@@ -13,6 +13,7 @@ import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
 import type { RowsDigest } from '../../../cluster/shard/ports.ts'
 import { openRows, type Root, type Rows, rowSalt, rowsName } from '../lmdb/lmdb-env.ts'
 import { BlockBuilder } from '../lmdb/row-blocks.ts'
+import { transact } from '../lmdb/transaction.ts'
 import { RowDigest, unpackRows } from '../row-codec.ts'
 import { blockHead, blockHeadBytes } from './snapshot-format.ts'
 
@@ -89,7 +90,7 @@ export class RetainedRows {
     const retained = this.byId.get(id)
     if (retained === undefined) return
     retained.isAbandoned = true
-    if (retained.hasUndo) this.root.transactionSync(() => openRows(this.root, undoName(id)).dropSync())
+    if (retained.hasUndo) transact(this.root, () => openRows(this.root, undoName(id)).dropSync())
     this.byId.delete(id)
   }
 

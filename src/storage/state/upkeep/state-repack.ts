@@ -16,6 +16,7 @@ import {
   rowSalt,
   rowsName,
 } from '../lmdb/lmdb-env.ts'
+import { transact } from '../lmdb/transaction.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import type { StateSpace } from './state-space.ts'
 
@@ -86,7 +87,7 @@ export class StateRepacker {
    */
   repack(job: RepackJob): RepackJob | 'blocked' | null {
     this.root.resetReadTxn()
-    return this.root.transactionSync(() => {
+    return transact(this.root, () => {
       if (Math.min(...this.space.readerTransactions()) < this.root.getWriteTxnId() - readerLagMax)
         return 'blocked'
       try {

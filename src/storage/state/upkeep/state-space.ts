@@ -7,6 +7,7 @@ import { constants } from 'node:os'
 import { join } from 'node:path'
 import { libc } from '../../../base/system/libc.ts'
 import { directoryKey, type Root, type Rows } from '../lmdb/lmdb-env.ts'
+import { transact } from '../lmdb/transaction.ts'
 import { LmdbPages, pageUse } from '../pages/lmdb-pages.ts'
 
 export interface StateUsage {
@@ -62,7 +63,7 @@ export class StateSpace {
    * committed, and an idle node commits none. No replica has the ID 0, and no reader ever sees the entry.
    */
   advance(): void {
-    this.root.transactionSync(() => {
+    transact(this.root, () => {
       void this.directory.put(directoryKey(0), new Uint8Array(0))
       void this.directory.remove(directoryKey(0))
     })
