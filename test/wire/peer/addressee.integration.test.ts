@@ -6,6 +6,8 @@ import { RoundhouseError } from '../../../src/base/errors.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { lookupInProcess, names } from '../../../src/base/net/names.ts'
+import { loadCertificates } from '../../../src/base/net/tls/certificates.ts'
+import { isUntrusted } from '../../../src/base/net/tls/problem.ts'
 import type { Identity, WrongNode } from '../../../src/cluster/node/ports.ts'
 import { View } from '../../../src/core/gossip/view.ts'
 import { GrpcPeers } from '../../../src/wire/peer/transport.ts'
@@ -205,6 +207,10 @@ describe('a connection that reaches the wrong node', () => {
     // A channel verifies the same name.
     assert.equal(await peers.request(`n3:${wrong.port}`, 'cluster', '{}', 5_000), '{}')
     await assert.rejects(peers.request(address, 'cluster', '{}', 5_000), { code: 'UNREACHABLE' })
+    // The caller's own credentials are not at fault.
+    const own = loadCertificates(certificates.of('n2'), Date.now())
+    assert.ok(own.ok)
+    assert.equal(await isUntrusted('n1', wrong.port, own.value), false)
   })
 
   it('still serves the requests that find out who is there', async () => {
