@@ -172,12 +172,18 @@ function minority(status: StatusResponse): Finding[] {
 }
 
 function nodesDown(status: StatusResponse): Finding[] {
-  return status.nodes.filter(isDown).map(({ nodeId }) => ({
+  return status.nodes.filter(isDown).map(({ nodeId, state, address }) => ({
     code: 'node_down',
     severity: 'degraded',
     message: `${nodeId} is down`,
-    // Only a majority may advise abandoning a node's data.
-    actions: actionsForDownNode(nodeId).slice(0, seesMajority(status) ? undefined : 1),
+    actions: [
+      // Only a majority may advise abandoning a node's data.
+      ...actionsForDownNode(nodeId).slice(0, seesMajority(status) ? undefined : 1),
+      // A running node stays suspect while its peers cannot connect to it, and a restart does not help then.
+      ...(state === 'suspect'
+        ? [{ text: `If ${nodeId} is running, check DNS and the firewall for ${address} instead.` }]
+        : []),
+    ],
   }))
 }
 

@@ -167,6 +167,13 @@ describe('the verdict', () => {
     }
   })
 
+  it('points to the network if a node is only suspect', () => {
+    const advice = (state: string) =>
+      verdict([{}, { state, address: 'n2:8080' }]).findings[0]!.actions[2]?.text
+    assert.equal(advice('suspect'), 'If n2 is running, check DNS and the firewall for n2:8080 instead.')
+    assert.equal(advice('dead'), undefined)
+  })
+
   it('does not change during a leadership transfer', () => {
     assert.deepEqual(verdict([], [{ leader: '', leaderlessMs: electionMsMax - 1 }]), verdict())
   })
