@@ -77,16 +77,19 @@ async function grow(store: LmdbStateStore): Promise<void> {
 
 async function fail(store: LmdbStateStore): Promise<void> {
   const state = store.open(1)
+  const other = store.open(2)
   state.put('a', fromUtf8('1'))
+  state.put('b', fromUtf8('1'))
   await attempt('first', () => state.checkpoint(meta(1)))
   state.put('a', fromUtf8('2'))
   writeFileSync(argument, '')
   await attempt('failing', () => state.checkpoint(meta(2)))
   await attempt('same replica', () => store.open(1).checkpoint(meta(3)))
-  await attempt('other replica', () => store.open(2).checkpoint(meta(1)))
+  await attempt('other replica', () => other.checkpoint(meta(1)))
   await attempt('snapshot', () => state.takeSnapshot())
   await attempt('destroy', () => store.destroy(2))
   print(`reads: ${toUtf8(state.get('a')!)}`)
+  await attempt('stored row', async () => state.get('b'))
   print(`failure: ${isError(store.failure, 'STORAGE_FAILED')}`)
 }
 

@@ -174,6 +174,7 @@ describe('LMDB state on a disk that fails a write or a sync', () => {
     writeFileSync(
       code,
       `#include <errno.h>
+       #include <fcntl.h>
        #include <stdlib.h>
        #include <unistd.h>
        #include <sys/syscall.h>
@@ -188,6 +189,15 @@ describe('LMDB state on a disk that fails a write or a sync', () => {
        }
        ssize_t writev(int fd, const struct iovec *parts, int count) {
          return syscall(SYS_writev, fd, parts, count > 1 && takes("SHORT_WRITE_FLAG") ? 1 : count);
+       }
+       ssize_t pwrite64(int fd, const void *bytes, size_t length, off_t at) {
+         // LMDB writes only its meta page with O_DSYNC.
+         int isMeta = fcntl(fd, F_GETFL) & O_DSYNC;
+         if (isMeta && takes("FULL_META_FLAG")) { errno = ENOSPC; return -1; }
+         return syscall(SYS_pwrite64, fd, bytes, isMeta && takes("SHORT_META_FLAG") ? 1 : length, at);
+       }
+       ssize_t pwrite(int fd, const void *bytes, size_t length, off_t at) {
+         return pwrite64(fd, bytes, length, at);
        }`,
     )
     try {
@@ -199,27 +209,35 @@ describe('LMDB state on a disk that fails a write or a sync', () => {
   })
   after(() => rmSync(directory, { recursive: true }))
 
-  it('treats the first failed commit as final, even if the disk recovers', async t => {
-    if (library === null) return t.skip('no C compiler here')
-    const data = join(directory, 'data')
-    const flag = join(directory, 'flag')
-    const child = start(['fail', data, flag], { LD_PRELOAD: library, FAIL_SYNC_FLAG: flag })
-    assert.equal(await child.ended, 0)
-    assert.deepEqual(child.lines, [
-      'first: done',
-      'failing: STORAGE_FAILED',
-      'same replica: STORAGE_FAILED',
-      'other replica: STORAGE_FAILED',
-      'snapshot: STORAGE_FAILED',
-      'destroy: STORAGE_FAILED',
-      'reads: 2',
-      'failure: true',
-    ])
-    const store = new LmdbStateStore({ directory: data, replicasMax: 64 })
-    assert.equal(store.open(1).checkpointed?.index, 1)
-    assert.equal(toUtf8(store.open(1).get('a')!), '1')
-    await store.close()
-  })
+  const finalFailures = [
+    ['a failed sync', 'FAIL_SYNC_FLAG', 'done'],
+    // LMDB then rejects every read, which must not look like corruption.
+    ['a short write of the meta page', 'SHORT_META_FLAG', 'STORAGE_FAILED'],
+    ['a lack of space for the meta page', 'FULL_META_FLAG', 'STORAGE_FAILED'],
+  ] as const
+  for (const [name, variable, storedRead] of finalFailures)
+    it(`treats ${name} as final, even if the disk recovers`, async t => {
+      if (library === null) return t.skip('no C compiler here')
+      const data = join(directory, variable)
+      const flag = join(directory, 'flag')
+      const child = start(['fail', data, flag], { LD_PRELOAD: library, [variable]: flag })
+      assert.equal(await child.ended, 0)
+      assert.deepEqual(child.lines, [
+        'first: done',
+        'failing: STORAGE_FAILED',
+        'same replica: STORAGE_FAILED',
+        'other replica: STORAGE_FAILED',
+        'snapshot: STORAGE_FAILED',
+        'destroy: STORAGE_FAILED',
+        'reads: 2',
+        `stored row: ${storedRead}`,
+        'failure: true',
+      ])
+      const store = new LmdbStateStore({ directory: data, replicasMax: 64 })
+      assert.equal(store.open(1).checkpointed?.index, 1)
+      assert.equal(toUtf8(store.open(1).get('a')!), '1')
+      await store.close()
+    })
 
   it('survives a short write, even if the disk has space again when it is reported', async t => {
     if (library === null) return t.skip('no C compiler here')
@@ -235,6 +253,7 @@ describe('LMDB state on a disk that fails a write or a sync', () => {
       'snapshot: done',
       'destroy: done',
       'reads: 2',
+      'stored row: done',
       'failure: false',
     ])
     const store = new LmdbStateStore({ directory: data, replicasMax: 64 })

@@ -11,7 +11,6 @@ import { tlsOptions } from './channel.ts'
 const probeMsMax = 1_500
 /** A plaintext HTTP/2 server sends this frame type first. */
 const http2SettingsFrame = 4
-const wrongHost = 'ERR_TLS_CERT_ALTNAME_INVALID'
 
 /**
  * Explains why a call to a node failed. Returns null if TLS is not the cause, for example if no process is listening.
@@ -34,17 +33,15 @@ export async function tlsProblem(
   if (await acceptsPlaintext(host, port)) {
     return 'the node does not use TLS, but certificates are configured; unset TLS_CA_PATH, TLS_CERT_PATH and TLS_KEY_PATH to connect in plaintext'
   }
-  if (result.code === wrongHost) return `the node's certificate does not match the host: ${result.message}`
+  if (result.code === 'ERR_TLS_CERT_ALTNAME_INVALID')
+    return `the node's certificate does not match the host: ${result.message}`
   return `the handshake failed: ${result.message} (${result.code})`
 }
 
-/**
- * Whether a handshake fails because one side does not trust the other. That is not so if the node is down or stopping, or if
- * a trusted certificate is for another host, as it is while DNS is late.
- */
+/** Whether a handshake fails because of a certificate, and not because the node is down or stopping. */
 export async function isUntrusted(host: string, port: number, tls: Certificates): Promise<boolean> {
   const result = await tryHandshake(host, port, tls)
-  return result !== null && result !== 'secure' && !['ECONNRESET', 'EPIPE', wrongHost].includes(result.code)
+  return result !== null && result !== 'secure' && !['ECONNRESET', 'EPIPE'].includes(result.code)
 }
 
 interface HandshakeFailure {

@@ -27,6 +27,7 @@ import {
   rowsName,
 } from './lmdb-env.ts'
 import type { Environment } from './state-worker-port.ts'
+import { readFailure } from './transaction.ts'
 
 export interface ReaderOptions {
   /** The node's data directory. `state`, `snapshots` and `staging` are created in it. */
@@ -206,7 +207,7 @@ export class LmdbReader {
     return this.noticing(replica, () => lastBefore(handle, end))
   }
 
-  /** Marks the replica as being read, and reports any LMDB read error as corruption. */
+  /** Marks the replica as being read, and reports an error of LMDB through `readFailure`. */
   private noticing<T>(replica: number, read: () => T): T {
     const before = this.marks.set(replica)
     try {
@@ -214,8 +215,7 @@ export class LmdbReader {
     } catch (error) {
       this.declareLost(replica)
       if (isError(error)) throw error
-      const what = error instanceof Error ? error.message : String(error)
-      throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what })
+      throw readFailure(this.root, replica, error instanceof Error ? error.message : String(error))
     } finally {
       this.marks.set(before)
     }

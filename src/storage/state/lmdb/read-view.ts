@@ -21,6 +21,7 @@ import { ChunkCursor, type Handle, openHandle } from '../row-ranges.ts'
 import { reading, viewerMarks } from '../upkeep/read-marks.ts'
 import { checkedValue, openEnvironment, type Root, rowsName } from './lmdb-env.ts'
 import type { Environment } from './state-worker-port.ts'
+import { readFailure } from './transaction.ts'
 
 /** What the main thread sends to describe a view. */
 export interface ViewSource {
@@ -56,7 +57,7 @@ export class ViewReader {
     this.mark(replica)
     const handle = openHandle(this.root, replica, edition)
     // The first read starts the transaction.
-    noticing(replica, () => handle.rows.getBinaryFast('\x00'))
+    noticing(handle, () => handle.rows.getBinaryFast('\x00'))
     const ahead = () => new ReadAhead(this.root, rowsName(replica, edition))
     return new ReadView(replica, layers, { ...handle, ahead, treeLots: this.treeLots })
   }
@@ -73,13 +74,13 @@ export class ViewReader {
   }
 }
 
-/** Reports an error of LMDB, which has a numeric code, as corruption. A script can cause others, such as a stack overflow. */
-function noticing<T>(replica: number, read: () => T): T {
+/** Reports an error of LMDB, which has a numeric code, through `readFailure`. A script can cause others, such as a stack overflow. */
+function noticing<T>({ rows, replica }: Handle, read: () => T): T {
   try {
     return read()
   } catch (error) {
     if (!(error instanceof Error && 'code' in error && typeof error.code === 'number')) throw error
-    throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what: error.message })
+    throw readFailure(rows, replica, error.message)
   }
 }
 
@@ -108,12 +109,12 @@ class ReadView implements RowStore {
     }
     if (handle === null || key.length === 0 || key.length > keyBytesMax) return undefined
     // The next read overwrites this buffer.
-    const borrowed = noticing(this.replica, () => handle.rows.getBinaryFast(key))
+    const borrowed = noticing(handle, () => handle.rows.getBinaryFast(key))
     return borrowed && checkedValue(borrowed, key, this.replica, handle.salt, true)
   }
 
   range(from: string, to: string): Cursor {
-    const { replica, memtables, handle } = this
+    const { memtables, handle } = this
     if (from >= to) return noRows
     let ahead: ReadAhead | null = null
     const base =
@@ -123,7 +124,7 @@ class ReadView implements RowStore {
             // Most ranges end within their first chunk.
             if (start > from) ahead ??= handle.ahead()
             ahead?.scan(start, end)
-            noticing(replica, read)
+            noticing(handle, read)
           })
     return memtables.reduce((lower, memtable) => merged(memtable.range(from, to), lower), base)
   }

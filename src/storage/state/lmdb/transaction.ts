@@ -1,14 +1,19 @@
+/** Write transactions, and what their failures mean. */
 import { constants } from 'node:os'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { libc } from '../../../base/system/libc.ts'
-import type { Root } from './lmdb-env.ts'
+import type { Root, Rows } from './lmdb-env.ts'
+
+/** MDB_PANIC from lmdb.h. */
+const panic = -30_795
+const panicText = 'the meta page could not be written'
 
 /**
- * Runs a write transaction, and reports a short write as ENOSPC.
+ * Runs a write transaction, and reports a short write of its pages as ENOSPC.
  *
- * LMDB reports both a short write and a failed sync as EIO. The first is worth a retry, and the second must stop the
- * node. The free space cannot tell them apart: it does not show a quota, and other files can be deleted at any moment.
- * But a failed system call sets `errno`, a short write does not, and nothing in the commit resets it. If it is still 0,
- * no sync has failed. Any other value leaves the error as it is.
+ * LMDB reports both a short write and a failed sync as EIO. The free space cannot tell them apart: it does not show a
+ * quota, and other files can be deleted at any moment. But a failed system call sets `errno`, a short write does not, and
+ * nothing in the commit resets it. If it is still 0, no sync has failed. Any other value leaves the error as it is.
  */
 export function transact<T>(root: Root, work: () => T): T {
   const errno = libc()?.errnoCell()
@@ -21,8 +26,29 @@ export function transact<T>(root: Root, work: () => T): T {
       return result
     })
   } catch (error) {
-    if (!isCommitting || errno?.[0] !== 0 || (error as { code?: unknown }).code !== constants.errno.EIO)
-      throw error
-    throw Object.assign(new Error('no space for the rest of a write', { cause: error }), { code: 'ENOSPC' })
+    const isShort =
+      isCommitting && errno?.[0] === 0 && (error as { code?: unknown }).code === constants.errno.EIO
+    // This error has no code, because no retry can succeed, whatever the cause was.
+    if (hasPanicked(root)) throw new Error(`${panicText}: ${(error as Error).message}`)
+    if (isShort) throw Object.assign(new Error('no space for the rest of a write'), { code: 'ENOSPC' })
+    throw error
+  }
+}
+
+/** The error for a read of LMDB that has failed with `what`. A panic is no reason to quarantine a replica. */
+export function readFailure(rows: Rows, replica: number, what: string): RoundhouseError {
+  if (hasPanicked(rows)) return new RoundhouseError('STORAGE_FAILED', { what: 'state', why: panicText })
+  return new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what })
+}
+
+/** After a failed write of its meta page, LMDB rejects all new transactions in all threads, although the file is intact. */
+function hasPanicked(rows: Rows): boolean {
+  try {
+    rows.resetReadTxn()
+    // lmdb-js reports a panic in other reads as EINVAL.
+    rows.useReadTransaction().done()
+    return false
+  } catch (error) {
+    return (error as { code?: unknown }).code === panic
   }
 }
