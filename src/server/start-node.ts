@@ -291,7 +291,7 @@ async function bind(
     onVerdict,
     isUntrusted: async address => {
       const { host, port = settings.port } = splitAddress(address)!
-      return tls !== null && isUntrusted(host, port, tls.certificates())
+      return tls !== null && isUntrusted(host, port, tls.certificates(), node?.nodes.nodeAt(address) ?? null)
     },
     explain: async address => {
       const { host, port = settings.port } = splitAddress(address)!

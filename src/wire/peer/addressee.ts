@@ -6,8 +6,6 @@
  *   request    roundhouse-addressee: CLUSTER_ID/NODE_ID, or CLUSTER_ID/* in the search for members that have moved
  *   rejection  grpc-status: UNAVAILABLE, roundhouse-reached: NODE_ID, or "?" outside the caller's cluster
  */
-import type { PeerCertificate } from 'node:tls'
-import { nodeOfUri } from '../../base/net/tls/node-uri.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
 
 export const addresseeHeader = 'roundhouse-addressee'
@@ -47,11 +45,4 @@ export function reachedInstead(addressee: string, node: NodeName): string | null
 
 export function describeReached(reached: string): string {
   return reached === stranger ? 'a node outside this cluster' : reached
-}
-
-/** If a dial has failed because a trusted certificate is for another host, returns the node that the certificate identifies. */
-export function nodeOfWrongHost(error: NodeJS.ErrnoException & { cert?: PeerCertificate }): string | null {
-  if (error.code !== 'ERR_TLS_CERT_ALTNAME_INVALID') return null
-  const names = error.cert?.subjectaltname?.split(', ') ?? []
-  return names.map(name => nodeOfUri(name.replace(/^URI:/, ''))).find(node => node !== null) ?? null
 }

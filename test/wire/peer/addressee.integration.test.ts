@@ -210,7 +210,9 @@ describe('a connection that reaches the wrong node', () => {
     // The caller's own credentials are not at fault.
     const own = loadCertificates(certificates.of('n2'), Date.now())
     assert.ok(own.ok)
-    assert.equal(await isUntrusted('n1', wrong.port, own.value), false)
+    assert.equal(await isUntrusted('n1', wrong.port, own.value, 'n1'), false)
+    // If n3 is meant, its certificate lacks the name.
+    assert.equal(await isUntrusted('n1', wrong.port, own.value, 'n3'), true)
   })
 
   it('still serves the requests that find out who is there', async () => {

@@ -7,6 +7,7 @@ import { connect } from 'node:tls'
 import { lookupNode } from '../names.ts'
 import type { Certificates } from './certificates.ts'
 import { tlsOptions } from './channel.ts'
+import { nodeOfWrongHost } from './node-uri.ts'
 
 const probeMsMax = 1_500
 /** A plaintext HTTP/2 server sends this frame type first. */
@@ -38,15 +39,26 @@ export async function tlsProblem(
   return `the handshake failed: ${result.message} (${result.code})`
 }
 
-/** Whether a handshake fails because of a certificate, and not because the node is down or stopping. */
-export async function isUntrusted(host: string, port: number, tls: Certificates): Promise<boolean> {
+/**
+ * Whether a handshake with `node` fails because of a certificate. False if the node is down or stopping, or if the address
+ * leads to another node, as it can while DNS is late. `node` is null if it is not known.
+ */
+export async function isUntrusted(
+  host: string,
+  port: number,
+  tls: Certificates,
+  node: string | null,
+): Promise<boolean> {
   const result = await tryHandshake(host, port, tls)
-  return result !== null && result !== 'secure' && !['ECONNRESET', 'EPIPE'].includes(result.code)
+  if (result === null || result === 'secure' || ['ECONNRESET', 'EPIPE'].includes(result.code)) return false
+  return node === null || result.reached === null || result.reached === node
 }
 
 interface HandshakeFailure {
   readonly code: string
   readonly message: string
+  /** The result of `nodeOfWrongHost`. */
+  readonly reached: string | null
 }
 
 const noCertificates = { chainPem: null, keyPem: null, caPem: null }
@@ -72,7 +84,11 @@ function tryHandshake(
     socket.on('timeout', () => end(null))
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const code = error.code ?? 'UNKNOWN'
-      end(noConnection.includes(code) ? null : { code, message: error.message })
+      end(
+        noConnection.includes(code)
+          ? null
+          : { code, message: error.message, reached: nodeOfWrongHost(error) },
+      )
     })
   })
 }

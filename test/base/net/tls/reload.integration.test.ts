@@ -326,7 +326,7 @@ describe('a link to a node whose CA is no longer trusted', () => {
       clock: systemClock,
       random: new Prng(1),
       credentials: channel,
-      isUntrusted: () => isUntrusted('127.0.0.1', stale.port, certificates()),
+      isUntrusted: () => isUntrusted('127.0.0.1', stale.port, certificates(), 'node1'),
       onLost: (_node, _address, reason) => lost.push(reason),
       onVerdict: (_address, verdict) => verdicts.push(verdict),
     })
