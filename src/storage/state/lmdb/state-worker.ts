@@ -624,8 +624,7 @@ function isFatal(request: WorkerRequest, error: unknown): boolean {
  * Whether a request failed for lack of space. Such a transaction has changed nothing, because LMDB writes new pages
  * beside the live ones and switches to them last. Even if it was the sync that failed, a retry rewrites every page that
  * may have been lost, so this is the one failed sync that is safe to retry. A failure of the switch itself never counts
- * (transaction.ts). `verify` is excluded, because its failed
- * sync of staged parts is indistinguishable from a lost write.
+ * (transaction.ts). `verify` is excluded, because its failed sync of staged parts is indistinguishable from a lost write.
  */
 function isOutOfSpace(request: WorkerRequest, error: unknown): boolean {
   if (request.kind === 'verify' || request.kind === 'close' || !(error instanceof Error)) return false

@@ -26,6 +26,7 @@ export function transact<T>(root: Root, work: () => T): T {
       return result
     })
   } catch (error) {
+    // Within `work`, `errno` proves nothing, because each of Node.js's file operations resets it.
     const isShort =
       isCommitting && errno?.[0] === 0 && (error as { code?: unknown }).code === constants.errno.EIO
     // This error has no code, because no retry can succeed, whatever the cause was.
