@@ -11,13 +11,6 @@ import { type Call, type CallResult, changedCall, type PeerService } from '../..
 import { executeOnNode } from '../../cluster/node/pubsub/commands.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import type { StreamService } from '../../cluster/node/streams/ports.ts'
-import type {
-  GeoWatchService,
-  OpenWatch,
-  WatchOptions,
-  WatchResult,
-  WatchService,
-} from '../../cluster/node/watch/ports.ts'
 import type { Reply } from '../../core/commands/command.ts'
 import { checkDatabase } from '../../core/commands/shared/databases.ts'
 import { defaultStream } from '../../core/metadata/streams.ts'
@@ -28,9 +21,10 @@ import { guardedPartitionWatch } from './guarded-partition-watch.ts'
 import { guardedProducers } from './guarded-producers.ts'
 import { guardedChannels, guardedPops } from './guarded-pubsub.ts'
 import { guardedTracking } from './guarded-tracking.ts'
+import { guardedGeoWatches, guardedWatches } from './guarded-watches.ts'
 import { audited } from './operation.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
-import { type Action, keyObject, knowsStream, objectOf, type Rights } from './rules/rights.ts'
+import { keyObject, knowsStream, objectOf, type Rights } from './rules/rights.ts'
 import { scriptAccess } from './script-access.ts'
 import { streamChanges } from './stream-changes.ts'
 
@@ -137,8 +131,8 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
     isServing: () => service.isServing(),
     streams,
     producers: guardedProducers(service.producers, checks, user),
-    watches: guardedWatches(service.watches, authorize, guard),
-    geoWatches: guardedGeoWatches(service.geoWatches, authorize),
+    watches: guardedWatches(service.watches, checks),
+    geoWatches: guardedGeoWatches(service.geoWatches, checks),
     channels: guardedChannels(service.channels, checks),
     keyNotifications: service.keyNotifications,
     tracking: guardedTracking(service.tracking, guard),
@@ -192,7 +186,6 @@ function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: nu
 }
 
 type FirstOf<Method> = Method extends (first: infer First, ...others: never[]) => unknown ? First : never
-type Authorize = (action: Action, object: string) => void
 
 function guardedStreams(
   streams: StreamService,
@@ -271,62 +264,5 @@ function guardedStreams(
       authorizeKnown(name)
       return streams.servers(name, partition)
     },
-  }
-}
-
-function guardedGeoWatches(geoWatches: GeoWatchService, authorize: Authorize): GeoWatchService {
-  return {
-    async open(options) {
-      const check = () => authorize('read', objectOf('geo', options.namespace))
-      check()
-      return checkedWatch(await geoWatches.open(options), check, update => update)
-    },
-  }
-}
-
-/** The longest time for which a waiting watch does not check its rights. */
-const watchCheckMs = 1_000
-
-function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guard): WatchService {
-  return {
-    async open(options: WatchOptions): Promise<OpenWatch> {
-      const { key, database = 0 } = options
-      const check = () => {
-        if (key !== null && database !== 'all') authorize('read', keyObject(database, key))
-        else guard.rights()
-      }
-      check()
-      return checkedWatch(await watches.open(options), check, update => {
-        const rights = guard.rights()
-        // A prefix watch leaves out the keys that the caller may not read. Its cursor still advances.
-        return {
-          ...update,
-          changes: update.changes.filter(each => rights.may('read', keyObject(each.database ?? 0, each.key))),
-        }
-      })
-    },
-  }
-}
-
-type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
-
-/** `check` throws if the right has been revoked. */
-function checkedWatch(watch: OpenWatch, check: () => void, visible: (update: Changes) => Changes): OpenWatch {
-  return {
-    get cursor() {
-      return watch.cursor
-    },
-    async next(bytesMax, waitMs) {
-      const endMs = performance.now() + waitMs
-      for (;;) {
-        check()
-        const leftMs = endMs - performance.now()
-        const update = await watch.next(bytesMax, Math.max(0, Math.min(watchCheckMs, leftMs)))
-        check()
-        if (update.kind === 'changes') return visible(update)
-        if (performance.now() >= endMs) return update
-      }
-    },
-    close: () => watch.close(),
   }
 }

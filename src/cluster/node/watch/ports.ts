@@ -58,8 +58,9 @@ export interface OpenWatch {
   /** The last entry read, by shard. It includes everything that `next` has returned. */
   readonly cursor: ReadonlyMap<number, number>
   /**
-   * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after `waitMs` without any. Calls must
-   * not overlap. Throws SHUTTING_DOWN, NO_LEADER and COMPACTED, after which `cursor` is the position to resume from.
+   * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after at most `waitMs` without any.
+   * A closed watch returns `idle` at once, so its caller must stop. Calls must not overlap. Throws SHUTTING_DOWN, NO_LEADER and
+   * COMPACTED, after which `cursor` is the position to resume from.
    */
   next(bytesMax: number, waitMs: number): Promise<WatchResult>
   close(): void
