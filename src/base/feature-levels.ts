@@ -11,7 +11,7 @@
  *   may record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
  * - Code outside the state machine tests `metadata.level`. A stale copy reports a lower level, never a higher one.
  */
-export const supportedLevel = 13
+export const supportedLevel = 14
 
 /** The level that introduced each feature. A command that is a feature by itself states its level in `since`. */
 export const featureLevels = {

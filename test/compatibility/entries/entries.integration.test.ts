@@ -64,7 +64,9 @@ describe('the entries of earlier releases', () => {
     const unnoticed = [...comparedFeatures()].filter(feature => {
       const since = levels[feature]
       if (!recorded.has(since) || feature in exempt) return false
-      const history = recorded.get(since - 1)?.find(({ name }) => name === feature)
+      // The feature's own release may have recorded the entries of the level before it.
+      const histories = [since - 1, since].flatMap(level => recorded.get(level) ?? [])
+      const history = histories.find(({ name }) => name === feature)
       levels[feature] = 0
       try {
         return history === undefined || differenceIn(history) === null

@@ -1,6 +1,8 @@
 /** Histories of keys. Each is named after the feature whose earlier behavior it depends on. */
 import { isError } from '../../../src/base/errors.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
+import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
+import { sweepEnvelope } from '../../../src/core/commands/machine/machine.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { randomCall } from '../../core/commands/redis/random-calls.ts'
 import { sessionId } from '../../core/commands/shard.ts'
@@ -69,12 +71,24 @@ export const keyHistories: Record<string, History> = {
       log.wait(1)
     },
   },
+  // A sweep records level 1 in a cluster of any level, so it leaves the rows of a small hash to a later sweep.
+  sweptHashes: {
+    levels: [13, 13],
+    write(log) {
+      log.run(`HSET packed a 1; HSET fields ${pairs(3)}; HPEXPIRE fields 60000 FIELDS 1 0;
+        HSET long a ${'x'.repeat(5_000)}; HSET emptied a 1; HPEXPIRE emptied 10 FIELDS 1 a;
+        PEXPIRE packed 10; PEXPIRE fields 10; PEXPIRE long 10`)
+      log.nowMs += 20
+      // These sweeps are too short to remove the garbage that they create.
+      for (let i = 0; i < 12; i++) log.append(encodeEnvelope(sweepEnvelope(log.nowMs, 1, log.level)))
+    },
+  },
   idleTimeRejected: { write: log => log.run('SET k v; OBJECT IDLETIME k') },
   scanCount: {
     write: log => log.run(`SADD s a b c; SSCAN s 0 COUNT 1; HSET h ${pairs(600)}; HSCAN h 0 COUNT 2`),
   },
   streamKeyCounters: {
-    levels: [4, 6],
+    levels: [4, 13],
     write: log =>
       log.run(`XADD x 1 a 1; XADD x 2 a 2; XADD x 3 a 3; XADD x 4 a 4; XADD x 5 a 5; XGROUP CREATE x g 0;
         XREADGROUP GROUP g c COUNT 1 STREAMS x >; XTRIM x MAXLEN 2; XINFO GROUPS x;
@@ -82,7 +96,7 @@ export const keyHistories: Record<string, History> = {
         XSETID x 9 ENTRIESADDED 1; XDEL x 4; XINFO GROUPS x`),
   },
   flushes: {
-    levels: [4, 7],
+    levels: [4, 13],
     write(log) {
       log.run(`MSET ${words(1_200, i => `{k}${i} v`)}; FLUSHDB; FLUSHDB; FLUSHDB; SET a 1`)
       log.run('SET b 1', { database: 1 })
@@ -103,7 +117,7 @@ export const keyHistories: Record<string, History> = {
   listpackSets: { write: log => log.run('SADD s a b c d; SSCAN s 0 COUNT 1') },
   redis74Forms: { write: log => log.run('SADD s a b; OBJECT ENCODING s; RPUSH l a; OBJECT ENCODING l') },
   proportionalCosts: {
-    levels: [7, 10],
+    levels: [7, 13],
     write: log =>
       log.run(`SADD s ${members(1_500)}; SPOP s; SPOP s 3; MSET ${words(40, i => `{k}${i} v`)}; RANDOMKEY;
         RANDOMKEY; ZADD {z}1 ${pairs(200)}; ZADD {z}2 1 m1; ZINTERSTORE {z}3 2 {z}1 {z}2;
@@ -111,6 +125,6 @@ export const keyHistories: Record<string, History> = {
         PFADD p ${members(4_000)}; PFADD p other`),
   },
   boundedWrites: { levels: [9, 9], write: writeTooMuch },
-  hotKeysHint: { levels: [11, 12], write: log => log.together('SET k v; OBJECT FREQ k', sessionOf(log, 1)) },
+  hotKeysHint: { levels: [11, 13], write: log => log.together('SET k v; OBJECT FREQ k', sessionOf(log, 1)) },
   writeMemory: { levels: [10, 11], write: writeTooMuch },
 }

@@ -18,7 +18,7 @@ export interface LogEntry {
   readonly data: Bytes
 }
 
-type Options = Partial<Pick<Envelope, 'session' | 'isIndependent' | 'database'>>
+type Options = Partial<Pick<Envelope, 'session' | 'isIndependent' | 'database' | 'level'>>
 
 /** Writes a log as a leader at one feature level does. Like that leader, it omits what needs a higher level. */
 export class Log {

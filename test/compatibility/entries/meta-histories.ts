@@ -1,4 +1,5 @@
 /** Histories of the meta shard, named like those in key-histories.ts. */
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { bootstrapRequest, joinRequest } from '../../cluster/node/meta-shard.ts'
 import type { History, Log } from './log.ts'
@@ -71,4 +72,14 @@ export const metaHistories: Record<string, History> = {
     log.request('META.PAUSE', { isPaused: true })
     log.request('META.PAUSE', { isPaused: false, seenEpoch: 1, requestId: 7 })
   }),
+  oneEventPerSilence: inCluster(log => {
+    for (const level of [12, 13])
+      for (const lead of [1, 2]) {
+        const [atMs, key] = [level * 1_000_000, `election node2 ${lead} ${level}`]
+        const report = { kind: 'election', atMs, key, nodes: ['node2'], message: 'elected', cause: 'silence' }
+        log.write([{ command: 'META.EVENTS', args: [fromUtf8(JSON.stringify({ reports: [report] }))] }], {
+          level,
+        })
+      }
+  }, 13),
 }

@@ -4,9 +4,9 @@
  *     npx tsx test/compatibility/entries/record.ts CHECKOUT
  *
  * CHECKOUT holds the release's `src/`, `package.json` and `node_modules`. This checkout only writes the entries, and all
- * digests come from the release's code.
+ * digests come from the release's code. Only new histories are added: one that is recorded never changes.
  */
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { brotliCompressSync, constants } from 'node:zlib'
@@ -15,7 +15,7 @@ import { metaCommands } from '../../../src/core/metadata/commands.ts'
 import { keyHistories } from './key-histories.ts'
 import { type History, Log } from './log.ts'
 import { metaHistories } from './meta-histories.ts'
-import { type Build, pathOf, type RecordedHistory, replay } from './replay.ts'
+import { type Build, pathOf, type RecordedHistory, readRecorded, replay } from './replay.ts'
 import { streamHistories } from './stream-histories.ts'
 import { transactionHistories } from './transaction-histories.ts'
 
@@ -39,9 +39,12 @@ const build: Build = {
   metaCommands: await exported('const', 'metaCommands', 'CommandTable'),
 }
 
+const kept = existsSync(pathOf(level)) ? readRecorded(level) : []
+
 function record(histories: Record<string, History>, isMeta: boolean): RecordedHistory[] {
   return Object.entries(histories)
     .filter(([, { levels: [from, to] = [level, level] }]) => from <= level && level <= to)
+    .filter(([name]) => !kept.some(history => history.name === name))
     .map(([name, { write }]) => {
       const log = new Log(level, isMeta ? metaCommands : commands)
       write(log)
@@ -54,6 +57,7 @@ function record(histories: Record<string, History>, isMeta: boolean): RecordedHi
 }
 
 const recorded = [
+  ...kept,
   ...record({ ...keyHistories, ...transactionHistories, ...streamHistories }, false),
   ...record(metaHistories, true),
 ]

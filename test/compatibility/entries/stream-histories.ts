@@ -96,7 +96,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   groupStalls: {
-    levels: [5, 12],
+    levels: [5, 13],
     write(log) {
       joinGroup(log)
       log.nowMs += 4_000
@@ -105,7 +105,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   kafkaFields: {
-    levels: [5, 12],
+    levels: [5, 13],
     write(log) {
       joinGroup(log)
       const offsets = [{ stream: 1, partition: 0, offset: 5, metadata: '', leaderEpoch: 3 }]
@@ -114,7 +114,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   groupElections: {
-    levels: [5, 12],
+    levels: [5, 13],
     write(log) {
       joinGroup(log)
       log.nowMs += 4_000
@@ -124,7 +124,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   offsetExpiry: {
-    levels: [11, 12],
+    levels: [11, 13],
     write(log) {
       joinGroup(log)
       kafka(log, 'COMMIT', { generation: 1, offsets: [{ stream: 2, partition: 0, offset: 5, metadata: '' }] })
@@ -132,8 +132,8 @@ export const streamHistories: Record<string, History> = {
       kafka(log, 'HEARTBEAT', { generation: 1 })
     },
   },
-  shortEndedTransactions: { levels: [11, 12], write: endTransaction },
-  transactionNumbers: { levels: [11, 12], write: endTransaction },
+  shortEndedTransactions: { levels: [11, 13], write: endTransaction },
+  transactionNumbers: { levels: [11, 13], write: endTransaction },
   revocationsFirst: {
     levels: [12, 13],
     write(log) {
