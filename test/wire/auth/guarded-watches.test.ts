@@ -13,7 +13,12 @@ for (const kind of ['keys', 'geo objects'] as const) {
   /** Guards a watch that is idle at once, as a closed one is. */
   const open = async () => {
     const state = { rights: clientRights, waitsMs: [] as number[] }
-    const guard: Partial<Guard> = { rights: () => state.rights, caller: 'u', onDenied: () => {} }
+    const guard: Partial<Guard> = {
+      rights: () => state.rights,
+      caller: 'u',
+      auditStream: null,
+      onDenied: () => {},
+    }
     const checks = checksOf({} as Service, guard as Guard)
     const idle: OpenWatch = {
       cursor: new Map(),
